@@ -11,6 +11,9 @@ use uuid::Uuid;
 const STORE: &str = "lineate-store";
 const FROM: &str = "lineate-from";
 const TO: &str = "lineate-to";
+/// The answer to a request without an envelope. It usually comes from a client that was given an address from `nodes`.
+const NOT_FOR_CLIENTS: &str =
+    "this port is for the other nodes of the cluster; clients use the address in the node's setting `listen`";
 
 /// The sender and the recipient of a request between two nodes of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +52,7 @@ impl Envelope {
                 (text(STORE)?.parse().ok()?, text(FROM)?.parse().ok()?, text(TO)?.parse().ok()?);
             Some(Self { store, from, to })
         };
-        read().ok_or_else(|| Status::unauthenticated("this port is for the other nodes of the cluster"))
+        read().ok_or_else(|| Status::unauthenticated(NOT_FOR_CLIENTS))
     }
 }
 
@@ -64,6 +67,7 @@ mod tests {
         envelope.write(&mut metadata);
         assert_eq!(Envelope::read(&metadata).ok(), Some(envelope));
         metadata.remove(FROM);
-        assert!(Envelope::read(&metadata).is_err());
+        let refusal = Envelope::read(&metadata).expect_err("the sender is missing");
+        assert!(refusal.message().contains("`listen`"), "{refusal}");
     }
 }

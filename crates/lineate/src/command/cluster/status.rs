@@ -135,7 +135,7 @@ fn nodes(members: &[Member]) -> Table {
         ("CACHED", Side::Right),
         ("FREE DISK", Side::Right),
         ("VERSION", Side::Left),
-        ("ADDRESS", Side::Left),
+        ("ADDRESS FOR NODES", Side::Left),
     ]);
     for member in members {
         let Member { node, address, is_here, .. } = member;
@@ -325,7 +325,7 @@ mod tests {
         let (nodes, _) = page.as_str().split_once("\n\n").expect("nodes, then the store");
         expect![[r#"
             ! the cluster is degraded: node 2 is copying 3 files; node 3 cannot be reached; it stops if node 1 or node 2 fails as well
-              NODE   DOES          BEHIND                         HOLDS   TO COPY   CACHED   FREE DISK   VERSION   ADDRESS
+              NODE   DOES          BEHIND                         HOLDS   TO COPY   CACHED   FREE DISK   VERSION   ADDRESS FOR NODES
                  1   leads         nothing                      3.0 GiB   nothing   90,000    80.0 GiB   0.2.0     10.0.0.1:7402
                  2   follows       12,000 entries, 1 min 35 s   3.0 GiB   3 files   90,000    80.0 GiB   0.1.0     10.0.0.2:7402 (this one)
                  3   not reached                                                                                   10.0.0.3:7402
