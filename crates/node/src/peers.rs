@@ -203,7 +203,8 @@ impl Members {
         members
     }
 
-    /// These members without a peer. If it was to get a vote, no other one loses its vote any more.
+    /// These members without a peer. If it was to get a vote, no other one loses its vote any more: the plan does not say whose vote it
+    /// was to get, and one voter too many is safer than one too few.
     #[must_use]
     pub fn without(&self, peer: PeerId) -> Self {
         let others = |peers: &[PeerId]| -> Vec<PeerId> {

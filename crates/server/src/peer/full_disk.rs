@@ -2,6 +2,9 @@
 //!
 //! The leader transfers leadership to a voter that has space. Until then, what it refuses for lack of space is `Unavailable`, so that
 //! clients retry. If it finds no such voter, the error stays `ResourceExhausted`.
+//!
+//! Deliberately absent: telling a full disk from other limits, because a lack of space has many errors. A request that exceeds another limit
+//! meanwhile is retried, too, and then refused by the next leader.
 
 use std::{
     cmp::Reverse,

@@ -261,6 +261,23 @@ mod tests {
     }
 
     #[test]
+    fn a_removal_during_two_moves_never_takes_a_vote_from_the_wrong_node() {
+        let all = [1, 2, 3, 4, 5].map(|node| PeerId::new(node, 7));
+        let [one, two, three, four, five] = all;
+        let planned = Members {
+            voters: vec![one, two, three],
+            learners: vec![four, five],
+            promoted: vec![four, five],
+            demoted: vec![two, three],
+        };
+        for (removed, expected) in [(three, vec![one, four, five]), (four, vec![one, two, three, five])] {
+            let staying = planned.without(removed);
+            let voters: Vec<PeerId> = all.into_iter().filter(|peer| staying.will_vote(*peer)).collect();
+            assert_eq!(voters, expected, "without {removed}");
+        }
+    }
+
+    #[test]
     fn a_node_stays_while_all_other_holders_of_a_file_may_be_gone() {
         for (copies, others, unreached, expected) in [
             (3, 1, 0, false),
