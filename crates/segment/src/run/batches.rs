@@ -77,24 +77,33 @@ impl RowBatches {
         Ok(batches)
     }
 
-    /// Joins all batches to one. They must have the columns of `schema`. Only one column at a time takes its memory twice.
+    /// Joins one column of all batches. They must have the columns of `schema`, and the column must be among them.
     ///
     /// # Errors
     /// The batches have other columns.
-    pub(crate) fn into_batch(self, schema: &SchemaRef) -> Result<RecordBatch> {
+    pub(crate) fn column(&self, schema: &SchemaRef, position: usize) -> Result<ArrayRef> {
+        let parts = self.batches.iter().filter_map(|placed| placed.batch.columns().get(position).cloned());
+        joined(schema.field(position), parts.collect())
+    }
+
+    /// Joins all batches to one. They must have the columns of `schema`. `order` lists each row once, and sorts each column while it is
+    /// still in the cache. Only one column at a time takes its memory twice.
+    ///
+    /// # Errors
+    /// The batches have other columns.
+    pub(crate) fn into_batch(self, schema: &SchemaRef, order: Option<&UInt32Array>) -> Result<RecordBatch> {
         let columns_of = |placed: SizedBatch| placed.batch.into_parts().1.into_iter();
-        let mut columns: Vec<_> = self.batches.into_iter().map(columns_of).collect();
-        let joined = schema.fields().iter().map(|field| {
-            let parts: Vec<ArrayRef> = columns.iter_mut().filter_map(Iterator::next).collect();
-            let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-            match parts.is_empty() {
-                true => Ok(new_null_array(field.data_type(), 0)),
-                false => Ok(concat(&parts)?),
-            }
-        });
-        let joined = joined.collect::<Result<Vec<_>>>()?;
+        let mut parts: Vec<_> = self.batches.into_iter().map(columns_of).collect();
+        let mut columns = Vec::with_capacity(schema.fields().len());
+        for field in schema.fields() {
+            let column = joined(field, parts.iter_mut().filter_map(Iterator::next).collect())?;
+            columns.push(match order {
+                Some(order) => take(&column, order, None)?,
+                None => column,
+            });
+        }
         let options = RecordBatchOptions::new().with_row_count(Some(self.rows as usize));
-        Ok(RecordBatch::try_new_with_options(schema.clone(), joined, &options)?)
+        Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
     }
 
     /// Adds a batch. `bytes` is the size of its values ([`batch_bytes`]).
@@ -182,6 +191,23 @@ impl RowBatches {
                 false => Ok(interleave(&parts, &places)?),
             }
         });
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+        Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
+    }
+
+    /// Like [`Self::gather`], but does not copy consecutive rows of the only batch. The result keeps the whole columns in memory then.
+    ///
+    /// # Errors
+    /// Those of [`Self::gather`].
+    pub(crate) fn slice_or_gather(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
+        let first = rows.first().copied().unwrap_or(0);
+        let is_consecutive = (first..self.rows).take(rows.len()).eq(rows.iter().copied());
+        let slice = match self.batches.as_slice() {
+            [only] if is_consecutive => only.batch.slice(first as usize, rows.len()),
+            _ => return self.gather(rows, schema),
+        };
+        let columns = schema.fields().iter().map(|field| column_or_nulls(&slice, field));
         let columns = columns.collect::<Result<Vec<_>>>()?;
         let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
         Ok(RecordBatch::try_new_with_options(schema.clone(), columns, &options)?)
@@ -292,6 +318,15 @@ fn have_same_columns(a: &RecordBatch, b: &RecordBatch) -> bool {
     Arc::ptr_eq(a, b) || a.fields() == b.fields()
 }
 
+/// Joins the parts of a column, and frees them.
+fn joined(field: &Field, parts: Vec<ArrayRef>) -> Result<ArrayRef> {
+    let arrays: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
+    match arrays.is_empty() {
+        true => Ok(new_null_array(field.data_type(), 0)),
+        false => Ok(concat(&arrays)?),
+    }
+}
+
 fn bytes_of(batches: &[SizedBatch]) -> usize {
     batches.iter().map(|placed| placed.bytes).sum()
 }
@@ -328,7 +363,10 @@ pub fn column_bytes(column: &ArrayRef) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use arrow::{array::Int64Array, datatypes::Schema};
+    use arrow::{
+        array::{AsArray, Int64Array},
+        datatypes::{Int64Type, Schema},
+    };
     use proptest::prelude::*;
 
     use super::*;
@@ -386,6 +424,21 @@ mod tests {
             assert_eq!(gathered.column(0).as_ref(), &expected as &dyn Array);
         }
         assert!(batches.batches.len() <= 4 * JOINED_BATCHES, "{}", batches.batches.len());
+    }
+
+    #[test]
+    fn consecutive_rows_of_sorted_columns_are_not_copied() {
+        let schema = batch(0, 0, 2).schema();
+        let order = UInt32Array::from(vec![4, 0, 3, 1, 2]);
+        let sorted = pushed([(2, 2), (3, 2)]).into_batch(&schema, Some(&order)).expect("alike");
+        let batches = RowBatches::of(sorted.clone(), 0).expect("few");
+        let values = |batch: &RecordBatch| batch.column(1).as_primitive::<Int64Type>().values().clone();
+        let gathered = |rows: &[u32]| batches.slice_or_gather(rows, &schema).map(|rows| values(&rows));
+        assert_eq!(values(&sorted).to_vec(), [4_i64, 0, 3, 1, 2]);
+        assert!(gathered(&[2, 3, 4]).expect("there").ptr_eq(&values(&sorted).slice(2, 3)));
+        assert_eq!(gathered(&[0, 0, 2]).expect("there").to_vec(), [4_i64, 4, 3]);
+        assert!(gathered(&[]).expect("no rows").is_empty());
+        assert!(gathered(&[4, 5]).is_err() && gathered(&[7]).is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The columns of a canonical batch that determine the rank of its rows, and the tombstone marks.
 
 use arrow::{
-    array::{Array, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
 use lineate_types::TimestampUs;
@@ -22,10 +22,27 @@ impl<'a> RankColumns<'a> {
     /// The batch is not canonical.
     pub(crate) fn of(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<Self> {
         schema.check(batch)?;
-        let created_times = schema.created_time().map(|position| times(batch, position)).transpose()?;
-        let deleted = batch.columns().get(schema.deleted()).and_then(|column| column.as_boolean_opt());
+        Self::of_columns(|position| batch.columns().get(position), schema)
+    }
+
+    /// Returns the positions of the times and marks in a canonical batch.
+    pub(super) fn positions(schema: &ViewSchema) -> impl Iterator<Item = usize> {
+        [schema.event_time(), schema.deleted()].into_iter().chain(schema.created_time())
+    }
+
+    /// Takes the times and marks of canonical rows. `column` returns the columns at the [`Self::positions`].
+    ///
+    /// # Errors
+    /// One of them is missing, or has another type.
+    pub(super) fn of_columns(
+        column: impl Fn(usize) -> Option<&'a ArrayRef>,
+        schema: &ViewSchema,
+    ) -> Result<Self> {
+        let created_times =
+            schema.created_time().map(|position| times(column(position), position)).transpose()?;
+        let deleted = column(schema.deleted()).and_then(|column| column.as_boolean_opt());
         Ok(Self {
-            event_times: times(batch, schema.event_time())?,
+            event_times: times(column(schema.event_time()), schema.event_time())?,
             created_times,
             deleted: deleted.ok_or_else(|| missing(schema.deleted()))?,
         })
@@ -37,14 +54,18 @@ impl<'a> RankColumns<'a> {
         created_times.is_valid(row).then(|| TimestampUs(created_times.value(row)))
     }
 
+    /// Returns true if any row is a tombstone.
+    pub(super) fn has_deleted(&self) -> bool {
+        self.deleted.values().count_set_bits() > 0
+    }
+
     /// Returns true if a row is a tombstone.
     pub(crate) fn is_deleted(&self, row: usize) -> bool {
         self.deleted.value(row)
     }
 }
 
-fn times(batch: &RecordBatch, position: usize) -> Result<&TimestampMicrosecondArray> {
-    let column = batch.columns().get(position);
+fn times(column: Option<&ArrayRef>, position: usize) -> Result<&TimestampMicrosecondArray> {
     column
         .and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>())
         .ok_or_else(|| missing(position))

@@ -1,4 +1,4 @@
-//! A sorted run in memory. Keys and times are in run order, but columns stay in their original order.
+//! A sorted run in memory. Keys and times are in run order, but columns may stay in their original order.
 
 use std::sync::Arc;
 
@@ -9,9 +9,12 @@ use arrow::{
 };
 use lineate_types::TimestampUs;
 
-use super::{CommitTimes, CreatedTimes, KeyRef, KeyTable, RowSource, RowTimes, RunKeys, batches::RowBatches};
+use super::{
+    CommitTimes, CreatedTimes, KeyRef, KeyTable, RowSource, RowTimes, RunKeys,
+    batches::{RowBatches, no_row},
+};
 use crate::{
-    Error, Rank, Result,
+    Rank, Result,
     schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN},
 };
 
@@ -20,12 +23,12 @@ use crate::{
 pub struct SortedRun {
     keys: Arc<RunKeys>,
     batches: Arc<RowBatches>,
-    /// For each row of the run, its row in `batches`.
-    places: Vec<u32>,
+    /// For each row of the run, its row in `batches`. `None` if the batches are in run order.
+    places: Option<Vec<u32>>,
 }
 
 impl SortedRun {
-    pub(super) fn new(keys: RunKeys, batches: Arc<RowBatches>, places: Vec<u32>) -> Self {
+    pub(super) fn new(keys: RunKeys, batches: Arc<RowBatches>, places: Option<Vec<u32>>) -> Self {
         Self { keys: Arc::new(keys), batches, places }
     }
 
@@ -36,7 +39,15 @@ impl SortedRun {
 
     /// Returns the number of rows.
     pub fn rows(&self) -> usize {
-        self.places.len()
+        self.keys.rows()
+    }
+
+    /// Gathers columns that are stored.
+    fn gather_stored(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
+        let Some(places) = &self.places else { return self.batches.slice_or_gather(rows, schema) };
+        let place =
+            |row: &u32| places.get(*row as usize).copied().ok_or_else(|| no_row(*row, places.len() as u32));
+        self.batches.gather(&rows.iter().map(place).collect::<Result<Vec<u32>>>()?, schema)
     }
 
     /// Returns a column that is computed from the ranks, because it is not stored.
@@ -69,17 +80,10 @@ impl RowSource for SortedRun {
     }
 
     fn gather(&self, rows: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
-        let places = rows.iter().map(|row| {
-            let place = self.places.get(*row as usize).copied();
-            place.ok_or_else(|| {
-                Error::Invalid(format!("row {row} does not exist; the run has {} rows", self.rows()))
-            })
-        });
-        let places = places.collect::<Result<Vec<u32>>>()?;
         let is_stored =
             |field: &&Arc<Field>| ![COMMIT_TIME_COLUMN, ORDINAL_COLUMN].contains(&field.name().as_str());
         let stored: Vec<Arc<Field>> = schema.fields().iter().filter(is_stored).cloned().collect();
-        let stored = self.batches.gather(&places, &Arc::new(Schema::new(stored)))?;
+        let stored = self.gather_stored(rows, &Arc::new(Schema::new(stored)))?;
         let mut stored = stored.columns().iter().cloned();
         let columns = schema.fields().iter().filter_map(|field| match self.rank_column(field.name(), rows) {
             Some(column) => Some(column),
@@ -128,7 +132,7 @@ impl RunBuilder {
     pub(super) fn finish(mut self, batches: Arc<RowBatches>) -> Result<SortedRun> {
         self.starts.push(self.ranks.len() as u32);
         let times = times_of(&self.ranks, &self.deleted);
-        Ok(SortedRun::new(RunKeys::new(self.keys, self.starts, times)?, batches, self.places))
+        Ok(SortedRun::new(RunKeys::new(self.keys, self.starts, times)?, batches, Some(self.places)))
     }
 }
 

@@ -2,11 +2,14 @@
 //!
 //! Most loads have many rows per key. So keys are numbered, and only distinct ones are sorted. The rows of a key usually come in the
 //! order of their times, and need no sorting.
+//!
+//! The rows of a key are far apart. So each column is sorted as a whole, which reads each of its cache lines from memory once. Gathering
+//! a few rows of all columns at a time would read them again and again.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use arrow::{
-    array::RecordBatch,
+    array::{ArrayRef, RecordBatch, UInt32Array},
     buffer::{BooleanBuffer, NullBuffer},
 };
 use lineate_types::{TimestampUs, limits};
@@ -124,7 +127,7 @@ impl RunSorter {
 
     /// Returns the memory use in bytes while the rows are sorted.
     pub fn sorting_bytes(&self) -> usize {
-        // Columns are joined one after the other.
+        // Columns are joined and sorted one after the other.
         let widest = self.column_bytes.iter().copied().max().unwrap_or(0);
         self.bytes() + widest + self.rows() * SORTING_BYTES_PER_ROW
     }
@@ -143,18 +146,40 @@ impl RunSorter {
         let Self { schema, batches, column_bytes, keys, key_numbers, ordinals, found: _ } = self;
         let mut groups = KeyGroups::of_numbers(keys.keys(), &key_numbers)?;
         drop((keys, key_numbers));
-        let rows = batches.into_batch(schema.arrow())?;
-        let times = TimesOfRows { ranks: RankColumns::of(&rows, &schema)?, ordinals: &ordinals };
-        for rows in groups.groups_mut() {
-            if !rows.is_sorted_by(|a, b| times.compare(*a, *b).is_le()) {
-                rows.sort_by(|a, b| times.compare(*a, *b));
-            }
-        }
-        let KeyGroups { keys, starts, rows: places } = groups;
-        let keys = RunKeys::new(keys, starts, times.in_order(&places, commit_time))?;
+        let times = sort_by_rank(&mut groups, &batches, &schema, &ordinals, commit_time)?;
+        drop(ordinals);
+        let KeyGroups { keys, starts, rows: order } = groups;
+        // Sorting a nested column as a whole would need an index for each of its elements.
+        let is_nested = schema.arrow().fields().iter().any(|field| field.data_type().is_nested());
+        let (rows, places) = match is_nested {
+            true => (batches.into_batch(schema.arrow(), None)?, Some(order)),
+            false => (batches.into_batch(schema.arrow(), Some(&UInt32Array::from(order)))?, None),
+        };
         let batches = RowBatches::of(rows, column_bytes.iter().sum())?;
-        Ok(SortedRun::new(keys, Arc::new(batches), places))
+        Ok(SortedRun::new(RunKeys::new(keys, starts, times)?, Arc::new(batches), places))
     }
+}
+
+/// Sorts the rows of each key by rank, and returns the times of all rows in run order.
+fn sort_by_rank(
+    groups: &mut KeyGroups,
+    batches: &RowBatches,
+    schema: &ViewSchema,
+    ordinals: &[i64],
+    commit_time: TimestampUs,
+) -> Result<RowTimes> {
+    let mut columns: BTreeMap<usize, ArrayRef> = BTreeMap::new();
+    for position in RankColumns::positions(schema) {
+        columns.insert(position, batches.column(schema.arrow(), position)?);
+    }
+    let ranks = RankColumns::of_columns(|position| columns.get(&position), schema)?;
+    let times = TimesOfRows { ranks, ordinals };
+    for rows in groups.groups_mut() {
+        if !rows.is_sorted_by(|a, b| times.compare(*a, *b).is_le()) {
+            rows.sort_by(|a, b| times.compare(*a, *b));
+        }
+    }
+    Ok(times.in_order(&groups.rows, commit_time))
 }
 
 /// The times and marks of rows, by row number.
@@ -173,7 +198,7 @@ impl TimesOfRows<'_> {
             .then_with(|| self.ordinal(a).cmp(&self.ordinal(b)))
     }
 
-    /// Returns the times of some rows that are committed together.
+    /// Returns the times of all rows, which are committed together, in the order of `rows`.
     fn in_order(&self, rows: &[u32], commit_time: TimestampUs) -> RowTimes {
         let created = || rows.iter().map(|row| self.ranks.created_time(*row as usize));
         let has_created = created().any(|time| time.is_some());
@@ -184,13 +209,14 @@ impl TimesOfRows<'_> {
                 nulls: Some(nulls).filter(|nulls| nulls.null_count() > 0),
             }
         });
-        let deleted: BooleanBuffer = rows.iter().map(|row| self.ranks.is_deleted(*row as usize)).collect();
+        let deleted =
+            || rows.iter().map(|row| self.ranks.is_deleted(*row as usize)).collect::<BooleanBuffer>();
         RowTimes {
             event: rows.iter().map(|row| self.event_time(*row)).collect(),
             created,
             commit: CommitTimes::Constant(commit_time),
             ordinal: Some(rows.iter().map(|row| self.ordinal(*row)).collect()),
-            deleted: Some(deleted).filter(|deleted| deleted.count_set_bits() > 0),
+            deleted: self.ranks.has_deleted().then(deleted),
         }
     }
 
