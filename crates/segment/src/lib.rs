@@ -25,6 +25,7 @@ pub mod row_bytes;
 pub mod run;
 pub mod schema;
 pub mod segment;
+pub mod text_numbers;
 mod value_range;
 
 pub use error::{Error, Result};

@@ -3,13 +3,16 @@
 //! Spines usually have many rows per key, and several views can share key columns. So the values of each column are numbered once, and
 //! a key is a combination of these numbers. Only distinct keys are encoded, and hashed for their buckets.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, convert::identity, hash::Hash};
 
-use arrow::array::{Array, ArrayRef};
+use arrow::{
+    array::{Array, ArrayRef, AsArray},
+    datatypes::Int64Type,
+};
 use foldhash::quality::RandomState;
 use lineate_types::{Bucket, EntityKey, KeyType, KeyValue};
 
-use crate::{Error, Result, run::distinct_keys::DistinctKeys, schema::EntityKeys};
+use crate::{Error, Result, run::distinct_keys::DistinctKeys, schema::EntityKeys, text_numbers::TextNumbers};
 
 /// The number for rows with a null key. There are fewer than `u32::MAX` rows.
 pub(super) const NO_KEY: u32 = u32::MAX;
@@ -42,21 +45,42 @@ impl<'a> NumberedColumn<'a> {
     /// An array does not have the canonical Arrow type.
     pub fn new(arrays: impl IntoIterator<Item = &'a ArrayRef>, key_type: KeyType) -> Result<Self> {
         let mut column = Self { values: Vec::new(), rows: Vec::new() };
-        let mut numbers: Numbers<KeyValue<'a>> = Numbers::default();
+        let mut texts = TextNumbers::<&'a [u8]>::default();
+        let mut integers: Numbers<i64> = Numbers::default();
+        let mut others: Numbers<KeyValue<'a>> = Numbers::default();
         for array in arrays {
             let keys = EntityKeys::new(&[(array, key_type)])?;
             column.rows.reserve(array.len());
-            for value in keys.first_column() {
-                let number = value.map(|value| {
-                    *numbers.entry(value).or_insert_with(|| {
-                        column.values.push(value);
-                        column.values.len() as u32 - 1
-                    })
-                });
-                column.rows.push(number.unwrap_or(NO_KEY));
+            // The usual types have loops of their own, because a `KeyValue` is slow to hash and to compare.
+            match key_type {
+                KeyType::String => {
+                    let values = array.as_string::<i32>().iter();
+                    column.add(values, |text: &'a str| texts.number_of(text.as_bytes()), KeyValue::String);
+                }
+                KeyType::Int64 => {
+                    let values = array.as_primitive::<Int64Type>().iter();
+                    column.add(values, |integer| number_in(&mut integers, integer), KeyValue::Int64);
+                }
+                _ => column.add(keys.first_column(), |value| number_in(&mut others, value), identity),
             }
         }
         Ok(column)
+    }
+
+    /// Adds the values of the next rows. `number_of` must return the next number for a new value.
+    fn add<T: Copy>(
+        &mut self,
+        values: impl Iterator<Item = Option<T>>,
+        mut number_of: impl FnMut(T) -> u32,
+        key_value: impl Fn(T) -> KeyValue<'a>,
+    ) {
+        for value in values {
+            let number = value.map_or(NO_KEY, &mut number_of);
+            if number as usize == self.values.len() {
+                self.values.extend(value.map(&key_value));
+            }
+            self.rows.push(number);
+        }
     }
 
     /// Returns the value of a row, which must exist and not be null.
@@ -101,15 +125,19 @@ impl SpineKeys {
 
 /// Numbers the combinations of two numbers in each row. A row without one of them has none.
 fn combine(first: &[u32], second: &[u32]) -> Vec<u32> {
-    let mut numbers: Numbers<(u32, u32)> = Numbers::default();
+    let mut numbers: Numbers<u64> = Numbers::default();
     let rows = first.iter().zip(second).map(|(first, second)| match (*first, *second) {
         (NO_KEY, _) | (_, NO_KEY) => NO_KEY,
-        both => {
-            let next = numbers.len() as u32;
-            *numbers.entry(both).or_insert(next)
-        }
+        (first, second) => number_in(&mut numbers, (u64::from(first) << u32::BITS) | u64::from(second)),
     });
     rows.collect()
+}
+
+/// Returns the number of a value, and adds it if it is new.
+#[inline]
+fn number_in<T: Hash + Eq>(numbers: &mut Numbers<T>, value: T) -> u32 {
+    let next = numbers.len() as u32;
+    *numbers.entry(value).or_insert(next)
 }
 
 /// Checks that rows can be counted in 32 bits.
@@ -137,7 +165,10 @@ mod tests {
     }
 
     fn text() -> impl Strategy<Value = Option<&'static str>> {
-        prop::option::weighted(0.9, prop::sample::select(vec!["", "a", "ab", "b"]))
+        prop::option::weighted(
+            0.9,
+            prop::sample::select(vec!["", "\0", "a", "ab", "b", "a long key", "a long one"]),
+        )
     }
 
     /// Splits an array into some with so many rows each, at most.
