@@ -2,8 +2,8 @@
 
 mod column;
 mod encoding;
-mod numbers;
 mod outputs;
+mod pages;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -23,7 +23,7 @@ use parquet::{
 
 use super::{
     TableBlob, encoding,
-    numbers::{self, NumberWriter, Pages},
+    pages::{self, ChunkWriter, Pages},
     settings, write_error,
 };
 use crate::Result;
@@ -39,7 +39,8 @@ pub(crate) struct ColumnEncoder {
 }
 
 enum Writer {
-    Numbers(Box<dyn NumberWriter>),
+    /// Encodes pages without the Parquet library.
+    Direct(Box<dyn ChunkWriter>),
     /// A nested column has several writers.
     Library(Vec<ArrowColumnWriter>),
 }
@@ -50,7 +51,7 @@ pub(crate) struct EncodedColumn(Vec<Leaf>);
 
 enum Leaf {
     Encoded(ArrowColumnChunk),
-    Numbers(Pages, ColumnCloseResult),
+    Pages(Pages, ColumnCloseResult),
     /// From another file. Offsets are relative to the bytes.
     Stored(Bytes, ColumnCloseResult),
 }
@@ -86,7 +87,7 @@ impl ColumnEncoder {
     pub(crate) fn memory_bytes(&self) -> usize {
         match &self.writer {
             None => self.first.iter().map(column_bytes).sum(),
-            Some(Writer::Numbers(numbers)) => numbers.memory_bytes(),
+            Some(Writer::Direct(direct)) => direct.memory_bytes(),
             Some(Writer::Library(leaves)) => leaves.iter().map(ArrowColumnWriter::memory_size).sum(),
         }
     }
@@ -108,8 +109,8 @@ impl Writer {
     /// The writer that suits the only column of a sample.
     fn suited_to(sample: &RecordBatch) -> ParquetResult<Self> {
         let settings = encoding::suited_to(sample, settings())?.build();
-        if let Some(numbers) = numbers::writer(sample.schema_ref(), &settings)? {
-            return Ok(Self::Numbers(numbers));
+        if let Some(direct) = pages::writer(sample.schema_ref(), &settings)? {
+            return Ok(Self::Direct(direct));
         }
         // Only a file has column writers. This one gets no rows.
         let (_, columns) =
@@ -119,7 +120,7 @@ impl Writer {
 
     fn write(&mut self, field: &Field, values: &ArrayRef) -> ParquetResult<()> {
         match self {
-            Self::Numbers(numbers) => numbers.write(values),
+            Self::Direct(direct) => direct.write(values),
             Self::Library(writers) => {
                 let leaves = compute_leaves(field, values)?;
                 writers.iter_mut().zip(&leaves).try_for_each(|(writer, leaf)| writer.write(leaf))
@@ -129,9 +130,9 @@ impl Writer {
 
     fn finish(self) -> ParquetResult<Vec<Leaf>> {
         match self {
-            Self::Numbers(numbers) => {
-                let (pages, described) = numbers.finish()?;
-                Ok(vec![Leaf::Numbers(pages, described)])
+            Self::Direct(direct) => {
+                let (pages, described) = direct.finish()?;
+                Ok(vec![Leaf::Pages(pages, described)])
             }
             Self::Library(leaves) => leaves.into_iter().map(|leaf| leaf.close().map(Leaf::Encoded)).collect(),
         }
@@ -171,7 +172,7 @@ impl EncodedColumn {
     pub(super) fn append_to(self, group: &mut SerializedRowGroupWriter<'_, TableBlob>) -> ParquetResult<()> {
         self.0.into_iter().try_for_each(|leaf| match leaf {
             Leaf::Encoded(chunk) => chunk.append_to_row_group(group),
-            Leaf::Numbers(pages, described) => group.append_column(&pages, described),
+            Leaf::Pages(pages, described) => group.append_column(&pages, described),
             Leaf::Stored(bytes, stored) => group.append_column(&bytes, stored),
         })
     }

@@ -112,8 +112,13 @@ impl Chunk {
         Ok(())
     }
 
-    /// Returns the pages and their description. Offsets are relative to the first page.
-    pub(super) fn finish(self, statistics: Statistics) -> Result<(Pages, ColumnCloseResult)> {
+    /// Returns the pages and their description. Offsets are relative to the first page. `text_bytes` is the length of all texts of
+    /// a column that has texts. Readers need it to know how many rows fit into memory.
+    pub(super) fn finish(
+        self,
+        statistics: Statistics,
+        text_bytes: Option<i64>,
+    ) -> Result<(Pages, ColumnCloseResult)> {
         let rows = self.rows as i64;
         let nulls = statistics.null_count_opt().filter(|_| self.is_nullable());
         let levels = nulls.map(|nulls| LevelHistogram::from(vec![nulls as i64, rows - nulls as i64]));
@@ -127,6 +132,7 @@ impl Chunk {
             .set_num_values(rows)
             .set_data_page_offset(0)
             .set_statistics(statistics)
+            .set_unencoded_byte_array_data_bytes(text_bytes)
             .set_definition_level_histogram(levels)
             .build()?;
         let described = ColumnCloseResult {

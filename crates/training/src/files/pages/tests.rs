@@ -3,7 +3,9 @@
 use std::{slice, sync::Arc};
 
 use arrow::{
-    array::{ArrayData, Float64Array, Int64Array, RecordBatch, StringArray, UInt64Array, make_array},
+    array::{
+        ArrayData, AsArray, Float64Array, Int64Array, RecordBatch, StringArray, UInt64Array, make_array,
+    },
     buffer::Buffer,
     compute::concat_batches,
     datatypes::{Field, SchemaRef, TimeUnit},
@@ -121,9 +123,9 @@ fn all_settings() -> Vec<WriterProperties> {
 
 /// A file with one column chunk.
 fn written(schema: &SchemaRef, settings: &WriterProperties, parts: &[ArrayRef]) -> Bytes {
-    let mut numbers = writer(schema, settings).expect("a supported type").expect("numbers");
-    parts.iter().for_each(|part| numbers.write(part).expect("of the type"));
-    let (pages, described) = numbers.finish().expect("compresses");
+    let mut chunk = writer(schema, settings).expect("a supported type").expect("written here");
+    parts.iter().for_each(|part| chunk.write(part).expect("of the type"));
+    let (pages, described) = chunk.finish().expect("compresses");
     let file = ArrowWriter::try_new(Vec::<u8>::new(), schema.clone(), Some(settings.clone()));
     let (mut file, _) = file.and_then(ArrowWriter::into_serialized_writer).expect("a file");
     let mut group = file.next_row_group().expect("a row group");
@@ -185,6 +187,55 @@ proptest! {
     }
 }
 
+/// Texts of up to `longest` bytes, as a slice that does not begin at a whole byte of its bitmap.
+fn texts(rows: usize, distinct: u64, longest: usize, null_percent: u64) -> ArrayRef {
+    let text = |row: u64| {
+        let number = mix(row) % distinct;
+        let mut text = format!("{:016x}", mix(number)).repeat(longest.div_ceil(16));
+        text.truncate(longest - (number as usize % 12).min(longest));
+        (mix(!row) % 100 >= null_percent).then_some(text)
+    };
+    let texts: StringArray = (0..rows as u64 + 3).map(text).collect();
+    Arc::new(texts.slice(3, rows))
+}
+
+#[test]
+fn the_library_reads_every_text() {
+    let cases: [(ArrayRef, bool); 6] = [
+        (texts(1, 1, 0, 0), false),
+        (texts(100, 5, 3, 100), true),
+        (texts(PAGE_ROWS, 300, 11, 0), false),
+        (texts(2 * PAGE_ROWS + 9, 300, 11, 50), true),
+        // The dictionary becomes full, and plain pages end before they have all their rows.
+        (texts(3 * PAGE_ROWS, 1 << 40, 64, 1), true),
+        (texts(3 * PAGE_ROWS, 1 << 40, 64, 0), false),
+    ];
+    for (values, is_nullable) in cases {
+        let schema = schema_of(&DataType::Utf8, is_nullable);
+        let rows = RecordBatch::try_new(schema.clone(), vec![values.clone()]).expect("a table");
+        let (first, rest) = (values.len() / 3, values.len() - values.len() / 3);
+        for settings in all_settings().iter().filter(|settings| settings.dictionary_enabled(&"x".into())) {
+            let file = written(&schema, settings, &[values.slice(0, first), values.slice(first, rest)]);
+            assert!(read(&file, PageIndexPolicy::Skip, 0) == rows);
+            assert!(read(&file, PageIndexPolicy::Required, first) == rows.slice(first, rest));
+            assert!(file == written(&schema, settings, slice::from_ref(&values)), "the parts matter");
+            assert_eq!(statistics_of(&file), statistics_of(&written_by_library(&rows, settings)));
+            let text_bytes: usize = values.as_string::<i32>().iter().flatten().map(str::len).sum();
+            assert_eq!(chunk_of(&file).unencoded_byte_array_data_bytes(), Some(text_bytes as i64));
+        }
+    }
+}
+
+#[test]
+fn long_texts_make_no_large_dictionary_and_no_bounds() {
+    let schema = schema_of(&DataType::Utf8, true);
+    let file = written(&schema, &settings().build(), &[texts(3_000, 1 << 40, 1_000, 0)]);
+    let chunk = chunk_of(&file);
+    let dictionary_bytes = chunk.data_page_offset() - chunk.dictionary_page_offset().expect("a dictionary");
+    assert!((PAGE_BYTES..PAGE_BYTES + 1_100).contains(&(dictionary_bytes as usize)), "{dictionary_bytes}");
+    assert_eq!(chunk.statistics().expect("statistics").min_bytes_opt(), None);
+}
+
 #[test]
 fn a_column_can_be_empty() {
     let values: ArrayRef = Arc::new(Float64Array::from(Vec::<f64>::new()));
@@ -219,7 +270,8 @@ fn other_types_and_encodings_are_left_to_the_library() {
     assert!(is_written(DataType::Int64, &plain));
     assert!(!is_written(DataType::Int64, &delta));
     assert!(!is_written(DataType::UInt64, &plain));
-    assert!(!is_written(DataType::Utf8, &plain));
+    assert!(is_written(DataType::Utf8, &settings().set_dictionary_enabled(true).build()));
+    assert!(!is_written(DataType::Utf8, &settings().set_dictionary_enabled(false).build()));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Encodes columns of numbers and times as Parquet pages, a page at a time (ADR 0072).
+//! Encodes columns of numbers, times and repeating texts as Parquet pages, a page at a time (ADR 0072).
 //!
 //! The Parquet library turns the validity bitmap into a level for each row, and passes levels and dictionary indexes through an
 //! encoder one by one. Here the bitmap is copied, and indexes are packed in one loop.
@@ -7,7 +7,7 @@
 //! - values keep their bits, also NaN and negative zero;
 //! - the bytes depend only on the values and the settings, not on how the values are split into arrays.
 //!
-//! Deliberately absent: delta encoding, nested columns and all other types. The library writes those.
+//! Deliberately absent: delta encoding, texts without a dictionary, nested columns and all other types. The library writes those.
 
 mod chunk;
 mod compressor;
@@ -16,6 +16,7 @@ mod hybrid;
 mod number;
 #[cfg(test)]
 mod tests;
+mod texts;
 
 use arrow::{
     array::{Array, ArrayRef, BooleanBufferBuilder},
@@ -34,12 +35,13 @@ use chunk::Chunk;
 pub(super) use chunk::Pages;
 use dictionary::Dictionary;
 use number::{Bounds, Number};
+use texts::Texts;
 
 /// Rows of each page but the last. The library ends its pages there, too.
 const PAGE_ROWS: usize = super::PAGE_ROWS.next_multiple_of(super::WRITE_ROWS);
 
-/// Encodes a column chunk of numbers or times.
-pub(super) trait NumberWriter: Send {
+/// Encodes a column chunk.
+pub(super) trait ChunkWriter: Send {
     /// Adds the values of the next rows.
     ///
     /// # Errors
@@ -64,8 +66,9 @@ struct Numbers<T> {
     /// The values of the open page, without nulls.
     values: Vec<T>,
     dictionary: Option<Dictionary<T>>,
-    /// The bounds and the nulls of the finished pages.
+    /// The bounds of the finished pages that are plain. The dictionary has the values of the others.
     bounds: Bounds<T>,
+    /// The nulls of the finished pages.
     nulls: u64,
     chunk: Chunk,
 }
@@ -74,9 +77,10 @@ struct Numbers<T> {
 ///
 /// # Errors
 /// Parquet does not support the type.
-pub(super) fn writer(schema: &Schema, settings: &WriterProperties) -> Result<Option<Box<dyn NumberWriter>>> {
+pub(super) fn writer(schema: &Schema, settings: &WriterProperties) -> Result<Option<Box<dyn ChunkWriter>>> {
     let data_type = schema.field(0).data_type();
-    let new: fn(DataType, Chunk, bool) -> Box<dyn NumberWriter> = match data_type {
+    let new: fn(DataType, Chunk, bool) -> Box<dyn ChunkWriter> = match data_type {
+        DataType::Utf8 => |_, chunk, _| Texts::boxed(chunk),
         DataType::Int32 | DataType::Date32 => Numbers::<i32>::boxed,
         DataType::Int64 | DataType::Timestamp(..) => Numbers::<i64>::boxed,
         DataType::Float32 => Numbers::<f32>::boxed,
@@ -88,12 +92,15 @@ pub(super) fn writer(schema: &Schema, settings: &WriterProperties) -> Result<Opt
         return Ok(None);
     }
     let has_dictionary = settings.dictionary_enabled(column.path());
+    if *data_type == DataType::Utf8 && !has_dictionary {
+        return Ok(None);
+    }
     let compression = settings.compression(column.path());
     Ok(Some(new(data_type.clone(), Chunk::new(column, compression)?, has_dictionary)))
 }
 
 impl<T: Number> Numbers<T> {
-    fn boxed(data_type: DataType, chunk: Chunk, has_dictionary: bool) -> Box<dyn NumberWriter> {
+    fn boxed(data_type: DataType, chunk: Chunk, has_dictionary: bool) -> Box<dyn ChunkWriter> {
         Box::new(Self {
             data_type,
             valid: BooleanBufferBuilder::new(0),
@@ -136,10 +143,10 @@ impl<T: Number> Numbers<T> {
             }
             None => {
                 page.extend_from_slice(self.values.as_slice().to_byte_slice());
+                self.bounds.include(&self.values);
                 Encoding::PLAIN
             }
         };
-        self.bounds.include(&self.values);
         self.nulls += (rows - self.values.len()) as u64;
         self.valid.truncate(0);
         self.values.clear();
@@ -147,15 +154,9 @@ impl<T: Number> Numbers<T> {
     }
 }
 
-impl<T: Number> NumberWriter for Numbers<T> {
+impl<T: Number> ChunkWriter for Numbers<T> {
     fn write(&mut self, values: &ArrayRef) -> Result<()> {
-        if *values.data_type() != self.data_type {
-            let (expected, found) = (&self.data_type, values.data_type());
-            return Err(ParquetError::General(format!("expected values of type {expected}, found {found}")));
-        }
-        if values.null_count() > 0 && !self.chunk.is_nullable() {
-            return Err(ParquetError::General("a required column has nulls".to_owned()));
-        }
+        check(values, &self.data_type, &self.chunk)?;
         let data = values.to_data();
         let (mut rest, _) = data.buffer::<T>(0).split_at(data.len());
         while !rest.is_empty() {
@@ -179,11 +180,24 @@ impl<T: Number> NumberWriter for Numbers<T> {
         if !self.valid.is_empty() {
             self.end_page()?;
         }
-        let Self { dictionary, bounds, nulls, mut chunk, .. } = *self;
+        let Self { dictionary, mut bounds, nulls, mut chunk, .. } = *self;
         if let Some(dictionary) = dictionary {
             let values = dictionary.values();
+            bounds.include(values);
             chunk.push_dictionary(values.to_byte_slice().to_vec(), values.len())?;
         }
-        chunk.finish(bounds.statistics(nulls))
+        chunk.finish(bounds.statistics(nulls), None)
     }
+}
+
+/// Checks that values have the type of a column, and no nulls unless it allows them.
+fn check(values: &ArrayRef, expected: &DataType, chunk: &Chunk) -> Result<()> {
+    let found = values.data_type();
+    if found != expected {
+        return Err(ParquetError::General(format!("expected values of type {expected}, found {found}")));
+    }
+    if values.null_count() > 0 && !chunk.is_nullable() {
+        return Err(ParquetError::General("a required column has nulls".to_owned()));
+    }
+    Ok(())
 }
