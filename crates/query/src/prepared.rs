@@ -16,7 +16,8 @@ use lineate_types::limits;
 use crate::{
     Error, Result,
     catalog::Schemas,
-    functions, plan_checks,
+    functions::{self, Snapshots},
+    plan_checks,
     session::{Present, ServedNode, Session},
     statement::{self, Parsed},
     tables::ViewTable,
@@ -47,7 +48,8 @@ impl Prepared {
         let session = Arc::new(session);
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas::new(session.clone())));
-        functions::register(&mut state, &session)?;
+        let snapshots = Snapshots::find(&session, &statement).await?;
+        functions::register(&mut state, &session, snapshots)?;
         state.mark_start_execution();
         let plan = state.statement_to_plan(statement).await?;
         plan_checks::check(&plan)?;

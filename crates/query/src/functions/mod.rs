@@ -2,6 +2,7 @@
 
 mod few_steps;
 mod long_texts;
+mod snapshots;
 mod times;
 mod training_set;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use datafusion::{common::TableReference, execution::SessionState};
 use lineate_types::Name;
 pub(crate) use long_texts::bounded;
+pub(crate) use snapshots::Snapshots;
 
 use crate::{Error, Result, asof::AsofJoins, session::Session};
 
@@ -21,8 +23,10 @@ pub(crate) const NAMES: [&str; 5] =
 ///
 /// # Errors
 /// The query engine refuses them.
-pub(crate) fn register(state: &mut SessionState, session: &Arc<Session>) -> Result<()> {
+pub(crate) fn register(state: &mut SessionState, session: &Arc<Session>, snapshots: Snapshots) -> Result<()> {
     times::register(state, session)?;
+    // Later planners are asked first. The one for times refuses all other versions of a table.
+    state.register_relation_planner(Arc::new(snapshots))?;
     state.register_relation_planner(Arc::new(AsofJoins))?;
     Ok(state.register_relation_planner(Arc::new(training_set::TrainingSets(session.clone())))?)
 }

@@ -125,7 +125,8 @@ impl RelationPlanner for TimesOfTables {
         let time = match version {
             TableVersion::ForSystemTimeAsOf(time) | TableVersion::TimestampAsOf(time) => time,
             other => {
-                let hint = "write `FOR SYSTEM_TIME AS OF time`, or `view@v2` for a version";
+                let hint = "write `FOR SYSTEM_TIME AS OF time`, `AT (SNAPSHOT => 'training set')`, or `view@v2` \
+                            for a version";
                 return Err(passed_on(Error::Invalid(format!("`{other}` is not supported; {hint}"))));
             }
         };

@@ -77,6 +77,7 @@ async fn a_caller_only_sees_what_it_may_read() {
         "SELECT count(*) FROM as_of('flights.weather', now())",
         "SELECT count(*) FROM prices WHERE number IN (SELECT wind FROM flights.weather)",
         "SELECT count(*) FROM lineate.flights.weather",
+        "SELECT count(*) FROM prices AT (SNAPSHOT => 'flights.late')",
         "SELECT count(*) FROM training_set((SELECT now() AS event_timestamp, 'JFK' AS origin), 'flights.delays')",
     ] {
         let refusal = store.ask(ask(statement)).await.expect_err(statement);

@@ -116,3 +116,21 @@ async fn a_view_can_be_read_as_it_was() {
     );
     assert_eq!(store.sql(&aliased).await, "temp,newest\n1.0,1.0\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_has_the_rows_that_its_training_set_could_see() {
+    let store = Store::with_rows().await;
+    store.train().await;
+    store.push("flights", "weather", &[weather("JFK", 2, 4.0)]).await;
+    store.train().await;
+    store.push("flights", "weather", &[weather("JFK", 2, 8.0)]).await;
+    for (dataset, temp, versions) in [("late@v1", "2.5", 6), ("late@v2", "4.0", 7), ("late", "4.0", 7)] {
+        let at = format!("AT (SNAPSHOT => '{dataset}')");
+        let latest = format!("SELECT temp FROM weather {at} WHERE origin = 'JFK'");
+        assert_eq!(store.sql(&latest).await, format!("temp\n{temp}\n"), "{dataset}");
+        let all = format!("SELECT count(*) AS a FROM weather__history {at}");
+        assert_eq!(store.sql(&all).await, format!("a\n{versions}\n"), "{dataset}");
+    }
+    let plan = store.sql("EXPLAIN SELECT temp FROM weather AT (SNAPSHOT => 'late')").await;
+    assert!(plan.contains("flights/weather@v1, latest at"), "{plan}");
+}

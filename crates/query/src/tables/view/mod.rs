@@ -74,11 +74,13 @@ impl ViewTable {
     /// The time is in the future.
     pub(crate) fn seen_at(self, time: TimestampUs) -> Result<Self> {
         let up_to = self.session.commit_time_at(time)?;
-        let versions = match self.versions {
-            WantedVersions::All => WantedVersions::All,
-            WantedVersions::LatestAt(_) => WantedVersions::LatestAt(time),
-        };
-        Ok(Self { versions, up_to, ..self })
+        Ok(self.earlier(time, up_to))
+    }
+
+    /// The same table with the rows that a training set could see. The node has applied them all, since it knows the training set.
+    pub(crate) fn at_snapshot(self, snapshot: TimestampUs) -> Self {
+        let time = self.session.corrections.time_of(snapshot);
+        self.earlier(time, snapshot)
     }
 
     /// The rows whose event time had come at a time, also those that were committed later: the answers for labels of a training set.
@@ -88,6 +90,15 @@ impl ViewTable {
     pub(crate) fn latest_at(self, time: TimestampUs) -> Result<Self> {
         self.session.commit_time_at(time)?;
         Ok(Self { versions: WantedVersions::LatestAt(time), ..self })
+    }
+
+    /// The same table at a time of day, with the rows up to a commit time.
+    fn earlier(self, time: TimestampUs, up_to: TimestampUs) -> Self {
+        let versions = match self.versions {
+            WantedVersions::All => WantedVersions::All,
+            WantedVersions::LatestAt(_) => WantedVersions::LatestAt(time),
+        };
+        Self { versions, up_to, ..self }
     }
 
     async fn plan(
