@@ -68,7 +68,7 @@ struct Engine {
     served: ServedNode,
     threads: Threads,
     /// Without tables.
-    state: SessionState,
+    state: Arc<SessionState>,
     places: Arc<Semaphore>,
     timeouts: SqlTimeouts,
 }
@@ -94,7 +94,7 @@ impl SqlEngine for Engine {
 impl Engine {
     fn start(node: Node, timeouts: SqlTimeouts, resources: Resources) -> Result<Self> {
         let threads = Threads::start(resources.threads.get())?;
-        let state = state_without_tables(&node, resources)?;
+        let state = Arc::new(state_without_tables(&node, resources)?);
         let places = Arc::new(Semaphore::new(limits::SQL_QUERIES));
         Ok(Self { served: ServedNode::new(node), threads, state, places, timeouts })
     }

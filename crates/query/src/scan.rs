@@ -88,6 +88,38 @@ impl ScanExec {
     pub(crate) fn with_statistics(self, statistics: Statistics) -> Self {
         Self { statistics, ..self }
     }
+
+    /// The rows of a part. Reading begins when the first ones are wanted.
+    pub(crate) fn rows(&self, part: usize) -> SendableRecordBatchStream {
+        let (source, limit) = (self.source.clone(), self.limit);
+        let (schema, metrics) = (self.schema(), BaselineMetrics::new(&self.metrics, part));
+        let begin = {
+            let schema = schema.clone();
+            move || {
+                let mut reading = RecordBatchReceiverStreamBuilder::new(schema, READ_AHEAD);
+                let sender = reading.tx();
+                reading.spawn_blocking(move || {
+                    let mut take = |batch: RecordBatch| {
+                        for first in (0..batch.num_rows()).step_by(BATCH_ROWS) {
+                            let part = part_of(&batch, first)?.record_output(&metrics);
+                            // If this fails, the sender is closed.
+                            let _ = sender.blocking_send(Ok(part));
+                        }
+                        if sender.is_closed() { Err(NodeError::Cancelled) } else { Ok(()) }
+                    };
+                    match source.read(part, limit, &mut take) {
+                        // The rest of the rows is not needed.
+                        Err(_) if sender.is_closed() => Ok(()),
+                        read => read.map_err(passed_on),
+                    }
+                });
+                reading.build()
+            }
+        };
+        // A join reads its second input after the first one. Until then it occupies no thread.
+        let rows = stream::once(async move { begin() }).flatten();
+        make_cooperative(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
+    }
 }
 
 /// The rows of a batch from `first` on, at most [`BATCH_ROWS`]. Operators that keep them count their memory, so they do not share that of
@@ -142,34 +174,7 @@ impl ExecutionPlan for ScanExec {
     }
 
     fn execute(&self, part: usize, _: Arc<TaskContext>) -> EngineResult<SendableRecordBatchStream> {
-        let (source, limit) = (self.source.clone(), self.limit);
-        let (schema, metrics) = (self.schema(), BaselineMetrics::new(&self.metrics, part));
-        let begin = {
-            let schema = schema.clone();
-            move || {
-                let mut reading = RecordBatchReceiverStreamBuilder::new(schema, READ_AHEAD);
-                let sender = reading.tx();
-                reading.spawn_blocking(move || {
-                    let mut take = |batch: RecordBatch| {
-                        for first in (0..batch.num_rows()).step_by(BATCH_ROWS) {
-                            let part = part_of(&batch, first)?.record_output(&metrics);
-                            // If this fails, the sender is closed.
-                            let _ = sender.blocking_send(Ok(part));
-                        }
-                        if sender.is_closed() { Err(NodeError::Cancelled) } else { Ok(()) }
-                    };
-                    match source.read(part, limit, &mut take) {
-                        // The rest of the rows is not needed.
-                        Err(_) if sender.is_closed() => Ok(()),
-                        read => read.map_err(passed_on),
-                    }
-                });
-                reading.build()
-            }
-        };
-        // A join reads its second input after the first one. Until then it occupies no thread.
-        let rows = stream::once(async move { begin() }).flatten();
-        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
+        Ok(self.rows(part))
     }
 
     fn metrics(&self) -> Option<MetricsSet> {

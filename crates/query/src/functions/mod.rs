@@ -35,7 +35,7 @@ pub(crate) fn register(state: &mut SessionState, session: &Arc<Session>, snapsho
 ///
 /// # Errors
 /// It is not the name of a project.
-fn project_of(session: &Session, name: &TableReference) -> Result<Name> {
+pub(crate) fn project_of(session: &Session, name: &TableReference) -> Result<Name> {
     let project = Name::new(name.schema().unwrap_or(&session.schema));
     project.map_err(|cause| Error::Invalid(cause.to_string()))
 }

@@ -51,12 +51,47 @@ async fn a_query_knows_what_was_defined_after_the_last_one() {
 async fn the_same_time_returns_the_same_rows() {
     let store = Store::open().await;
     store.push("flights", "weather", &[jfk(1.5)]).await;
-    let statement = "SELECT temp FROM weather";
-    let planned = store.engine.plan(query(statement)).await.expect("plans");
+    let statements = ["SELECT temp FROM weather", "SELECT temp FROM weather WHERE origin = 'JFK'"];
+    let mut times = Vec::new();
+    for statement in statements {
+        times.push(store.engine.plan(query(statement)).await.expect("plans").up_to);
+    }
     store.push("flights", "weather", &[jfk(9.0)]).await;
-    let again = Query { up_to: Some(planned.up_to), ..query(statement) };
-    assert_eq!(store.ask(again).await.expect("answers"), "temp\n1.5\n");
-    assert_eq!(store.sql(statement).await, "temp\n9.0\n");
+    for (statement, up_to) in statements.into_iter().zip(times) {
+        let again = Query { up_to: Some(up_to), ..query(statement) };
+        assert_eq!(store.ask(again).await.expect("answers"), "temp\n1.5\n");
+        assert_eq!(store.sql(statement).await, "temp\n9.0\n");
+    }
+}
+
+/// A condition in parentheses is always planned.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_by_their_key_are_the_same_with_and_without_a_plan() {
+    let store = Store::with_rows().await;
+    let price = |number: u32| json!({"number": number, "happened": "2024-01-01T00:00:00Z", "price": number});
+    store.push("hotels", "prices", &[price(1), price(2)]).await;
+    for (select, condition, rows) in [
+        ("* FROM weather", "origin = 'ATL'", 1),
+        ("* FROM weather", "origin = 'LGA'", 0),
+        ("* FROM weather", "origin = 'nowhere'", 0),
+        ("* FROM weather", "origin = 'JFK' AND wind = 8", 0),
+        ("* FROM weather", "origin = 'JFK' AND origin = 'ATL'", 0),
+        ("wind, TEMP, origin FROM flights.weather@v1", "origin = 'JFK'", 1),
+        ("__commit_time, temp, origin FROM weather__history", "origin = 'JFK'", 3),
+        ("* FROM weather__history", "origin = 'LGA'", 2),
+        ("price FROM hotels.prices", "number = 2", 1),
+        ("price FROM hotels.prices", "number = '2'", 1),
+    ] {
+        let direct = format!("SELECT {select} WHERE {condition}");
+        let planned = format!("SELECT {select} WHERE ({condition})");
+        let answer = store.sql(&direct).await;
+        assert_eq!(answer.lines().count(), 1 + rows, "{direct}");
+        assert_eq!(answer, store.sql(&planned).await, "{direct}");
+        let columns = store.engine.plan(query(&direct)).await.expect("plans").columns;
+        assert_eq!(columns, store.engine.plan(query(&planned)).await.expect("plans").columns, "{direct}");
+    }
+    let refusal = store.refusal("SELECT __deleted FROM weather WHERE origin = 'JFK'").await;
+    assert!(refusal.contains("__deleted"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,6 +107,7 @@ async fn a_caller_only_sees_what_it_may_read() {
     };
     for statement in [
         "SELECT count(*) FROM flights.weather",
+        "SELECT * FROM flights.weather WHERE origin = 'JFK'",
         "SELECT count(*) FROM flights.unknown",
         "SELECT count(*) FROM flights.weather__history",
         "SELECT count(*) FROM as_of('flights.weather', now())",

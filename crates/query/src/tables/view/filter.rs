@@ -145,6 +145,19 @@ impl<'v> RowFilter<'v> {
     }
 }
 
+/// The entity that some columns with their values name. `None` unless they are exactly the keys of the view, with their types.
+pub(super) fn entity_key(view: &ViewDefinition, values: &[(String, ScalarValue)]) -> Option<EntityKey> {
+    if values.len() != view.keys.len() {
+        return None;
+    }
+    let mut parts = Vec::with_capacity(values.len());
+    for key in &view.keys {
+        let (_, value) = values.iter().find(|(column, _)| column == key.name.as_str())?;
+        parts.push(key_value(key.key_type, value)?);
+    }
+    EntityKey::encode(&parts).ok()
+}
+
 /// A constant time.
 fn time(expression: &Expr) -> Option<TimestampUs> {
     match expression {
@@ -242,6 +255,23 @@ mod tests {
             col("flight").eq(col("origin")),
         ] {
             assert_eq!(wanted(&[origin.clone(), other]), (vec![true, false], None, everything));
+        }
+    }
+
+    #[test]
+    fn an_entity_has_one_value_for_each_key_and_no_other() {
+        let origin = ("origin".to_owned(), ScalarValue::from("JFK"));
+        let flight = ("flight".to_owned(), ScalarValue::Int64(Some(1)));
+        let key = entity_key(&view(), &[flight.clone(), origin.clone()]);
+        assert_eq!(key.expect("both keys").to_string(), "(JFK, 1)");
+        for others in [
+            vec![origin.clone()],
+            vec![origin.clone(), origin.clone()],
+            vec![origin.clone(), ("flight".to_owned(), ScalarValue::from("1"))],
+            vec![origin.clone(), ("flight".to_owned(), ScalarValue::Int64(None))],
+            vec![origin, flight.clone(), flight],
+        ] {
+            assert!(entity_key(&view(), &others).is_none(), "{others:?}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! One statement: from its text to its rows.
+//! Statements that the query engine plans.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan},
     physical_plan::execute_stream,
 };
-use lineate_node::sql::{PlannedQuery, Query};
+use lineate_node::sql::PlannedQuery;
 use lineate_types::limits;
 
 use crate::{
@@ -18,13 +18,13 @@ use crate::{
     catalog::Schemas,
     functions::{self, Snapshots},
     plan_checks,
-    session::{Present, ServedNode, Session},
-    statement::{self, Parsed},
+    session::Session,
+    statement::Parsed,
     tables::ViewTable,
 };
 
 /// A statement that is planned for one session.
-pub(crate) struct Prepared {
+pub(crate) struct Planned {
     session: Arc<Session>,
     state: SessionState,
     plan: LogicalPlan,
@@ -32,20 +32,13 @@ pub(crate) struct Prepared {
     parameters: usize,
 }
 
-impl Prepared {
+impl Planned {
     /// Plans a statement, starting from a state without tables.
     ///
     /// # Errors
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
-    pub(crate) async fn new(
-        served: ServedNode,
-        present: Present,
-        mut state: SessionState,
-        query: Query,
-    ) -> Result<Self> {
-        let Parsed { statement, parameters } = statement::parse(&query.statement)?;
-        let session = Session::begin(&served, present, &query, statement::lists_tables(&statement)?).await?;
-        let session = Arc::new(session);
+    pub(super) async fn new(session: Arc<Session>, mut state: SessionState, parsed: Parsed) -> Result<Self> {
+        let Parsed { statement, parameters } = parsed;
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas::new(session.clone())));
         let snapshots = Snapshots::find(&session, &statement).await?;
@@ -60,7 +53,7 @@ impl Prepared {
     ///
     /// # Errors
     /// The statement has an error that is only found when it is optimized.
-    pub(crate) async fn describe(self) -> Result<PlannedQuery> {
+    pub(super) async fn describe(self) -> Result<PlannedQuery> {
         let (parameters, up_to) = (self.parameter_types()?, self.session.up_to);
         let columns = match self.session.parameters.is_empty() && self.parameters > 0 {
             true => self.plan.schema().inner().clone(),
@@ -76,7 +69,7 @@ impl Prepared {
     ///
     /// # Errors
     /// Values for parameters are missing, or the disk cannot be examined.
-    pub(crate) async fn start(self) -> Result<SendableRecordBatchStream> {
+    pub(super) async fn start(self) -> Result<SendableRecordBatchStream> {
         let served = self.session.served.clone();
         let (mut state, plan) = self.with_values()?;
         if only_selects(&plan)? {
