@@ -29,7 +29,7 @@ const STEP_ROWS: u64 = 1024 * 1024;
 const STEP_GROWTH: u64 = 8;
 /// Rows of some keys that are sorted while the rows in memory are locked.
 const LOCKED_ROWS: usize = 16_384;
-/// Segments with fewer rows are always merged with the others. That takes little time, and keeps small results in the order of keys.
+/// If all runs together have fewer rows, they are always merged. That takes little time, and keeps small results in the order of keys.
 const UNMERGED_ROWS: u64 = 16_384;
 
 /// Which rows of a view to read.
@@ -309,9 +309,7 @@ impl ViewRows {
         let mut merged: Vec<&dyn RowSource> = Vec::new();
         for (place, run) in self.runs.iter().enumerate() {
             match self.segments.get(place) {
-                Some(segment)
-                    if segment.info().rows >= UNMERGED_ROWS && self.wants_all_of(segment.info()) =>
-                {
+                Some(segment) if self.rows >= UNMERGED_ROWS && self.wants_all_of(segment.info()) => {
                     let rows = share_of(segment.info(), &buckets);
                     segment.read_rows(rows, &columns.stored, batch_rows, &mut take)?;
                 }

@@ -34,7 +34,7 @@ async fn conditions_choose_the_same_rows_whether_or_not_segments_apply_them() {
     assert!(plan.contains("1 key, from 2024-01-01T00:00:00.000001Z"), "{plan}");
 }
 
-/// Large segments are read without their keys if all of their rows are wanted, and by several threads.
+/// The segments of a large history are read without their keys if all of their rows are wanted, and by several threads.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_row_of_a_large_history_is_read_once() {
     const ROWS: u32 = 140_000;
@@ -59,6 +59,20 @@ async fn each_row_of_a_large_history_is_read_once() {
         assert_eq!(store.sql(&counts).await, format!("a,b\n{expected},{with_wind}\n"), "{rows}");
     }
     assert_eq!(store.sql("SELECT count(*) AS a FROM weather__history").await, format!("a\n{}\n", ROWS + 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_segments_of_a_large_history_are_not_merged() {
+    let store = Store::open().await;
+    for hour in 0..2 {
+        let line = |origin: u32| format!("{}\n", weather(&origin.to_string(), hour, 0.0));
+        store.load(&(0..10_000).map(line).collect::<String>()).await;
+    }
+    let count = "SELECT count(*) AS a FROM weather__history";
+    assert_eq!(store.sql(count).await, "a\n20000\n");
+    // A merge would read the pages of the times.
+    let plan = store.sql(&format!("EXPLAIN ANALYZE {count}")).await;
+    assert!(plan.contains("pages_read=0"), "{plan}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
