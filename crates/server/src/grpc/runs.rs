@@ -117,6 +117,10 @@ fn list(app: &App, request: &ListRunsRequest) -> Result<RunListing> {
 
 /// A run at one of its events.
 async fn shown(app: &App, record: Hash) -> Result<Run> {
+    // Handing a small run to a blocking thread costs more than reading it.
+    if let Some(run) = message_from_memory(app, record)? {
+        return Ok(run);
+    }
     let app = app.clone();
     let missing = move || Error::Stopped(format!("run {record} is missing after it was recorded"));
     blocking(move || message(&app, record)?.ok_or_else(missing)).await
@@ -137,6 +141,20 @@ fn message(app: &App, at: Hash) -> Result<Option<Run>> {
     run.environment = facts.environment.map(shown).unwrap_or_default();
     run.parameters = facts.parameters.iter().map(|(name, value)| (name.clone(), shown(*value))).collect();
     Ok(Some(run))
+}
+
+/// Like [`message`], for async tasks. Returns `None` if the run has texts, is large, or is in a ledger file.
+fn message_from_memory(app: &App, at: Hash) -> Result<Option<Run>> {
+    let meta = app.node().meta().read();
+    if !meta.is_small_run(at) {
+        return Ok(None);
+    }
+    match meta.run_facts(at)? {
+        Some(facts) if facts.code.is_none() && facts.environment.is_none() && facts.parameters.is_empty() => {
+            described(&meta, at, &facts)
+        }
+        _ => Ok(None),
+    }
 }
 
 /// All of a run but its texts.

@@ -111,6 +111,11 @@ impl Records {
         }
     }
 
+    /// The size of a record. `None` if reading it needs a file.
+    pub(super) fn bytes_in_memory(&self, seq: u64) -> Option<usize> {
+        self.in_memory(seq).filter(|_| seq >= self.filed()).map(<[u8]>::len)
+    }
+
     fn in_memory(&self, seq: u64) -> Option<&[u8]> {
         let after = self.pieces.partition_point(|piece| piece.first <= seq);
         let piece = self.pieces.get(after.checked_sub(1)?)?;

@@ -16,6 +16,11 @@ use crate::{
     command::{LinkDraft, Reply, RunEventDraft, StartRun},
 };
 
+/// The limits of a [small run](Meta::is_small_run): its records, and for each of them its size and the records that refer to it.
+const SMALL_RUN_RECORDS: usize = 8;
+const SMALL_RECORD_BYTES: usize = 1_024;
+const SMALL_RECORD_USERS: usize = 16;
+
 /// Everything that the ledger has about a run, up to one of its events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunFacts {
@@ -244,6 +249,18 @@ impl Meta {
             facts.metrics.extend(event.metrics);
         }
         Ok(Some(facts))
+    }
+
+    /// Whether a run, up to one of its events, has so few records, inputs and outputs that an async task may read it. None of its records
+    /// is in a file.
+    pub fn is_small_run(&self, last: Hash) -> bool {
+        let is_small = |id: Hash| {
+            let bytes =
+                self.ledger.entry(&id).and_then(|entry| self.ledger.records.bytes_in_memory(entry.seq));
+            let mut users = self.ledger.graph().edges(id, Direction::Down, At::Newest);
+            bytes.is_some_and(|bytes| bytes <= SMALL_RECORD_BYTES) && users.nth(SMALL_RECORD_USERS).is_none()
+        };
+        self.back_from(last).enumerate().all(|(place, id)| place < SMALL_RUN_RECORDS && is_small(id))
     }
 
     /// Returns a run and its events, newest first. `last` is the last event to include, or the run itself.

@@ -111,6 +111,16 @@ fn nothing_changes_when_records_move_to_files() {
 }
 
 #[test]
+fn a_run_in_a_file_is_not_small() {
+    let mut host = host();
+    let run = host.store.meta.ledger().run_of_uuid(&[1; 16]).expect("is there");
+    let last = host.store.meta.ledger().last_of_run(&run).expect("is a run");
+    assert!(host.store.meta.is_small_run(last));
+    while write_file(&mut host) {}
+    assert!(!host.store.meta.is_small_run(last));
+}
+
+#[test]
 fn all_nodes_write_the_same_files() {
     let (mut early, mut late) = (Host::new(), host());
     early.load(1, &[1, 2], false);

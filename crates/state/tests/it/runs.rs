@@ -35,6 +35,27 @@ pub(crate) fn recorded(reply: Reply) -> Hash {
 }
 
 #[test]
+fn a_run_with_many_events_parameters_or_users_is_not_small() {
+    let mut host = Host::new();
+    let run = recorded(host.apply(Command::StartRun(start("train", 1))));
+    for records in 2..=9 {
+        let event = RunEventDraft { code: Some(hash(records)), ..RunEventDraft::of(run) };
+        let event = recorded(host.apply(Command::RecordRunEvent(event)));
+        assert_eq!(host.store.meta.is_small_run(event), records <= 8, "{records} records");
+    }
+
+    let parameters = (0..40).map(|number| (format!("p{number}"), hash(number))).collect();
+    let wide = recorded(host.apply(Command::StartRun(StartRun { parameters, ..start("train", 2) })));
+    assert!(!host.store.meta.is_small_run(wide));
+
+    let parent = recorded(host.apply(Command::StartRun(start("pipeline", 3))));
+    for users in 1..=17 {
+        host.apply(Command::StartRun(StartRun { parent: Some(parent), ..start("step", 10 + users) }));
+        assert_eq!(host.store.meta.is_small_run(parent), users <= 16, "{users} users");
+    }
+}
+
+#[test]
 fn the_start_of_a_stub_becomes_an_event() {
     let mut host = Host::new();
     let stub = recorded(host.apply(Command::StartRun(start("pipeline", 1))));
