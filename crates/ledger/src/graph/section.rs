@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    hint::select_unpredictable,
     ops::Range,
 };
 
@@ -95,6 +96,7 @@ impl Graph {
         for section in sections {
             graph.append_section(section?.as_ref(), &mut known)?;
         }
+        graph.link_users();
         // Building the indexes in one step is much faster than inserting one item after the other.
         let mut ids: Vec<Prefixed> = Vec::with_capacity(graph.nodes.len());
         ids.extend((0..).zip(graph.nodes.iter_from(0)).map(|(slot, node)| Prefixed::new(&node.id, slot)));
@@ -102,6 +104,19 @@ impl Graph {
         let uuids: Vec<([u8; 16], Slot)> = graph.runs.iter().map(|(slot, uuid)| (*uuid, *slot)).collect();
         graph.by_uuid = uuids.into();
         Ok(graph)
+    }
+
+    /// Builds the lists of edges from later nodes, which must all be empty.
+    ///
+    /// An edge can lead to any earlier node, so many miss the processor's cache. In this loop, unlike in [`Graph::connect`], nothing
+    /// branches on what it reads there, so the misses overlap.
+    fn link_users(&mut self) {
+        for index in (0..self.edges.len() as u32).rev() {
+            let Some(edge) = self.edges.get_mut(index as usize) else { continue };
+            let Some(input) = self.nodes.get_mut(edge.to as usize) else { continue };
+            edge.next_down = std::mem::replace(&mut input.first_down, index);
+            input.last_down = select_unpredictable(input.last_down == NONE, index, input.last_down);
+        }
     }
 
     fn append_section(&mut self, section: &[u8], known: &mut KnownTitles) -> Result<()> {
@@ -161,7 +176,7 @@ impl Graph {
         for _ in 0..input.number()? {
             let to = input.slot(self)?;
             let role = input.role()?;
-            self.connect(slot, role, to);
+            self.edges.push(StoredEdge { from: slot, to, next_down: NONE, role });
         }
         self.note_subject(slot);
         Ok(())
@@ -232,19 +247,23 @@ impl<'a> Input<'a> {
         self.array().map(u32::from_le_bytes)
     }
 
-    fn text(&mut self) -> Result<&'a str> {
+    fn text_bytes(&mut self) -> Result<&'a [u8]> {
         let length = self.number()? as usize;
         let (text, left) = self.0.split_at_checked(length).ok_or_else(|| malformed("it ends too early"))?;
         self.0 = left;
-        std::str::from_utf8(text).map_err(|_| malformed("a text is not UTF-8"))
+        Ok(text)
+    }
+
+    fn text(&mut self) -> Result<&'a str> {
+        std::str::from_utf8(self.text_bytes()?).map_err(|_| malformed("a text is not UTF-8"))
     }
 
     /// Reads a title without decoding it: a kind and two names.
     fn title_bytes(&mut self) -> Result<&'a [u8]> {
         let before = self.0;
         self.byte()?;
-        self.text()?;
-        self.text()?;
+        self.text_bytes()?;
+        self.text_bytes()?;
         Ok(before.get(..before.len() - self.0.len()).unwrap_or_default())
     }
 

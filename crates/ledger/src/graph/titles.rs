@@ -69,7 +69,13 @@ impl Titles {
         }
         if let Some(versions) = self.versions.get_mut(number as usize) {
             let node = (version, slot);
-            versions.insert(versions.partition_point(|known| *known < node), node);
+            // Nearly all nodes have the newest version. A search would miss the processor's cache several times.
+            match versions.last() {
+                Some(last) if *last > node => {
+                    versions.insert(versions.partition_point(|known| *known < node), node);
+                }
+                _ => versions.push(node),
+            }
         }
     }
 

@@ -6,7 +6,12 @@
 //!
 //! Deliberately absent: when files are written. The thread that stores the state does that (`lineate-node`).
 
-use std::{io::Write, ops::Range, sync::Arc};
+use std::{
+    io::Write,
+    ops::Range,
+    sync::{Arc, mpsc},
+    thread,
+};
 
 use bytes::Bytes;
 use lineate_ledger::{
@@ -29,6 +34,9 @@ const STEP: u64 = 4_096;
 /// The size of the end of a record.
 const END_BYTES: u64 = 8;
 const HASH_BYTES: usize = 32;
+
+/// The index of a file: the sections of the graph, and the nodes of the Merkle tree.
+type Index = (Vec<Bytes>, Vec<TreeHash>);
 
 /// A ledger file, as the state names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -73,9 +81,9 @@ impl LedgerFile {
         Ok(self.read(file, records_at + start, end - start)?.to_vec())
     }
 
-    /// Reads the index: the sections of the graph, and the nodes of the Merkle tree.
-    fn read_index(&self, file: &dyn BlobFile) -> StorageResult<(Vec<Bytes>, Vec<TreeHash>)> {
-        let index = self.read(file, 0, self.index_bytes)?;
+    /// Reads the index, and checks its hash.
+    fn read_index(&self, blobs: &dyn BlobStore) -> StorageResult<Index> {
+        let index = self.read(blobs.open(&self.blob)?.as_ref(), 0, self.index_bytes)?;
         if Hash::of(&index) != self.index {
             return Err(self.damaged("its index has another hash"));
         }
@@ -234,12 +242,30 @@ impl LedgerState {
         self.records.add_file(new.file, blobs)
     }
 
-    /// Restores the entries that are in files.
-    pub(super) fn restore_files(&mut self, files: Vec<LedgerFile>, blobs: &Arc<dyn BlobStore>) -> Result<()> {
+    /// Restores the entries that are in files. A second thread reads and hashes the next index meanwhile.
+    pub(super) fn restore_files(&mut self, files: &[LedgerFile], blobs: &Arc<dyn BlobStore>) -> Result<()> {
+        let read = |file: &LedgerFile| file.read_index(blobs.as_ref());
+        thread::scope(|scope| {
+            // The reader ends when the receiver is dropped.
+            let (sender, receiver) = mpsc::sync_channel::<StorageResult<Index>>(0);
+            let read_ahead = move || files.iter().all(|file| sender.send(read(file)).is_ok());
+            // If there is no thread, the sender is dropped, and the files are read here.
+            let _reader =
+                thread::Builder::new().name("ledger-files".to_owned()).spawn_scoped(scope, read_ahead);
+            let indexes =
+                files.iter().map(move |file| (*file, receiver.recv().unwrap_or_else(|_| read(file))));
+            self.restore_indexes(indexes, blobs)
+        })
+    }
+
+    fn restore_indexes(
+        &mut self,
+        indexes: impl Iterator<Item = (LedgerFile, StorageResult<Index>)>,
+        blobs: &Arc<dyn BlobStore>,
+    ) -> Result<()> {
         let (mut records, mut upper) = (Records::default(), UpperNodes::default());
-        let indexes = files.into_iter().map(|file| -> Result<Vec<Bytes>> {
-            let opened = blobs.open(&file.blob).and_then(|opened| file.read_index(opened.as_ref()));
-            let (sections, hashes) = opened.map_err(|error| file.unusable(error))?;
+        let indexes = indexes.map(|(file, index)| -> Result<Vec<Bytes>> {
+            let (sections, hashes) = index.map_err(|error| file.unusable(error))?;
             upper.append_subtree(file.level, &hashes)?;
             records.add_file(file, blobs.clone())?;
             Ok(sections)

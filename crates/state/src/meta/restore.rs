@@ -110,7 +110,7 @@ impl Meta {
         let ledger = &mut self.ledger;
         let texts = thread::scope(|scope| -> Result<Texts> {
             let spawned = thread::Builder::new().name("texts".to_owned()).spawn_scoped(scope, restore_texts);
-            ledger.restore_files(files, blobs)?;
+            ledger.restore_files(&files, blobs)?;
             match spawned {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
                 Err(_) => restore_texts(),
