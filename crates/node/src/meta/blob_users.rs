@@ -61,11 +61,11 @@ fn bringing(replica: &Replica, sealed: &SealedRun) -> Vec<Hash> {
     loads.map(|load| load.record).chain(seals).collect()
 }
 
-/// The records of the training sets and models that contain a blob.
+/// The records of the training sets and models that contain a blob, or those in a ledger file.
 fn keeping(replica: &Replica, blob: &Hash) -> (&'static str, Vec<Hash>) {
     let meta = replica.meta();
-    if meta.ledger().files().any(|file| file.blob == *blob) {
-        return ("ledger file", Vec::new());
+    if let Some(records) = meta.ledger().records_in_file(blob) {
+        return ("ledger file", records);
     }
     let datasets = meta.datasets().filter(|dataset| dataset.files().any(|file| file == *blob));
     let datasets: Vec<Hash> = datasets.map(|dataset| dataset.record).collect();

@@ -1,13 +1,17 @@
 //! Old ledger entries and commitments to sealed texts in files of a real store. `crates/state` tests the files themselves.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-use lineate_node::{OpenedText, api::RunRequest};
+use lineate_node::{Node, OpenedText, api::RunRequest};
 use lineate_state::meta::SpillWriter;
 use lineate_types::{ErrorKind, HasKind, Hash, NodeRef, limits};
 
 use crate::{
     scrub::hashed,
+    sealed_texts::model,
     sessions::bare_run,
     store::{eventually, open, open_with, tester},
     verify::{damage, faults, tagged, write},
@@ -19,17 +23,11 @@ const TAGS: u64 = 22_000;
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_in_a_ledger_file_is_named_until_the_file_is_back() {
     let directory = tempfile::tempdir().expect("a directory");
-    let path = directory.path();
-    let node = open_with(path, 0, limits::LOG_BYTES).await.expect("opens");
-    for view in ["a", "b", "c"] {
-        node.apply(&tester(), &tagged(view, TAGS), false).await.expect("applies");
-    }
-    // This stores the state, and with it the file.
-    hashed(&node).await;
-    let files: Vec<Hash> = node.meta().read().ledger().files().map(|file| file.blob).collect();
-    let [file] = files[..] else { unreachable!("one file") };
-    let hex = file.to_hex();
-    let stored = path.join("blobs").join(&hex[..2]).join(&hex);
+    let (path, other_path) = (directory.path().join("store"), directory.path().join("other"));
+    let (other, other_file) = store_with_file(&other_path).await;
+    other.shutdown().await.expect("stops");
+    let (node, file) = store_with_file(&path).await;
+    let stored = path_of(&path, file);
     assert_eq!(faults(&node).await, []);
 
     let intact = fs::read(&stored).expect("reads");
@@ -41,22 +39,21 @@ async fn damage_in_a_ledger_file_is_named_until_the_file_is_back() {
     assert!(found[0].subject.ends_with(" records"), "{}", found[0]);
     assert_eq!(found[1].subject, format!("ledger file {file}"));
     write(&stored, before);
-    // The index is at its start. The node has read it, but the next start needs it.
-    let mut flipped = intact.clone();
-    flipped[100] ^= 1;
-    let reordered = [&intact[bytes / 2..], &intact[..bytes / 2]].concat();
+
+    // The index is at its start. The node has read it, but the next start needs it. A file never changes, so it has no older copy.
     let ways = [
-        ("flipped", flipped),
+        ("flipped", flipped(&intact, 100)),
         ("cut", intact[..100].to_vec()),
         ("empty", Vec::new()),
-        ("reordered", reordered),
+        ("reordered", [&intact[bytes / 2..], &intact[..bytes / 2]].concat()),
+        ("of another ledger", fs::read(path_of(&other_path, other_file)).expect("reads")),
     ];
-    for (way, content) in &ways[..2] {
+    for (way, content) in &ways {
         fs::write(&stored, content).expect("writes");
-        let found = faults(&node).await;
-        let last = found.last().expect("a fault");
-        assert_eq!((last.kind, &last.subject), (ErrorKind::Corrupt, &format!("ledger file {file}")), "{way}");
+        assert_named(&node, file, way).await;
     }
+    fs::remove_file(&stored).expect("removes");
+    assert_named(&node, file, "deleted").await;
     fs::write(&stored, &intact).expect("writes");
     assert_eq!(faults(&node).await, []);
     let root = node.meta().read().ledger().tree().root();
@@ -65,12 +62,27 @@ async fn damage_in_a_ledger_file_is_named_until_the_file_is_back() {
 
     for (way, content) in &ways {
         fs::write(&stored, content).expect("writes");
-        assert_refused(path, file, way).await;
+        assert_refused(&path, file, way).await;
     }
     fs::remove_file(&stored).expect("removes");
-    assert_refused(path, file, "deleted").await;
+    assert_refused(&path, file, "deleted").await;
+
+    // A start does not read the last records, so only `verify` finds their damage.
+    let mut reordered = intact.clone();
+    reordered[bytes - 1_000..].rotate_left(500);
+    let ways = [
+        ("last record flipped", flipped(&intact, bytes - 1)),
+        ("last record cut", intact[..bytes - 1].to_vec()),
+        ("last records reordered", reordered),
+    ];
+    for (way, content) in &ways {
+        fs::write(&stored, content).expect("writes");
+        let node = open_with(&path, 0, limits::LOG_BYTES).await.expect("opens");
+        assert_named(&node, file, way).await;
+        node.shutdown().await.expect("stops");
+    }
     fs::write(&stored, &intact).expect("writes");
-    let node = open_with(path, 0, limits::LOG_BYTES).await.expect("opens");
+    let node = open_with(&path, 0, limits::LOG_BYTES).await.expect("opens");
     assert_eq!(node.meta().read().ledger().tree().root(), root);
     node.shutdown().await.expect("stops");
 }
@@ -98,6 +110,40 @@ async fn storing_the_state_spills_commitments_and_texts_stay_erasable() {
     assert_eq!(node.open_text(code).expect("opens"), OpenedText::Erased);
     assert_eq!(node.meta().read().texts().blob_of(&code.0).expect("is read"), None);
     node.shutdown().await.expect("stops");
+}
+
+/// Makes a store with one ledger file, which has the record of a model. Returns the name of the file, too.
+async fn store_with_file(path: &Path) -> (Node, Hash) {
+    let node = open_with(path, 0, limits::LOG_BYTES).await.expect("opens");
+    node.apply(&tester(), &tagged("a", TAGS), false).await.expect("applies");
+    node.register_model(&tester(), model("m", "text", "0.5")).await.expect("registers");
+    for view in ["b", "c"] {
+        node.apply(&tester(), &tagged(view, TAGS), false).await.expect("applies");
+    }
+    // This stores the state, and with it the file.
+    hashed(&node).await;
+    let files: Vec<Hash> = node.meta().read().ledger().files().map(|file| file.blob).collect();
+    let [file] = files[..] else { unreachable!("one file") };
+    (node, file)
+}
+
+fn path_of(store: &Path, file: Hash) -> PathBuf {
+    let hex = file.to_hex();
+    store.join("blobs").join(&hex[..2]).join(&hex)
+}
+
+fn flipped(content: &[u8], at: usize) -> Vec<u8> {
+    let mut flipped = content.to_vec();
+    flipped[at] ^= 1;
+    flipped
+}
+
+/// Checks that `verify` names a ledger file, and the model in it.
+async fn assert_named(node: &Node, file: Hash, way: &str) {
+    let found = faults(node).await;
+    let last = found.last().expect(way);
+    assert_eq!((last.kind, &last.subject), (ErrorKind::Corrupt, &format!("ledger file {file}")), "{way}");
+    assert_eq!(last.needed_by, ["model:p/m@v1"], "{way}");
 }
 
 /// Checks that a store does not open, names its ledger file, and says what to do.

@@ -98,7 +98,7 @@ async fn push_in(node: &Node, principal: &Principal, session: (SessionId, u32)) 
 }
 
 /// A model with two texts. It is rejected if `metric` is not a number.
-fn model(name: &str, texts: &str, metric: &str) -> ModelRequest {
+pub(crate) fn model(name: &str, texts: &str, metric: &str) -> ModelRequest {
     ModelRequest {
         project: None,
         name: name.parse().expect("a name"),

@@ -234,6 +234,12 @@ impl LedgerState {
         self.records.files()
     }
 
+    /// Returns the ids of the records in a file. `None` if the blob is not a ledger file.
+    pub fn records_in_file(&self, blob: &Hash) -> Option<Vec<Hash>> {
+        let entries = self.records.in_file(blob)?.filter_map(|seq| self.entry_at(seq));
+        Some(entries.map(|entry| entry.record).collect())
+    }
+
     /// Reads records from a file from now on, and removes them from memory.
     ///
     /// # Errors

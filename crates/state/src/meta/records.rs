@@ -8,6 +8,7 @@ use lineate_storage::{
     Result as StorageResult,
     blob::{BlobFile, BlobStore},
 };
+use lineate_types::Hash;
 
 /// The number of records in a piece of memory.
 const PIECE: u64 = 4_096;
@@ -50,6 +51,12 @@ impl Records {
     /// The files, in order.
     pub(super) fn files(&self) -> impl Iterator<Item = &LedgerFile> {
         self.files.iter().map(|open| &open.file)
+    }
+
+    /// The sequence numbers of the records in a file. `None` if the blob is not a ledger file.
+    pub(super) fn in_file(&self, blob: &Hash) -> Option<Range<u64>> {
+        let open = self.files.iter().find(|open| open.file.blob == *blob)?;
+        Some(open.first..open.first + open.file.entries())
     }
 
     /// Adds the next record.
