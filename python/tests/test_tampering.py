@@ -339,14 +339,57 @@ def test_a_file_under_a_running_server(copies, file, tmp_path):
         assert copies.verify() == "" and copies.continues()
 
 
-def test_every_file_of_a_backup(copies):
+@pytest.fixture(scope="module")
+def backups(copies) -> Path:
+    """A directory with two backups of the store, from different seconds. `other-backups` beside it has one of another store."""
     store = copies.restored()
-    backups = copies.directory / "backups"
-    store.json("backup", "backups")
-    for number, path in enumerate(sorted(path for path in backups.rglob("*") if path.is_file() and path.name != "LOCK")):
-        content = path.read_bytes()
-        (flip, cut, delete, reorder)[number % 4](path)
-        assert store.run("backup", "verify", "backups").code == 1, path
-        path.touch()
-        write(path, content)
-    assert store.json("backup", "verify", "backups")["problems"] == []
+    another = copied(copies.directory / "other", copies.directory / "another")
+    Lineate(copies.directory, ("--data-dir", another.name)).json("backup", "other-backups")
+    first = store.json("backup", "backups")["backup"]
+    # Backups of the same second have the name of the first one, and a number.
+    while True:
+        store.json("model", "register", "later", "--dataset", "first")
+        name = store.json("backup", "backups")["backup"]
+        if not name.startswith(first):
+            return copies.directory / "backups"
+        (copies.directory / "backups/backups" / name).unlink()
+
+
+def check_backups(backups: Path, path: Path, tamper: Callable[[Path], None]) -> None:
+    """Checks that `backup verify` names a file while it is tampered with."""
+    with tampered(path, tamper, backups.with_name("kept")):
+        run = Lineate(backups.parent).run("backup", "verify", backups.name)
+    is_gone = path.name == "STORE" and tamper is delete
+    assert run.code == 1 and ("no backups" if is_gone else path.name) in run.stdout + run.stderr, (path, tamper, run)
+
+
+def replacing(source: Path) -> Callable[[Path], None]:
+    return lambda path: write(path, source.read_bytes())
+
+
+def test_every_blob_of_a_backup(backups):
+    """Each blob is damaged, and each way is tried."""
+    listed = "".join(manifest.read_text() for manifest in (backups / "backups").iterdir())
+    paths = sorted(path for path in (backups / "blobs").glob("*/*") if path.name in listed)
+    assert len(paths) > 2 * len(TAMPERING)
+    for number, path in enumerate(paths):
+        ways = (*TAMPERING, replacing(paths[number - 1]))
+        check_backups(backups, path, ways[number % len(ways)])
+    assert Lineate(backups.parent).json("backup", "verify", backups.name)["problems"] == []
+
+
+def test_the_manifests_of_backups(backups):
+    """One that is deleted looks like a backup that was never finished."""
+    older, last = sorted((backups / "backups").iterdir())
+    (foreign,) = (backups.parent / "other-backups/backups").iterdir()
+    for path, other in ((older, last), (last, older)):
+        for tamper in (flip, cut, empty, reorder, replacing(other), replacing(foreign)):
+            check_backups(backups, path, tamper)
+    with tampered(last, replacing(older), backups.with_name("kept")):
+        program = Lineate(backups.parent, ("--data-dir", "new"))
+        assert last.name in program.refused("restore", backups.name, "--no-later-erasures", kind="corrupt")
+
+
+def test_the_file_that_says_whose_backups_they_are(backups):
+    for tamper in (*TAMPERING, replacing(backups.parent / "other-backups/STORE")):
+        check_backups(backups, backups / "STORE", tamper)

@@ -144,7 +144,7 @@ impl BackupDirectory {
     /// # Errors
     /// It has no backups, or cannot be read.
     pub fn list(path: &Path) -> Result<Vec<Found>> {
-        expect_store(path)?;
+        let store_id = expect_store(path)?;
         let mut found = Vec::new();
         for path in children(&path.join(BACKUPS))? {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -155,6 +155,7 @@ impl BackupDirectory {
                 _ => StorageError::io("read", &path, source).into(),
             });
             let manifest = read.and_then(|text| Manifest::decode(&format!("backup {name}"), &text));
+            let manifest = manifest.and_then(|manifest| check_place(manifest, &name, store_id));
             found.push(Found { name, manifest });
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));
@@ -243,6 +244,23 @@ fn name_of(time: TimestampUs) -> String {
     let mut name: String = seconds.chars().filter(char::is_ascii_alphanumeric).collect();
     name.push('Z');
     name
+}
+
+/// Checks that an intact manifest is where it was written. An older one in the place of the last would hide later erasures.
+fn check_place(manifest: Manifest, name: &str, store_id: Uuid) -> Result<Manifest> {
+    if manifest.store_id != store_id {
+        return Err(Error::Corrupt(format!(
+            "backup {name} is of store {}, but the file `{STORE}` names {store_id}; one of them was changed or replaced",
+            manifest.store_id
+        )));
+    }
+    let expected = name_of(manifest.until);
+    if !name.starts_with(&expected) {
+        return Err(Error::Corrupt(format!(
+            "backup {name} was renamed or replaced: it has the manifest of {expected}"
+        )));
+    }
+    Ok(manifest)
 }
 
 /// Locks a directory for changes, or only against changes by others.
@@ -360,6 +378,28 @@ mod tests {
         }
         assert!(matches!(BackupDirectory::open_to_prune(&path), Err(Error::InUse { .. })));
         BackupDirectory::open_to_read(&path).expect("others can read");
+    }
+
+    #[test]
+    fn a_manifest_of_another_time_or_store_is_damage() {
+        let place = tempfile::tempdir().expect("a directory");
+        let path = place.path();
+        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        let [older, last] = [1_000_000, 2_000_000].map(|until| add(&directory, until, &["shared"]));
+        drop(directory);
+        let damaged = || -> Vec<String> {
+            let problems = crate::verify(path, drop).expect("checks").problems;
+            problems.into_iter().flat_map(|problem| problem.backups).collect()
+        };
+        assert!(damaged().is_empty());
+
+        fs::copy(path.join(BACKUPS).join(&older), path.join(BACKUPS).join(&last)).expect("copies");
+        assert_eq!(damaged(), [last.as_str()]);
+        let found = BackupDirectory::list(path).expect("lists");
+        BackupDirectory::check_last(path, &found).expect_err("later erasures are unknown");
+
+        fs::write(path.join(STORE), format!("{STORE_HEAD}{}\n", Uuid::from_u128(8))).expect("writes");
+        assert_eq!(damaged(), [older, last]);
     }
 
     #[test]
