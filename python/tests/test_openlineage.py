@@ -22,6 +22,7 @@ from openlineage.client.facet_v2 import (
     column_lineage_dataset,
     dataset_version_dataset,
     execution_parameters_run,
+    lifecycle_state_change_dataset,
     parent_run,
     processing_engine_run,
     source_code_location_job,
@@ -160,6 +161,21 @@ def above(server, job: str, kind: str, *options: str) -> dict[str, str]:
     last = next(run["last_event"] for run in runs if run["job"] == job)
     nodes = server.client.json("trace", last, *options)["nodes"]
     return {node["id"]: node["title"] for node in nodes if node["kind"] == kind}
+
+
+def test_a_table_that_is_dropped_gets_no_version(served):
+    def changed(name: str, change: str) -> OutputDataset:
+        facet = lifecycle_state_change_dataset.LifecycleStateChangeDatasetFacet(
+            lifecycle_state_change_dataset.LifecycleStateChange(change)
+        )
+        return OutputDataset(DATABASE, name, facets={"lifecycleStateChange": facet})
+
+    run = str(uuid.uuid4())
+    declared = [changed("tidy.old", "DROP"), changed("tidy.again", "DROP"), "tidy.staging"]
+    written = ["tidy.old", changed("tidy.again", "CREATE"), changed("tidy.staging", "DROP"), "tidy.new"]
+    client(served).emit(event(RunState.START, "tidy", run, outputs=declared))
+    client(served).emit(event(RunState.COMPLETE, "tidy", run, outputs=written))
+    assert set(below(served, "tidy").values()) == {"tidy.again", "tidy.new"}
 
 
 def test_outputs_do_not_depend_on_the_order_of_events(served):

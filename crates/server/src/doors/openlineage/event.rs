@@ -116,6 +116,26 @@ struct InputField {
     namespace: String,
     name: String,
     field: String,
+    transformations: Option<Vec<Transformation>>,
+}
+
+#[derive(Deserialize)]
+struct Transformation {
+    r#type: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Lifecycle {
+    lifecycle_state_change: String,
+}
+
+impl InputField {
+    /// Whether the column is only used to join, filter, group or sort. Then no value is made from it.
+    fn is_indirect(&self) -> bool {
+        let uses = self.transformations.as_deref().unwrap_or_default();
+        !uses.is_empty() && uses.iter().all(|one| one.r#type.as_deref() == Some("INDIRECT"))
+    }
 }
 
 /// Whether a record can have the name of a column or parameter. Engines call a column without an alias by its whole expression.
@@ -215,18 +235,25 @@ impl Dataset<'_> {
         facet(&self.facets, "version").map(|DatasetVersion { dataset_version }| dataset_version)
     }
 
-    /// Which columns were made from which, by the namespace and name of the dataset that these belong to.
+    /// Whether the run drops it. `None` if the event does not say what happens to it.
+    pub(super) fn is_dropped(&self) -> Option<bool> {
+        let Lifecycle { lifecycle_state_change } = facet(&self.facets, "lifecycleStateChange")?;
+        Some(lifecycle_state_change == "DROP")
+    }
+
+    /// Which columns were made from which, by the namespace and name of the dataset that these belong to. A dataset whose columns are only
+    /// used indirectly is there without any.
     pub(super) fn derived_columns(&self) -> BTreeMap<(String, String), BTreeSet<ColumnLink>> {
         let mut derived: BTreeMap<_, BTreeSet<ColumnLink>> = BTreeMap::new();
         let facet: Option<ColumnLineage> = facet(&self.facets, "columnLineage");
         let columns = facet.into_iter().flat_map(|facet| facet.fields);
         for (column, DerivedColumn { input_fields }) in columns.filter(|(column, _)| fits(column)) {
-            for InputField { namespace, name, field } in input_fields {
-                if !fits(&field) {
-                    continue;
+            for input in input_fields.into_iter().filter(|input| fits(&input.field)) {
+                let is_indirect = input.is_indirect();
+                let links = derived.entry((input.namespace, input.name)).or_default();
+                if !is_indirect {
+                    links.insert(ColumnLink { column: column.clone(), source: input.field });
                 }
-                let link = ColumnLink { column: column.clone(), source: field };
-                derived.entry((namespace, name)).or_default().insert(link);
             }
         }
         derived
@@ -310,6 +337,22 @@ mod tests {
         let derived = event.outputs().first().expect("an output").derived_columns();
         let link = ColumnLink { column: "total".into(), source: "b".into() };
         assert_eq!(derived, BTreeMap::from([(("n".to_owned(), "in".to_owned()), BTreeSet::from([link]))]));
+    }
+
+    #[test]
+    fn a_column_that_only_joins_or_filters_is_no_source_of_values() {
+        let text = r#"{"namespace": "n", "name": "out", "facets": {"columnLineage": {"fields": {"total": {
+            "inputFields": [
+                {"namespace": "n", "name": "orders", "field": "day", "transformations": [{"type": "INDIRECT"}]},
+                {"namespace": "n", "name": "orders", "field": "amount",
+                    "transformations": [{"type": "INDIRECT"}, {"type": "DIRECT"}]},
+                {"namespace": "n", "name": "shops", "field": "id", "transformations": [{"type": "INDIRECT"}]}]}}}}}"#;
+        let output: Dataset<'_> = serde_json::from_str(text).expect("a dataset");
+        let of = |name: &str| ("n".to_owned(), name.to_owned());
+        let link = ColumnLink { column: "total".into(), source: "amount".into() };
+        let expected =
+            BTreeMap::from([(of("orders"), BTreeSet::from([link])), (of("shops"), BTreeSet::new())]);
+        assert_eq!(output.derived_columns(), expected);
     }
 
     #[test]

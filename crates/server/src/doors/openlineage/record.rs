@@ -178,9 +178,14 @@ impl Recorder<'_> {
         let written = event.outputs().iter().filter(|_| !event.is_start());
         let written = written.map(|dataset| (dataset, dataset.version()));
         let mut outputs: BTreeMap<(&str, &str), (&Dataset<'_>, Option<String>)> = BTreeMap::new();
+        let mut dropped: BTreeMap<(&str, &str), bool> = BTreeMap::new();
         for (dataset, version) in declared.chain(written) {
-            outputs.insert((dataset.namespace.as_str(), dataset.name.as_str()), (dataset, version));
+            let name = (dataset.namespace.as_str(), dataset.name.as_str());
+            dropped.extend(dataset.is_dropped().map(|is_dropped| (name, is_dropped)));
+            outputs.insert(name, (dataset, version));
         }
+        // Producers also list a dataset that the run drops as an output.
+        outputs.retain(|name, _| dropped.get(name) != Some(&true));
         let outputs: Vec<(&Dataset<'_>, Option<String>)> = outputs.into_values().collect();
         let mut derived = Vec::new();
         for some in outputs.chunks(AT_ONCE) {
