@@ -341,7 +341,7 @@ def test_a_file_under_a_running_server(copies, file, tmp_path):
 
 @pytest.fixture(scope="module")
 def backups(copies) -> Path:
-    """A directory with two backups of the store, from different seconds. `other-backups` beside it has one of another store."""
+    """Two backups of the store, from different seconds. `other-backups` beside them has one of another store."""
     store = copies.restored()
     another = copied(copies.directory / "other", copies.directory / "another")
     Lineate(copies.directory, ("--data-dir", another.name)).json("backup", "other-backups")

@@ -266,11 +266,11 @@ impl LedgerState {
 
     fn restore_indexes(
         &mut self,
-        indexes: impl Iterator<Item = (LedgerFile, StorageResult<Index>)>,
+        files: impl Iterator<Item = (LedgerFile, StorageResult<Index>)>,
         blobs: &Arc<dyn BlobStore>,
     ) -> Result<()> {
         let (mut records, mut upper) = (Records::default(), UpperNodes::default());
-        let indexes = indexes.map(|(file, index)| -> Result<Vec<Bytes>> {
+        let indexes = files.map(|(file, index)| -> Result<Vec<Bytes>> {
             let (sections, hashes) = index.map_err(|error| file.unusable(error))?;
             upper.append_subtree(file.level, &hashes)?;
             records.add_file(file, blobs.clone())?;

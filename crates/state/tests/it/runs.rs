@@ -44,7 +44,7 @@ fn a_run_with_many_events_parameters_or_users_is_not_small() {
         assert_eq!(host.store.meta.is_small_run(event), records <= 8, "{records} records");
     }
 
-    let parameters = (0..40).map(|number| (format!("p{number}"), hash(number))).collect();
+    let parameters = (0..40).map(|number| (format!("p{number}"), hash(100 + number))).collect();
     let wide = recorded(host.apply(Command::StartRun(StartRun { parameters, ..start("train", 2) })));
     assert!(!host.store.meta.is_small_run(wide));
 
