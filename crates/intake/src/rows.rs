@@ -15,7 +15,7 @@ use lineate_segment::{
     run::column_bytes,
     schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
-use lineate_types::{DataType, DurationUs, KeyType, Name, ViewDefinition, limits};
+use lineate_types::{DataType, KeyType, KnownAfter, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
     Error, Notices, Reading, Result,
@@ -35,7 +35,7 @@ pub struct Intake {
     reading: Arc<Reading>,
     naive_times_are_utc: bool,
     /// How long after its event time a row is known that has no created time.
-    known_after: Option<DurationUs>,
+    known_after: Option<KnownAfter>,
     notices: Notices,
 }
 
@@ -267,9 +267,12 @@ impl Intake {
         let (Some(events), Some(created)) = (times(self.schema.event_time()), times(position)) else {
             return;
         };
-        let follows = |event: i64| event.saturating_add(after.0);
-        let completed: TimestampMicrosecondArray =
-            events.iter().zip(created).map(|(event, created)| created.or(event.map(follows))).collect();
+        let follows = |event: i64| after.created_time(TimestampUs(event)).0;
+        let completed: TimestampMicrosecondArray = events
+            .iter()
+            .zip(created)
+            .map(|(event, created)| created.or_else(|| event.map(follows)))
+            .collect();
         if let Some(column) = columns.get_mut(position) {
             *column = Arc::new(completed.with_timezone("UTC"));
         }

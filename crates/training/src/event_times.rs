@@ -35,16 +35,15 @@ pub(crate) fn assumed_known(
         is_assumed && are_equal && have_times(rows, view) && told.insert(view.id)
     });
     let notice = |(view, found): (&ViewDefinition, &Found)| {
-        let period @ Period { name, length } = period(rows, view, found);
+        let Period { name, length } = period(rows, view, found);
         Notice {
             kind: NoticeKind::Empty,
             file: String::new(),
             column: String::new(),
             message: format!(
                 "labels have exactly the event time of their row of view {view}, which has no created time, so the row may have been \
-                 known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view{}",
-                ViewDefinition::after(&view.event_time, length),
-                period.caveat()
+                 known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view",
+                ViewDefinition::after(&view.event_time, length)
             ),
             rows: found.at_event_time,
         }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt};
 
 use minicbor::{Decode, Encode};
 
-use crate::{DataType, DurationUs, HistoryId, KeyType, Name, ViewId};
+use crate::{DataType, DurationUs, HistoryId, KeyType, KnownAfter, Name, ViewId};
 
 /// One join key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -147,13 +147,13 @@ impl ViewDefinition {
         }
     }
 
-    /// The source of a created time that is not in the data, but is a fixed delay after the event time: `date + 1d`.
-    pub fn after(event_time: &Name, known_after: DurationUs) -> String {
+    /// The source of a created time that is not in the data, but follows from the event time: `date + 1d`.
+    pub fn after(event_time: &Name, known_after: KnownAfter) -> String {
         format!("{event_time} + {known_after}")
     }
 
     /// How long after its event time a row without a created time is known. `None` if the definition does not say it (ADR 0065).
-    pub fn known_after(&self) -> Option<DurationUs> {
+    pub fn known_after(&self) -> Option<KnownAfter> {
         let source = self.source_of(self.created_time.as_ref()?)?;
         source.strip_prefix(self.event_time.as_str())?.strip_prefix(" + ")?.parse().ok()
     }

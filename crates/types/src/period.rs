@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 
 use jiff::{Timestamp, tz::Offset};
 
-use crate::{DurationUs, TimestampUs};
+use crate::{DurationUs, KnownAfter, TimestampUs};
 
 const DAY_US: i64 = 86_400_000_000;
 
@@ -14,8 +14,8 @@ const DAY_US: i64 = 86_400_000_000;
 pub struct Period {
     /// `day`, `week`, `month` or `year`.
     pub name: &'static str,
-    /// The length of the longest such period.
-    pub length: DurationUs,
+    /// The time from its beginning to its end.
+    pub length: KnownAfter,
 }
 
 impl Period {
@@ -23,18 +23,7 @@ impl Period {
     pub const DAY: Self = Self::of_days("day", 1);
 
     const fn of_days(name: &'static str, days: i64) -> Self {
-        Self { name, length: DurationUs(days * DAY_US) }
-    }
-
-    /// What it costs to add [`Self::length`] to event times, as the end of an advice to do so. Empty if all such periods are equally long.
-    pub fn caveat(self) -> String {
-        match self.name {
-            name @ ("month" | "year") => format!(
-                "; {name}s differ in length, so labels at the start of one can then get an older row; to be exact, make `created_time` a \
-                 column with the time at which each row became known"
-            ),
-            _ => String::new(),
-        }
+        Self { name, length: KnownAfter::Duration(DurationUs(days * DAY_US)) }
     }
 }
 
@@ -73,8 +62,8 @@ impl PeriodFinder {
             return None;
         }
         Some(match (self.is_within_month, self.is_within_year) {
-            (false, false) => Period::of_days("year", 366),
-            (false, true) => Period::of_days("month", 31),
+            (false, false) => Period { name: "year", length: KnownAfter::Months(12) },
+            (false, true) => Period { name: "month", length: KnownAfter::Months(1) },
             (true, _) if self.weekdays.is_power_of_two() => Period::of_days("week", 7),
             (true, _) => Period::DAY,
         })

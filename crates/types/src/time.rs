@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use jiff::{SignedDuration, Timestamp, civil::DateTime, fmt::temporal::Pieces};
+use jiff::{SignedDuration, Span, Timestamp, civil::DateTime, fmt::temporal::Pieces};
 use minicbor::{Decode, Encode};
 
 /// Microseconds since 1970-01-01T00:00:00Z. Printed as RFC 3339 with six digits and `Z`.
@@ -24,6 +24,13 @@ pub struct ParseTimeError {
     why: String,
 }
 
+impl ParseTimeError {
+    /// The same error, with more about what would be right.
+    pub(crate) fn with_advice(self, advice: &str) -> Self {
+        Self { why: format!("{}; {advice}", self.why), ..self }
+    }
+}
+
 impl TimestampUs {
     /// The earliest instant.
     pub const MIN: Self = Self(i64::MIN);
@@ -38,6 +45,15 @@ impl TimestampUs {
     /// This instant plus a duration, saturating.
     pub const fn saturating_add(self, duration: DurationUs) -> Self {
         Self(self.0.saturating_add(duration.0))
+    }
+
+    /// The same day and time of day some months later, in UTC. The last day of a month, and a day that the later month lacks, become its
+    /// last day. `None` if a year is beyond 9999.
+    pub(crate) fn checked_add_months(self, months: u16) -> Option<Self> {
+        let time = EPOCH.checked_add(SignedDuration::from_micros(self.0)).ok()?;
+        let same_day = time.checked_add(Span::new().try_months(months).ok()?).ok()?;
+        let later = if time.day() == time.days_in_month() { same_day.last_of_month() } else { same_day };
+        i64::try_from(later.duration_since(EPOCH).as_micros()).ok().map(Self)
     }
 }
 

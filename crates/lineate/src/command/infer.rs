@@ -11,7 +11,7 @@ use lineate_intake::{
     ForeignFile,
     infer::{InferProgress, Inferred, InferredColumn, Known, Role, infer, stem},
 };
-use lineate_types::{DataType, DurationUs, Name, Period, ViewDefinition};
+use lineate_types::{DataType, DurationUs, Name, ViewDefinition};
 use serde_json::{Value, json};
 
 use super::Outcome;
@@ -78,12 +78,11 @@ pub(crate) async fn run(
     let definition = Definition { project, view, inferred, files: names };
     output.report(&definition)?;
     if let Some((period, created_time)) = definition.known_late() {
-        let caveat = definition.inferred.period.map(Period::caveat).unwrap_or_default();
         // Also warn, because the comments are not seen if the output is piped.
         failure::warn(
             &format!(
                 "each event time begins a {period}: if a row has values of the whole {period}, such as its total, they are known at \
-                 its end; add `created_time: {created_time}` to the view, or training sets get them too early{caveat}"
+                 its end; add `created_time: {created_time}` to the view, or training sets get them too early"
             ),
             output.format(),
         );

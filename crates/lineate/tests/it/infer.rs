@@ -276,19 +276,28 @@ fn infer_and_a_training_set_suggest_the_same_created_time() {
     let place = Place::new();
     let rows: String = (1..=12).map(|month| format!("s,2024-{month:02}-01,{month}\n")).collect();
     place.write("rain.csv", &format!("station,date,total\n{rows}"));
-    let advice = "add `created_time: date + 31d`";
+    let advice = "add `created_time: date + 1mo`";
     let found = run_in(place.path(), &["infer", "rain.csv"], "");
-    let caveat = "months differ in length, so labels at the start of one can then get an older row";
-    assert!(found.stderr.contains(advice) && found.stderr.contains(caveat), "{}", found.stderr);
-    place.write("rain.yaml", &found.text());
+    assert!(found.stderr.contains(advice), "{}", found.stderr);
+    let found = found.text();
+    place.write("rain.yaml", &found);
     place.json("apply rain.yaml");
     place.json("ingest rain rain.csv");
     let made = place.json("dataset create d --spine rain.csv --service rain_model --time date");
     let notices = made["notices"].to_string();
     assert!(notices.contains("a whole month") && notices.contains(advice), "{notices}");
-    let line = "dataset create e --spine rain.csv --service rain_model --time date";
-    let text = place.embedded(&line.split(' ').collect::<Vec<_>>()).text();
-    assert!(text.contains(caveat), "{text}");
+
+    // With the advice, the first day of each month gets the row of the month before, however long that was.
+    place.write("rain.yaml", &found.replace("# created_time:", "created_time:"));
+    place.json("apply rain.yaml --yes");
+    assert_eq!(place.json("fill rain")["rows"], 12);
+    place.write("later.csv", "station,date,total\ns,2025-02-01,14\n");
+    place.json("ingest rain later.csv");
+    for (day, total) in [("2024-02-29", 1), ("2024-03-01", 2), ("2024-05-01", 4), ("2025-03-01", 14)] {
+        let answer =
+            place.json(&format!("get rain_model --entity station=s --at {day}T00:00:00Z --mode known"));
+        assert_eq!(answer["entities"][0]["features"]["rain__total"]["value"], total, "{day}");
+    }
 }
 
 #[test]

@@ -33,7 +33,7 @@ use lineate_state::{
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
-    BucketRange, ClockCorrections, DurationUs, Feature, Hash, HistoryId, Principal, TimestampUs,
+    BucketRange, ClockCorrections, Feature, Hash, HistoryId, KnownAfter, Principal, TimestampUs,
     ViewDefinition,
 };
 
@@ -359,16 +359,16 @@ impl Reader {
 /// definition does not say it.
 #[derive(Debug, Clone, Copy)]
 struct CreatedTimes {
-    before: Option<DurationUs>,
-    now: Option<DurationUs>,
+    before: Option<KnownAfter>,
+    now: Option<KnownAfter>,
 }
 
 impl CreatedTimes {
     /// The created time that a row of the earlier version has in the new one. One that was derived is derived again.
     fn of_row(self, event_time: TimestampUs, created_time: Option<TimestampUs>) -> Option<TimestampUs> {
         let Some(now) = self.now else { return created_time };
-        let derived = self.before.map(|before| event_time.saturating_add(before));
-        created_time.filter(|_| created_time != derived).or(Some(event_time.saturating_add(now)))
+        let derived = self.before.map(|before| before.created_time(event_time));
+        created_time.filter(|_| created_time != derived).or_else(|| Some(now.created_time(event_time)))
     }
 
     /// Like [`Self::of_row`], for whole columns.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use lineate_types::{DurationUs, Name};
+use lineate_types::{KnownAfter, Name};
 use serde::{
     Deserialize, Deserializer,
     de::{MapAccess, Visitor, value::MapAccessDeserializer},
@@ -95,8 +95,8 @@ impl TryFrom<String> for NaiveTimes {
 pub enum CreatedTime {
     /// This column says it.
     Column(Name),
-    /// A fixed time after the event time, whose column is named: `date + 1d`.
-    After(Name, DurationUs),
+    /// Some time after the event time, whose column is named: `date + 1d`.
+    After(Name, KnownAfter),
 }
 
 impl TryFrom<String> for CreatedTime {
@@ -107,7 +107,7 @@ impl TryFrom<String> for CreatedTime {
         match text.split_once('+') {
             None => Ok(Self::Column(name(&text)?)),
             Some((event_time, after)) => {
-                let after = after.trim().parse::<DurationUs>().map_err(|cause| cause.to_string())?;
+                let after = after.trim().parse::<KnownAfter>().map_err(|cause| cause.to_string())?;
                 Ok(Self::After(name(event_time.trim())?, after))
             }
         }
