@@ -26,6 +26,7 @@ Examples:
   lineate get delay_model --entity origin=JFK --entity origin=LGA
   lineate get delay_model --entity origin=JFK --at 2013-06-01T12:00:00Z
   lineate get model:late@production --entity origin=JFK --at 2013-06-01T12:00:00Z
+  lineate get sales_model --entity 'Store ID=7'          a key by its name in the data (`from`)
   lineate get delay_model --entity 'name=a%2Cb'          write : , = % in values as %3A %2C %3D %25
 
 Statuses: present; null (stored as null); absent (no row, or deleted); expired (the latest row is older than the \

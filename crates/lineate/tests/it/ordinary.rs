@@ -124,3 +124,36 @@ fn rows_that_replace_each_other_in_a_load_are_counted() {
     let message = &loaded["notices"][1]["message"];
     assert_eq!(message, "2 rows have the same key and times as a later row of this load, which wins");
 }
+
+#[test]
+fn a_lookup_can_name_a_key_as_the_data_does() {
+    let place = Place::new();
+    let definitions = "\
+project: p
+entities:
+  - {name: shop, keys: [{name: shop_id, type: int64}]}
+  - {name: item, keys: [{name: item_id, type: int64}]}
+views:
+  - {name: sales, entity: shop, event_time: ts, from: {shop_id: The ID}, features: [{name: x, type: int64}]}
+  - {name: prices, entity: item, event_time: ts, from: {item_id: The ID}, features: [{name: y, type: int64}]}
+services:
+  - {name: one, features: [sales.x]}
+  - {name: two, features: [sales.x, prices.y]}
+  - {name: near, features: [sales.x, {view: sales, as: other, features: [x], keys: {shop_id: other_id}}]}
+";
+    place.write("p.yaml", definitions);
+    place.write("sales.csv", "The ID,ts,x\n7,2024-01-01T00:00:00Z,5\n");
+    place.json("apply p.yaml");
+    place.json("ingest sales sales.csv");
+    let get = |service: &str, entity: &str| {
+        place.embedded(&["get", service, "--entity", entity, "--format", "json"])
+    };
+    for (service, entity) in [("one", "The ID=7"), ("one", "shop_id=7"), ("near", "The ID=7,other_id=8")] {
+        let answer = get(service, entity).json();
+        assert_eq!(answer["entities"][0]["features"]["sales__x"]["value"], 5, "{entity}");
+    }
+    for (service, entity) in [("one", "The ID=7,shop_id=8"), ("two", "The ID=7,item_id=8")] {
+        let (_, why) = get(service, entity).error();
+        assert!(why.contains("`The ID` is not a key of this service"), "{why}");
+    }
+}

@@ -1,9 +1,14 @@
 //! The keys of a lookup, encoded and hashed once for all views that build them in the same way, and the other columns of the request.
 
-use arrow::array::{ArrayRef, RecordBatch};
+use std::{borrow::Cow, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, RecordBatch, RecordBatchOptions},
+    datatypes::{Field, Schema},
+};
 use lineate_intake::{convert_columns, convert_keys};
 use lineate_segment::schema::EntityKeys;
-use lineate_types::{EntityKey, KeyValue};
+use lineate_types::{EntityKey, KeyValue, Name};
 
 use super::plan::LookupPlan;
 use crate::{Error, Result};
@@ -81,13 +86,14 @@ impl LookupPlan {
     }
 
     /// Encodes the keys of the rows of a batch, which has the key columns by name, and the [`Self::request_columns`]. Their values are
-    /// converted.
+    /// converted. A key can also have the name that it has in the data.
     ///
     /// # Errors
     /// Returns an error if a column is missing or has the wrong type, or if a key is too long.
     pub fn keys_of(&self, rows: &RecordBatch) -> Result<LookupKeys> {
         let key_columns = self.key_columns()?;
-        let converted = convert_keys(rows, key_columns, self.naive_times_are_utc())?;
+        let rows = self.with_own_names(rows)?;
+        let converted = convert_keys(&rows, key_columns, self.naive_times_are_utc())?;
         let encode = |columns: &Vec<usize>| -> Result<HashedKeys> {
             // `convert_keys` returns the key columns in their order.
             let parts = columns.iter().filter_map(|column| {
@@ -107,10 +113,26 @@ impl LookupPlan {
             [] => None,
             columns => {
                 let columns = columns.iter().map(|(name, data_type)| (name, data_type.clone()));
-                Some(convert_columns(rows, columns, self.naive_times_are_utc())?)
+                Some(convert_columns(&rows, columns, self.naive_times_are_utc())?)
             }
         };
         Ok(LookupKeys { entities: rows.num_rows(), keys, request })
+    }
+
+    /// Renames the keys that have the name that they have in the data ([`Self::key_sent_as`]).
+    fn with_own_names<'r>(&self, rows: &'r RecordBatch) -> Result<Cow<'r, RecordBatch>> {
+        let is_sent = |name: &str| rows.column_by_name(name).is_some();
+        if self.key_columns()?.iter().all(|(name, _)| is_sent(name.as_str())) {
+            return Ok(Cow::Borrowed(rows));
+        }
+        let mut fields: Vec<Field> = Vec::with_capacity(rows.num_columns());
+        for field in rows.schema_ref().fields().iter() {
+            let name = self.key_sent_as(field.name(), is_sent).map_or(field.name().as_str(), Name::as_str);
+            fields.push(field.as_ref().clone().with_name(name));
+        }
+        let count = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+        let schema = Arc::new(Schema::new(fields));
+        Ok(Cow::Owned(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &count)?))
     }
 }
 

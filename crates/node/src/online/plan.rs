@@ -166,6 +166,26 @@ impl LookupPlan {
         }
     }
 
+    /// The key column that a request means by the name that it has in the data (`from`). `is_sent` says which columns the request has.
+    /// `None` if no key or several have this name there, if the request also has the key itself, or if the service needs a column of
+    /// this name.
+    pub fn key_sent_as(&self, sent: &str, is_sent: impl Fn(&str) -> bool) -> Option<&Name> {
+        let keys = self.key_columns.as_deref()?.iter().map(|(name, _)| name);
+        if keys.chain(self.columns_beside_keys()).any(|name| name.as_str() == sent) {
+            return None;
+        }
+        let mut found = BTreeSet::new();
+        for plan in &self.service.views {
+            for (column, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+                // A key that the service reads from another column is known by that one alone.
+                if *column == key.name && plan.view.source_of(&key.name) == Some(sent) {
+                    found.insert(column);
+                }
+            }
+        }
+        found.pop_first().filter(|key| found.is_empty() && !is_sent(key.as_str()))
+    }
+
     /// The position of a feature (`view__feature`) in the service.
     pub fn feature(&self, name: &str) -> Option<usize> {
         let name_of =

@@ -1,6 +1,6 @@
 //! Lookups.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray},
@@ -56,6 +56,7 @@ async fn lookup(app: &App, request: GetFeaturesRequest) -> Result<GetFeaturesRep
             None => {
                 let keys = plan.key_columns()?.iter().map(|(name, _)| (name, ErrorCode::MissingKey));
                 let others = plan.columns_beside_keys().map(|name| (name, ErrorCode::MissingRequestData));
+                let columns = with_own_names(&plan, columns);
                 plan.keys_of(&from_columns(columns, &keys.chain(others).collect::<Vec<_>>())?)?
             }
         },
@@ -169,6 +170,17 @@ fn keys_as_they_are(plan: &LookupPlan, columns: &EntityColumns) -> Result<Option
         Values::Blobs(blobs) => blobs.values.get(entity).map(|blob| KeyValue::Bytes(blob)),
     };
     Ok(Some(plan.encode_keys(entities, value)?))
+}
+
+/// Renames the keys that have the name that they have in the data.
+fn with_own_names(plan: &LookupPlan, mut sent: EntityColumns) -> EntityColumns {
+    let names: BTreeSet<String> = sent.columns.iter().map(|column| column.name.clone()).collect();
+    for column in &mut sent.columns {
+        if let Some(key) = plan.key_sent_as(&column.name, |name| names.contains(name)) {
+            column.name = key.to_string();
+        }
+    }
+    sent
 }
 
 /// Converts columns of values to a batch. The node converts them to the types that the service needs. `needed` has the columns that it
