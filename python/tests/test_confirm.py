@@ -86,6 +86,21 @@ def test_a_long_load_shows_rows_rate_and_time_left(place):
     assert code == 0 and re.search(r"[\d,]+ rows [\d,]+/s.* left", text), text
 
 
+def test_a_command_without_progress_says_that_it_is_working(place):
+    place.write("v.yaml", DEFINITIONS)
+    place.json("apply", "v.yaml")
+    pipe = os.path.join(place.directory, "rows.ndjson")
+    os.mkfifo(pipe)
+    # It waits for a writer.
+    process, terminal = start(place, "push", "v", "rows.ndjson")
+    read_until(terminal, b"working")
+    with open(pipe, "w", encoding="utf-8") as rows:
+        rows.write('{"k":"a","ts":"2024-01-01T00:00:00Z","x":1}\n')
+    text = read_to_end(terminal)
+    assert process.wait(DEADLINE_S) == 0, text
+    assert value(place) == 1
+
+
 def test_apply_shows_that_it_waits_for_its_commit(place):
     place.write("v.yaml", DEFINITIONS)
     place.write("changed.yaml", DEFINITIONS.replace("9999d", "1h"))

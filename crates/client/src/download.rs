@@ -200,14 +200,16 @@ impl Part {
 
     async fn begin(&mut self) -> Result<()> {
         let data = Live::begin(flight(self.client.channel()).do_get(self.ticket.clone())).await?;
-        self.batches = Some(decoded(data));
+        self.batches = Some(decoded(data.into_stream()));
         Ok(())
     }
 }
 
 /// The rows in the answers to a `DoGet`.
-pub(crate) fn decoded(data: Live<FlightData>) -> FlightRecordBatchStream {
-    let data = data.into_stream().map_err(|error| FlightError::ExternalError(Box::new(error)));
+pub(crate) fn decoded(
+    data: impl Stream<Item = Result<FlightData>> + Send + 'static,
+) -> FlightRecordBatchStream {
+    let data = data.map_err(|error| FlightError::ExternalError(Box::new(error)));
     FlightRecordBatchStream::new_from_flight_data(data)
 }
 

@@ -2,10 +2,11 @@
 
 use arrow::datatypes::SchemaRef;
 use arrow_flight::{
-    FlightDescriptor, FlightInfo,
+    FlightData, FlightDescriptor, FlightInfo,
     sql::{CommandStatementQuery, ProstMessageExt},
 };
-use futures::TryStreamExt;
+use futures::{TryStreamExt, future};
+use lineate_proto::{QUERY_PROGRESS, v1::Progress};
 use prost::Message;
 use tonic::{Request, metadata::MetadataValue};
 
@@ -17,12 +18,33 @@ use crate::{
 /// The header with the project of tables that are named without one.
 const PROJECT: &str = "lineate-project";
 
+type OnProgress = Box<dyn Fn(Progress) + Send>;
+
 impl Client {
     /// Runs a statement. Dropping the rows stops it on the server.
     ///
     /// # Errors
     /// The statement is invalid, names a table that the caller may not read, or the server is unavailable.
     pub async fn sql(&self, statement: &str) -> Result<DatasetRows> {
+        self.query(statement, None).await
+    }
+
+    /// Like [`Self::sql`]. While the rows are read or waited for, `on_progress` is told how many rows the query has read of its tables.
+    /// With an older server, it is never called.
+    ///
+    /// # Errors
+    /// Those of [`Self::sql`].
+    pub async fn sql_with_progress(
+        &self,
+        statement: &str,
+        on_progress: impl Fn(Progress) + Send + 'static,
+    ) -> Result<DatasetRows> {
+        let on_progress: OnProgress = Box::new(on_progress);
+        self.query(statement, Some(on_progress)).await
+    }
+
+    async fn query(&self, statement: &str, on_progress: Option<OnProgress>) -> Result<DatasetRows> {
+        let with_progress = on_progress.is_some();
         let command = CommandStatementQuery { query: statement.to_owned(), transaction_id: None };
         let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
         let project = self.project.as_ref().and_then(|name| MetadataValue::try_from(name.as_str()).ok());
@@ -42,10 +64,23 @@ impl Client {
         let data = self
             .retry()
             .stream(|| {
-                let (mut flight, ticket) = (flight(self.channel()), ticket.clone());
-                async move { flight.do_get(ticket).await }
+                let (mut flight, mut request) = (flight(self.channel()), Request::new(ticket.clone()));
+                if with_progress {
+                    request.metadata_mut().insert(QUERY_PROGRESS, MetadataValue::from_static("1"));
+                }
+                async move { flight.do_get(request).await }
             })
             .await?;
+        let data = data.into_stream().try_filter(move |message: &FlightData| {
+            let is_progress = message.data_header.is_empty();
+            if is_progress
+                && let Some(on_progress) = &on_progress
+                && let Ok(progress) = Progress::decode(message.app_metadata.clone())
+            {
+                on_progress(progress);
+            }
+            future::ready(!is_progress)
+        });
         // The order of the rows can differ the next time, so an interrupted result cannot be resumed.
         Ok(DatasetRows::new(SchemaRef::new(schema), None, decoded(data).map_err(flight_error)))
     }

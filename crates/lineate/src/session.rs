@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::{
     error::Error,
     objects,
-    output::{Format, failure},
+    output::{Format, failure, progress},
     signing,
     target::Target,
 };
@@ -41,7 +41,7 @@ impl Session {
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
                 let sql = Some(lineate_query::PLUGIN);
-                let opening = Embedded::open(directory, create, &signing, sql, objects);
+                let opening = Embedded::open(directory, create, &signing, sql, objects, progress::advance);
                 let embedded = Arc::new(opening.await?);
                 let pipes = embedded.clone();
                 let client = Client::over(move || {

@@ -3,14 +3,20 @@
 //! `lineate-query` implements it, and `lineate-server` uses it. Neither imports the other, so only the program itself
 //! links a query engine.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_types::{Name, TimestampUs};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Node, Result, expressions::CompileExpression};
+use crate::{Node, Result, api::Progress, expressions::CompileExpression};
 
 /// The name of the only catalog. Each project is a schema in it.
 pub const CATALOG: &str = "lineate";
@@ -35,6 +41,17 @@ pub struct Query {
     pub may_read: MayRead,
     /// Ends the query at once, even if nothing reads its rows.
     pub cancelled: CancellationToken,
+    /// Counts the rows that it reads.
+    pub scanned: Arc<ScannedRows>,
+}
+
+/// The rows that a query has read of views and training sets. Only for display.
+#[derive(Debug, Default)]
+pub struct ScannedRows {
+    done: AtomicU64,
+    total: AtomicU64,
+    /// Whether the number of rows of a scan is unknown.
+    is_open_ended: AtomicBool,
 }
 
 /// What is known about a statement before it runs.
@@ -119,7 +136,27 @@ pub struct SqlPlugin {
 impl Query {
     /// A query about the present, without parameters.
     pub fn new(statement: String, may_read: MayRead) -> Self {
-        let cancelled = CancellationToken::new();
-        Self { statement, project: None, parameters: None, up_to: None, may_read, cancelled }
+        let (cancelled, scanned) = (CancellationToken::new(), Arc::default());
+        Self { statement, project: None, parameters: None, up_to: None, may_read, cancelled, scanned }
+    }
+}
+
+impl ScannedRows {
+    /// Notes a scan of the query, with the number of its rows if that is known.
+    pub fn plan(&self, rows: Option<u64>) {
+        self.total.fetch_add(rows.unwrap_or(0), Ordering::Relaxed);
+        self.is_open_ended.fetch_or(rows.is_none(), Ordering::Relaxed);
+    }
+
+    /// Counts rows that were read.
+    pub fn add(&self, rows: usize) {
+        self.done.fetch_add(rows as u64, Ordering::Relaxed);
+    }
+
+    /// How far the query is. There is no total if that of a scan is unknown, or if a recursive query has read a table again.
+    pub fn progress(&self) -> Progress {
+        let (done, total) = (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed));
+        let is_known = done <= total && !self.is_open_ended.load(Ordering::Relaxed);
+        Progress { phase: "reading rows", done, total: is_known.then_some(total), unit: "rows", rows: 0 }
     }
 }

@@ -27,6 +27,10 @@ pub const MAX_STALENESS: &str = "lineate-max-staleness-us";
 /// for as many seconds as the metadata of the answer says under this name. So a longer silence means that the answer is lost.
 pub const KEEP_ALIVE: &str = "lineate-keep-alive";
 
+/// Metadata of a `DoGet` for the result of a statement: the caller wants to know how many rows the query has read. The server then
+/// regularly sends a message without a header, whose `app_metadata` is a [`v1::Progress`]. Older servers ignore this.
+pub const QUERY_PROGRESS: &str = "lineate-query-progress";
+
 /// The name of a detail of errors: the [`ErrorCode`](lineate_types::ErrorCode).
 pub const CODE: &str = "code";
 

@@ -10,7 +10,7 @@ use datafusion::common::ScalarValue;
 use lineate_node::{
     Node,
     api::Freshness,
-    sql::{MayRead, Query, SYSTEM},
+    sql::{MayRead, Query, SYSTEM, ScannedRows},
 };
 use lineate_segment::run::column_bytes;
 use lineate_state::{catalog::Catalog, meta::Meta};
@@ -48,6 +48,7 @@ pub(crate) struct Session {
     pub(crate) schema: String,
     /// The values of `$1`, `$2` and so on. Empty if there are none yet.
     pub(crate) parameters: Vec<ScalarValue>,
+    pub(crate) scanned: Arc<ScannedRows>,
     may_read: MayRead,
 }
 
@@ -128,6 +129,7 @@ impl Session {
             datasets,
             schema,
             parameters: values(query.parameters.as_ref())?,
+            scanned: query.scanned.clone(),
             may_read: query.may_read.clone(),
         })
     }

@@ -4,12 +4,14 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use lineate_evidence::{Signer, SigningOptions};
 use lineate_node::{Node, api::ObjectOptions, sql::SqlPlugin};
+use lineate_proto::v1::Progress;
 use tokio::io::DuplexStream;
 
 use crate::{
     Bounds, Result,
     access::Admission,
     app::{App, node_options},
+    grpc::progress_message,
     listener::Connections,
 };
 
@@ -35,7 +37,7 @@ pub struct Opened {
 impl Embedded {
     /// Opens the store in a directory, with keys that sign the checkpoints of its ledger, an engine for queries in SQL and on-demand features,
     /// and an object store for old files. With `create`, it is created if it does not exist. Without an engine, these queries and features are
-    /// refused.
+    /// refused. `on_progress` is told how many entries of the log were replayed, and gets an empty progress when that is done.
     ///
     /// # Errors
     /// The store does not exist, is in use, damaged, or from a newer release; or a key cannot be used.
@@ -45,10 +47,11 @@ impl Embedded {
         signing: &SigningOptions,
         sql: Option<SqlPlugin>,
         objects: Option<ObjectOptions>,
+        on_progress: fn(Progress),
     ) -> Result<Self> {
         let signer = Arc::new(Signer::new(signing)?);
-        let node =
-            Node::open(node_options(data_dir, create, None, None, sql, objects, signer.wanted_key())).await?;
+        let options = node_options(data_dir, create, None, None, sql, objects, signer.wanted_key());
+        let node = Node::open_with_progress(options, move |step| on_progress(progress_message(step))).await?;
         let opened =
             Opened { store_id: node.data_dir().store_id().to_string(), created: node.data_dir().created() };
         let app = App::new(node.clone(), Admission::embedded(), Bounds::default(), signer, None, sql);

@@ -8,6 +8,7 @@ use lineate_node::{
     api::{Failure, ObjectOptions, Options},
     sql::SqlPlugin,
 };
+use lineate_proto::v1::Progress;
 use lineate_tls::Acceptor;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,6 +16,7 @@ use crate::{
     Bounds, Error, ListenAddress, Result, TlsOptions,
     access::Admission,
     app::{App, node_options},
+    grpc::progress_message,
     listener::{Connections, Listener},
     peer::{ClusterOptions, Network, PeerServer, wait_for_cluster},
     resp::{self, Sessions},
@@ -92,6 +94,14 @@ impl Server {
     /// The address is in use, or other machines can reach it; a file for TLS cannot be used; the store is in use, damaged, or from a
     /// newer release; or a key to sign with cannot be used.
     pub async fn bind(options: ServeOptions) -> Result<Self> {
+        Self::bind_with_progress(options, |_| ()).await
+    }
+
+    /// Like [`Self::bind`], with the progress that [`Embedded::open`](crate::Embedded::open) reports.
+    ///
+    /// # Errors
+    /// Those of [`Self::bind`].
+    pub async fn bind_with_progress(options: ServeOptions, on_progress: fn(Progress)) -> Result<Self> {
         let ServeOptions {
             data_dir,
             listen,
@@ -118,7 +128,8 @@ impl Server {
             node_options(data_dir.clone(), true, cache_bytes, log_bytes, sql, objects, signer.wanted_key());
         let store = match cluster {
             None => {
-                let node = Node::open(options).await?;
+                let node = Node::open_with_progress(options, move |step| on_progress(progress_message(step)))
+                    .await?;
                 // Lookups are slow until then, and the readiness probe says so.
                 let _ = timeout(HOT_PATIENCE, node.hot()).await;
                 node.data_dir().set_address(&address.to_string()).map_err(lineate_node::Error::from)?;

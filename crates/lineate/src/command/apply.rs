@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{Outcome, PLANNING, confirm};
 use crate::{
     error::Error,
-    output::{Format, Output, Page, Report, number, plain, progress},
+    output::{Format, Output, Page, Report, number, plain, progress, silence::Claim},
 };
 
 const EXAMPLES: &str = "\
@@ -81,6 +81,8 @@ impl Arguments {
     /// Reads the files. This comes before the store is created, so that unreadable and empty files create none.
     pub(super) async fn read(&mut self) -> Result<(), Error> {
         let files = std::mem::take(&mut self.files);
+        // Standard input may be typed, or come from `infer`, which shows its own progress.
+        let _claim = Claim::take();
         // On another thread, so that an interrupt is noticed while standard input is read.
         let reading =
             progress::blocking(move |_| files.into_iter().map(read).collect::<Result<Vec<_>, Error>>());

@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use crate::error::Error;
+use crate::{error::Error, output::silence::Claim};
 
 /// Whether a question waits for its answer. A process asks one at a time.
 static IS_ASKING: AtomicBool = AtomicBool::new(false);
@@ -25,6 +25,7 @@ pub(super) fn is_asking() -> bool {
 /// # Errors
 /// The terminal is closed.
 pub(super) async fn confirmed(question: String) -> Result<bool, Error> {
+    let _claim = Claim::take();
     IS_ASKING.store(true, Ordering::Relaxed);
     let asked = tokio::task::spawn_blocking(move || -> io::Result<bool> {
         let mut terminal = io::stderr();

@@ -40,7 +40,7 @@ pub(crate) async fn run(
     if let Some(key) = arguments.signing_key {
         signing.keys = vec![key];
     }
-    let opening = Embedded::open(directory.clone(), true, &signing, None, None);
+    let opening = Embedded::open(directory.clone(), true, &signing, None, None, progress::advance);
     let embedded = progress::patiently(CREATING, opening).await?;
     let made = Made { directory, opened: embedded.opened().clone() };
     embedded.close().await?;

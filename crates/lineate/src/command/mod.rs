@@ -54,7 +54,10 @@ use crate::{
     cli::{Cli, Global},
     connection,
     error::Error,
-    output::{Format, Output, progress},
+    output::{
+        Format, Output, progress,
+        silence::{Claim, Watch},
+    },
     session::Session,
     target::Target,
     telemetry,
@@ -179,6 +182,7 @@ async fn dispatch(cli: Cli) -> Result<Outcome, Error> {
 /// Runs a command that ends by itself. If it is interrupted, its error says what was done.
 async fn run_interruptibly(command: Command, global: Global, output: &mut Output) -> Result<Outcome, Error> {
     let mut interrupts = Interrupts::catch(&command);
+    let _watch = Watch::start();
     match command {
         // These write a few small files. They finish despite an interrupt, so that none is incomplete.
         Command::Cluster(cluster::Command::Certificates(arguments)) => {
@@ -225,7 +229,10 @@ async fn run_in_session(
         // It says what it wrote until then.
         Command::Push(arguments) => push::run(arguments, session.client(), output, interrupts.wait()).await,
         // An interrupt only stops a query.
-        Command::Sql(arguments) if arguments.has_prompt() => sql::prompt::run(session.client(), output).await,
+        Command::Sql(arguments) if arguments.has_prompt() => {
+            let _claim = Claim::take();
+            sql::prompt::run(session.client(), output).await
+        }
         other => interrupts.run(perform(other, session.client(), output)).await,
     };
     session.close().await?;

@@ -1,6 +1,8 @@
 //! `lineate push`.
 
-use std::{cell::RefCell, collections::VecDeque, fmt, path::PathBuf, pin::pin, time::Instant};
+use std::{
+    cell::RefCell, collections::VecDeque, fmt, io::IsTerminal, path::PathBuf, pin::pin, time::Instant,
+};
 
 use clap::Args;
 use futures::TryStreamExt;
@@ -14,7 +16,7 @@ use tokio::{fs::File, io::AsyncRead};
 use super::{Outcome, reading::ReadingArguments};
 use crate::{
     error::Error,
-    output::{Output, Page, Report, notices, number, progress::Bar},
+    output::{Output, Page, Report, notices, number, progress::Bar, silence::Claim},
     rows,
 };
 
@@ -53,6 +55,8 @@ pub(crate) async fn run(
 ) -> Result<Outcome, Error> {
     let mut written = Written { view: arguments.view.clone(), ..Written::default() };
     let mut interrupted = pin!(interrupted);
+    let is_typed = arguments.file.as_os_str() == "-" && std::io::stdin().is_terminal();
+    let _claim = is_typed.then(Claim::take);
     // The size of the file, unless it is a pipe.
     let mut bytes = None;
     let reader: Box<dyn AsyncRead + Send + Unpin> = match arguments.file.to_str() {

@@ -11,7 +11,7 @@ use lineate_types::{Hash, TimestampUs};
 use serde_json::{Value, json};
 
 use super::{
-    Outcome,
+    OPENING, Outcome,
     backup::{erased, shown},
     required_directory,
 };
@@ -19,7 +19,10 @@ use crate::{
     cli::{self, Global},
     connection,
     error::Error,
-    output::{Format, Output, Page, Report, failure, number, progress::Bar},
+    output::{
+        Format, Output, Page, Report, failure, number,
+        progress::{self, Bar},
+    },
     session::Session,
     target::Target,
 };
@@ -118,7 +121,7 @@ async fn later_erasures(
             Target::Address(store.to_owned())
         };
         let connection = connection::options(global, &|name| std::env::var(name).ok())?;
-        let session = Session::open(target, &connection, false).await?;
+        let session = progress::patiently(OPENING, Session::open(target, &connection, false)).await?;
         let erased = erased(session.client()).await?;
         let found = session.client().status().await?.store_id;
         session.close().await?;

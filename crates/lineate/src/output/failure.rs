@@ -8,7 +8,7 @@ use lineate_client::v1::ErrorDetail;
 use lineate_ledger::render::on_one_line;
 use serde_json::{Map, Value, json};
 
-use super::{Format, json_text};
+use super::{Format, json_text, silence::Claim};
 use crate::error::Error;
 
 /// Prints why a command failed.
@@ -31,6 +31,7 @@ pub(crate) fn warn(text: &str, format: Format) {
         Format::Json => json_text(&json!({"warning": {"message": text}}), false),
         _ => format!("{}: {}", style("warning").yellow().bold().for_stderr(), lines(text)),
     };
+    let _claim = Claim::take();
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 

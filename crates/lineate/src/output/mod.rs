@@ -9,6 +9,8 @@ pub(crate) mod notices;
 pub(crate) mod number;
 pub(crate) mod page;
 pub(crate) mod progress;
+pub(crate) mod receiving;
+pub(crate) mod silence;
 pub(crate) mod table;
 
 use std::{
@@ -157,11 +159,12 @@ impl Output {
 
     /// Prints text as it is.
     pub(crate) fn text(&mut self, text: &str) -> Result<(), Error> {
+        let _claim = silence::Claim::take();
         self.stream.write_all(text.as_bytes())?;
         Ok(self.stream.flush()?)
     }
 
-    /// The stream itself, for rows.
+    /// The stream itself, for the rows of a [`receiving::Receiving`].
     pub(crate) fn stream(&mut self) -> &mut (dyn Write + Send) {
         &mut *self.stream
     }

@@ -10,12 +10,14 @@ use std::{
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use lineate_client::v1::{Progress, progress::Unit};
 
-use super::number;
+use super::{number, silence::Claim};
 
 /// How far the command is. A process runs one command.
 static LATEST: Mutex<Option<Progress>> = Mutex::new(None);
 /// How long something may take before a line says what is waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+/// How often a line is brought up to date.
+pub(crate) const REFRESH: Duration = Duration::from_millis(100);
 
 /// One line that shows what a long command does, phase by phase, and vanishes when it is done.
 pub(crate) struct Bar {
@@ -23,6 +25,8 @@ pub(crate) struct Bar {
     shown: Option<(String, Unit, bool)>,
     /// When the phase began.
     since: Instant,
+    /// Taken when the line is drawn for the first time.
+    claim: Option<Claim>,
 }
 
 /// How far the command was when it showed progress last.
@@ -30,20 +34,43 @@ pub(crate) fn latest() -> Option<Progress> {
     LATEST.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-/// Waits for something that has no progress of its own. After a second, a line says what is waited for. Until it ends, it is the
-/// [`latest`] phase.
+/// Waits for something. After a second, a line says what is waited for, with the figures of [`advance`] if there are any. Until it ends,
+/// it is the [`latest`] phase.
 pub(crate) async fn patiently<Output>(what: &str, waiting: impl Future<Output = Output>) -> Output {
     set_latest(Some(Progress { phase: what.to_owned(), ..Progress::default() }));
     let mut waiting = std::pin::pin!(waiting);
-    let output = match tokio::time::timeout(PATIENCE, &mut waiting).await {
-        Ok(output) => output,
-        Err(_) => {
-            let _bar = Bar::saying(what);
-            waiting.await
+    let (mut bar, mut pause, since) = (Bar::new(), PATIENCE, Instant::now());
+    loop {
+        if let Ok(output) = tokio::time::timeout(pause, &mut waiting).await {
+            set_latest(None);
+            return output;
         }
-    };
-    set_latest(None);
-    output
+        bar.show_since(&Progress { phase: what.to_owned(), ..latest().unwrap_or_default() }, since);
+        pause = REFRESH;
+    }
+}
+
+/// Says how far the work is that [`patiently`] waits for. Its phase keeps its name.
+pub(crate) fn advance(progress: Progress) {
+    set_latest(latest().map(|Progress { phase, .. }| Progress { phase, ..progress }));
+}
+
+/// Draws a line on standard error, if that is a terminal. It is complete before it is drawn for the first time: a line that is changed
+/// piece by piece would show the figures of one phase under the name of another.
+pub(super) fn draw(progress: &Progress, elapsed: Duration) -> ProgressBar {
+    let bar = ProgressBar::with_draw_target(progress.total, ProgressDrawTarget::hidden())
+        .with_style(bar_style(progress.unit(), progress.total.is_some()))
+        .with_message(progress.phase.clone())
+        .with_elapsed(elapsed)
+        .with_position(progress.done);
+    // What was done before the line appeared must not count for the rate, as if it had taken no time.
+    bar.tick();
+    bar.reset_eta();
+    bar.set_draw_target(ProgressDrawTarget::stderr_with_hz(15));
+    // The thread of the steady tick may start too late for a short phase.
+    bar.tick();
+    bar.enable_steady_tick(REFRESH);
+    bar
 }
 
 /// Runs blocking work on another thread, and shows the progress that it reports. The bar vanishes if the command is interrupted.
@@ -71,7 +98,7 @@ pub(crate) async fn blocking<Output: Send + 'static>(
 impl Bar {
     /// A bar that shows nothing yet. If standard error is not a terminal, it never does.
     pub(crate) fn new() -> Self {
-        Self { bar: ProgressBar::hidden(), shown: None, since: Instant::now() }
+        Self { bar: ProgressBar::hidden(), shown: None, since: Instant::now(), claim: None }
     }
 
     /// A bar that says what is waited for, until it gets progress to show.
@@ -107,20 +134,11 @@ impl Bar {
         self.bar.set_position(progress.done);
     }
 
-    /// A line of its own for each phase, complete before it is drawn for the first time: a line that is changed
-    /// piece by piece would show the figures of one phase under the name of another.
+    /// Begins a line of its own for a phase.
     fn begin(&mut self, progress: &Progress) {
+        self.claim.get_or_insert_with(Claim::take);
         self.bar.finish_and_clear();
-        let bar = ProgressBar::with_draw_target(progress.total, ProgressDrawTarget::hidden())
-            .with_style(bar_style(progress.unit(), progress.total.is_some()))
-            .with_message(progress.phase.clone())
-            .with_elapsed(self.since.elapsed())
-            .with_position(progress.done);
-        bar.set_draw_target(ProgressDrawTarget::stderr_with_hz(15));
-        // The thread of the steady tick may start too late for a short phase.
-        bar.tick();
-        bar.enable_steady_tick(Duration::from_millis(100));
-        self.bar = bar;
+        self.bar = draw(progress, self.since.elapsed());
     }
 
     /// A handle that shows bytes of a phase from elsewhere, such as from a stream that is being sent.
@@ -182,6 +200,16 @@ fn rate(state: &ProgressState, to: &mut dyn Write) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_was_done_before_a_line_appeared_does_not_count_for_its_rate() {
+        let progress =
+            Progress { done: 500, total: Some(1_000), unit: Unit::Rows.into(), ..Progress::default() };
+        let bar = draw(&progress, PATIENCE);
+        let (position, rate) = (bar.position(), bar.per_sec());
+        bar.finish_and_clear();
+        assert!(position == 500 && (rate.is_nan() || rate < 1.0), "{position} at {rate}/s");
+    }
 
     #[test]
     fn every_template_is_valid_and_a_bar_takes_any_progress() {

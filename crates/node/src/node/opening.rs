@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::{Inner, Node};
 use crate::{
     Result,
-    api::Options,
+    api::{Options, Progress},
     background::Background,
     blobs::{AllBlobs, Blobs, Copies, DiskReserve, DiskUse},
     meta,
@@ -40,6 +40,8 @@ use crate::{
 /// The maximum number of attempts to wait for the log. Each one lasts as long as consensus waits.
 const CATCH_UP_ATTEMPTS: usize = 100;
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+/// The time between two progress reports while the log is replayed.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
 /// The Raft log consists of at least this many files when it reaches its size limit. Space is freed file by file, and
 /// the last file always remains, so files must be small.
 const LOG_FILE_SHARE: u64 = 8;
@@ -56,10 +58,18 @@ impl Node {
     /// # Errors
     /// Returns an error if the directory is in use, damaged, or was written by a newer release.
     pub async fn open(options: Options) -> Result<Self> {
+        Self::open_with_progress(options, |_| ()).await
+    }
+
+    /// Like [`Self::open`]. Reports how many entries of the log were replayed, and an empty progress when that is done.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub async fn open_with_progress(options: Options, on_progress: impl FnMut(Progress)) -> Result<Self> {
         let signing_key = options.signing_key;
         let inner = tokio::task::spawn_blocking(move || Inner::open(options, None)).await??;
         let node = Self { inner: Arc::new(inner) };
-        node.catch_up().await?;
+        node.replay(on_progress).await?;
         node.inner.replica.commands.store_clock_setting().await;
         let replica = &node.inner.replica;
         replica.remove_left_over().await?;
@@ -108,6 +118,22 @@ impl Node {
             tokio::spawn(online.clone().run_fills(stop.clone())),
         ];
         tasks.lock().unwrap_or_else(PoisonError::into_inner).extend(running.into_iter().chain(begun));
+    }
+
+    /// Like [`Self::catch_up`], with progress.
+    async fn replay(&self, mut on_progress: impl FnMut(Progress)) -> Result<()> {
+        let commands = &self.inner.replica.commands;
+        let first = commands.applied_index();
+        let mut catching_up = std::pin::pin!(self.catch_up());
+        loop {
+            let done = commands.applied_index().saturating_sub(first);
+            let total = Some(commands.status().last_index.saturating_sub(first).max(done));
+            on_progress(Progress { phase: "replaying the log", done, total, unit: "entries", rows: 0 });
+            if let Ok(caught_up) = tokio::time::timeout(REPORT_PAUSE, &mut catching_up).await {
+                on_progress(Progress::default());
+                return caught_up;
+            }
+        }
     }
 
     /// Waits until this node leads and has applied the whole log. Before that, the state does not tell which blobs are

@@ -92,8 +92,8 @@ impl LookupPlan {
     /// Returns an error if a column is missing or has the wrong type, or if a key is too long.
     pub fn keys_of(&self, rows: &RecordBatch) -> Result<LookupKeys> {
         let key_columns = self.key_columns()?;
-        let rows = self.with_own_names(rows)?;
-        let converted = convert_keys(&rows, key_columns, self.naive_times_are_utc())?;
+        let named = self.with_own_names(rows)?;
+        let converted = convert_keys(&named, key_columns, self.naive_times_are_utc())?;
         let encode = |columns: &Vec<usize>| -> Result<HashedKeys> {
             // `convert_keys` returns the key columns in their order.
             let parts = columns.iter().filter_map(|column| {
@@ -113,7 +113,7 @@ impl LookupPlan {
             [] => None,
             columns => {
                 let columns = columns.iter().map(|(name, data_type)| (name, data_type.clone()));
-                Some(convert_columns(&rows, columns, self.naive_times_are_utc())?)
+                Some(convert_columns(&named, columns, self.naive_times_are_utc())?)
             }
         };
         Ok(LookupKeys { entities: rows.num_rows(), keys, request })

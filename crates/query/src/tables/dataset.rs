@@ -52,6 +52,7 @@ impl DatasetTable {
     ) -> EngineResult<ScanExec> {
         let schema = Arc::new(self.schema.project(&columns)?);
         let rows = Some(self.dataset.draft.rows);
+        self.session.scanned.plan(rows.filter(|_| limit.is_none()));
         let source = DatasetSource { session: self.session.clone(), dataset: self.dataset.clone(), columns };
         Ok(ScanExec::new(Arc::new(source), schema, 1, rows, limit))
     }
@@ -88,6 +89,7 @@ impl Source for DatasetSource {
             let batch = batch?;
             let batch = batch.slice(0, batch.num_rows().min(left));
             left -= batch.num_rows();
+            self.session.scanned.add(batch.num_rows());
             take(batch)?;
         }
         Ok(())

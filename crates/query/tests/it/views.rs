@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::store::Store;
+use crate::store::{Store, query};
 
 fn weather(origin: &str, hour: u32, temp: f64) -> Value {
     json!({"origin": origin, "happened": format!("2024-01-01T{hour:02}:00:00Z"), "temp": temp, "wind": null})
@@ -59,6 +59,22 @@ async fn each_row_of_a_large_history_is_read_once() {
         assert_eq!(store.sql(&counts).await, format!("a,b\n{expected},{with_wind}\n"), "{rows}");
     }
     assert_eq!(store.sql("SELECT count(*) AS a FROM weather__history").await, format!("a\n{}\n", ROWS + 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_counted_and_have_a_total_if_all_are_read() {
+    let store = Store::with_rows().await;
+    for (statement, done, total) in [
+        ("SELECT sum(temp) FROM weather__history", 6, Some(6)),
+        ("SELECT temp FROM weather__history UNION ALL SELECT temp FROM weather__history", 12, Some(12)),
+        ("SELECT sum(temp) FROM weather WHERE origin = 'JFK'", 1, None),
+    ] {
+        let asked = query(statement);
+        let scanned = asked.scanned.clone();
+        store.ask(asked).await.expect(statement);
+        let progress = scanned.progress();
+        assert_eq!((progress.done, progress.total), (done, total), "{statement}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

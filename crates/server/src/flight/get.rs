@@ -98,9 +98,10 @@ pub(super) async fn schema(app: &App, descriptor: &FlightDescriptor) -> Result<S
 ///
 /// # Errors
 /// The ticket is invalid, or the file is missing or damaged.
-pub(super) async fn rows(app: &App, ticket: Ticket) -> Result<Events<FlightData>> {
+pub(super) async fn rows(app: &App, request: Request<Ticket>) -> Result<Events<FlightData>> {
+    let (headers, _, ticket) = request.into_parts();
     if let Some(command) = sql::command(&ticket.ticket)? {
-        return sql::rows(app, command).await;
+        return sql::rows(app, command, &headers).await;
     }
     if let Some(part) = history::Part::of_ticket(app, &ticket) {
         return part?.rows(app).await;

@@ -55,7 +55,7 @@ service! {
         fn list_flights(Criteria) -> Events<FlightInfo> = get::list(app).await?;
         fn get_flight_info(FlightDescriptor) -> FlightInfo = get::info(app, request).await?;
         fn get_schema(FlightDescriptor) -> SchemaResult = get::schema(app, &request.into_inner()).await?;
-        fn do_get(Ticket) -> Events<FlightData> = get::rows(app, request.into_inner()).await?;
+        fn do_get(Ticket) -> Events<FlightData> = get::rows(app, request).await?;
         fn do_put(Streaming<FlightData>) -> Events<PutResult> = put::acks(app.clone(), request);
         fn do_exchange(Streaming<FlightData>) -> Events<FlightData> =
             exchange::answers(app.clone(), request);

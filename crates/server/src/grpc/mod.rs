@@ -39,7 +39,7 @@ use tower::Service as _;
 
 use crate::{Result, access::PerCaller, app::App, reader};
 
-pub(crate) use work::Events;
+pub(crate) use work::{Events, progress_message};
 
 /// Creates a service for one caller, with limits on the message size.
 macro_rules! for_caller {

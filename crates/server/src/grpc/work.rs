@@ -39,7 +39,7 @@ where
         Arc::new(move |progress| {
             let _place = &permit;
             // If the queue is full, a progress event is dropped, but never the result.
-            let _ = sender.try_send(Ok(on_progress(message(progress))));
+            let _ = sender.try_send(Ok(on_progress(progress_message(progress))));
         })
     };
     let working = work(progress);
@@ -56,7 +56,8 @@ where
     Ok(ReceiverStream::new(receiver).boxed())
 }
 
-fn message(progress: Progress) -> v1::Progress {
+/// Converts progress to its message.
+pub(crate) fn progress_message(progress: Progress) -> v1::Progress {
     let unit = match progress.unit {
         "rows" => Unit::Rows,
         "bytes" => Unit::Bytes,

@@ -1,12 +1,15 @@
-//! Recalls, evidence and removals report their progress. Clients of earlier releases get the answers that they know.
+//! Recalls, evidence, removals and opening report their progress. Clients of earlier releases get the answers that they know.
+
+use std::sync::Mutex;
 
 use futures::TryStreamExt;
 use lineate_client::{Client, UploadSource};
+use lineate_evidence::SigningOptions;
 use lineate_proto::v1::{
     CollectRequest, CreateDatasetRequest, EvidencePart, Progress, RecallRequest, RemoveRequest,
     ledger_client::LedgerClient, lineage_client::LineageClient,
 };
-use lineate_server::Bounds;
+use lineate_server::{Bounds, Embedded};
 
 use crate::served::{Served, lines};
 
@@ -83,4 +86,17 @@ async fn a_removal_counts_its_files() {
     assert!(steps.last().is_some_and(|step| step.total > Some(0)), "{steps:?}");
     drop(client);
     served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opening_a_store_reports_the_entries_that_are_replayed() {
+    static STEPS: Mutex<Vec<Progress>> = Mutex::new(Vec::new());
+    let note: fn(Progress) = |step| STEPS.lock().expect("is not poisoned").push(step);
+    let directory = tempfile::tempdir().expect("a directory");
+    let signing = SigningOptions::default();
+    let opening = Embedded::open(directory.path().join("store"), true, &signing, None, None, note);
+    opening.await.expect("opens").close().await.expect("closes");
+    let steps = STEPS.lock().expect("is not poisoned").clone();
+    assert_eq!(phases(&steps), ["replaying the log", ""]);
+    assert!(steps[0].total.is_some_and(|total| steps[0].done <= total), "{steps:?}");
 }

@@ -27,6 +27,8 @@ use tonic::transport::Channel;
 use crate::served::{Served, batch};
 
 const ENDLESS: &str = "SELECT forever";
+/// Reads four of ten rows, and then returns nothing.
+const STUCK: &str = "SELECT slowly";
 const UP_TO: TimestampUs = TimestampUs(7);
 
 struct Echo;
@@ -56,9 +58,12 @@ impl SqlEngine for Echo {
     }
 
     fn run(&self, query: Query) -> BoxFuture<'_, Result<QueryRows>> {
-        let rows = match query.statement == ENDLESS {
-            true => stream::repeat_with(move || Ok(row(&query))).boxed(),
-            false => stream::iter([Ok(row(&query))]).boxed(),
+        query.scanned.plan(Some(10));
+        query.scanned.add(4);
+        let rows = match query.statement.clone().as_str() {
+            ENDLESS => stream::repeat_with(move || Ok(row(&query))).boxed(),
+            STUCK => stream::pending().boxed(),
+            _ => stream::iter([Ok(row(&query))]).boxed(),
         };
         async { Ok(QueryRows { schema: columns(), batches: rows }) }.boxed()
     }
@@ -119,6 +124,28 @@ async fn a_statement_and_its_parameters_reach_the_engine() {
     prepared.close().await.expect("closes");
     let refusal = client.execute_update("DELETE FROM sales".to_owned(), None).await;
     assert!(refusal.expect_err("only reads").to_string().contains("statements only read"));
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_reports_the_rows_that_it_read_before_it_returns_any() {
+    let (served, _driver) = serve().await;
+    let client = lineate_client::Client::connect(&served.address).await.expect("connects");
+    for statement in [STUCK, ENDLESS] {
+        let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
+        let on_progress = move |progress: lineate_proto::v1::Progress| {
+            let _ = sender.send((progress.done, progress.total));
+        };
+        let mut batches = client.sql_with_progress(statement, on_progress).await.expect("begins");
+        let report = loop {
+            tokio::select! {
+                report = reports.recv() => break report,
+                batch = batches.next() => assert_eq!(batch.expect("does not end").expect("rows").num_rows(), 1),
+            }
+        };
+        assert_eq!(report, Some((4, Some(10))), "{statement}");
+    }
+    drop(client);
     served.stop().await;
 }
 

@@ -26,7 +26,7 @@ use crate::{
     command::{interruption::interrupted, required_directory},
     connection,
     error::Error,
-    output::{Output, Page, Report, failure},
+    output::{Output, Page, Report, failure, silence::Watch},
 };
 
 const EXAMPLES: &str = "\
@@ -157,7 +157,7 @@ async fn serve(
     for node in nodes.iter_mut() {
         node.start()?;
     }
-    let since = Instant::now();
+    let (since, watch) = (Instant::now(), Watch::start());
     let Ready { store, problem } = loop {
         for node in nodes.iter_mut() {
             if !node.is_running() {
@@ -175,6 +175,7 @@ async fn serve(
             Err(_) => sleep(PAUSE).await,
         }
     };
+    drop(watch);
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let processes = nodes.iter().filter_map(|node| node.child.as_ref().map(Child::id)).collect();
     output.report(&Running { directory: directory.to_owned(), store, addresses, processes })?;

@@ -17,7 +17,7 @@ use super::{Outcome, pull, save};
 use crate::{
     command::evidence,
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, number},
+    output::{Output, Page, Report, file::OutputFile, number, receiving::Receiving},
 };
 
 const EXAMPLES: &str = "\
@@ -58,7 +58,7 @@ pub(crate) async fn run(
     for view in &views {
         let file = part.path().join("views").join(format!("{view}.parquet"));
         let rows = client.pull_recorded_view(&format!("{project}/{view}")).await?;
-        save(rows, OutputFile::new(file, false)).await?;
+        save(Receiving::new(rows), OutputFile::new(file, false)).await?;
     }
     fs::rename(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
     output.report(&Certified { dataset, directory, rows, views, elapsed: started.elapsed() })?;

@@ -6,11 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use futures::StreamExt;
-use lineate_client::{
-    Client, DatasetRows,
-    v1::{Progress, progress::Unit},
-};
+use lineate_client::Client;
 use serde_json::{Value, json};
 
 use super::super::Outcome;
@@ -21,6 +17,7 @@ use crate::{
         file::{self, FileFormat, OutputFile, ReceivedFile, RowFile},
         number,
         progress::Bar,
+        receiving::Receiving,
     },
 };
 
@@ -51,8 +48,8 @@ pub(crate) async fn run(
     match arguments.output.file() {
         Some(file) => output.report(&into_file(client, &arguments.name, file).await?)?,
         None => {
-            let mut rows = client.pull_dataset(&arguments.name).await?;
-            while let Some(batch) = rows.next().await {
+            let mut rows = Receiving::new(client.pull_dataset(&arguments.name).await?);
+            while let Some(batch) = rows.next_batch().await {
                 file::ndjson(&batch?, output.stream())?;
             }
             output.stream().flush()?;
@@ -76,7 +73,7 @@ pub(crate) async fn into_file(client: &Client, name: &str, output: OutputFile) -
     let (started, path) = (Instant::now(), output.path().to_owned());
     let Saved { rows, bytes } = match output.format()? {
         FileFormat::Parquet => download(client, name, output).await?,
-        _ => save(client.pull_dataset(name).await?, output).await?,
+        _ => save(Receiving::new(client.pull_dataset(name).await?), output).await?,
     };
     Ok(Pulled { name: name.to_owned(), path, rows, bytes, elapsed: started.elapsed() })
 }
@@ -103,25 +100,16 @@ async fn download(client: &Client, name: &str, output: OutputFile) -> Result<Sav
 }
 
 /// Writes rows to a file, with a bar.
-pub(crate) async fn save(mut rows: DatasetRows, output: OutputFile) -> Result<Saved, Error> {
-    let mut file = RowFile::create(output, &rows.schema)?;
-    let mut bar = Bar::new();
-    let mut progress = Progress {
-        phase: "writing".to_owned(),
-        done: 0,
-        total: rows.rows,
-        unit: Unit::Rows.into(),
-        ..Progress::default()
-    };
-    // A query can compute for long before its first rows.
-    bar.show(&progress);
-    while let Some(batch) = rows.next().await {
-        let batch = batch?;
-        file.write(&batch)?;
-        progress.done += batch.num_rows() as u64;
-        bar.show(&progress);
+pub(crate) async fn save(rows: Receiving, output: OutputFile) -> Result<Saved, Error> {
+    let mut rows = rows.for_file();
+    let mut file = RowFile::create(output, &rows.schema())?;
+    while let Some(batch) = rows.next_batch().await {
+        file.write(&batch?)?;
     }
-    Ok(Saved { rows: progress.done, bytes: file.finish()? })
+    let received = rows.received();
+    // Releases the terminal, because finishing a large file can take long.
+    drop(rows);
+    Ok(Saved { rows: received, bytes: file.finish()? })
 }
 
 impl Report for Pulled {

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::save;
 use crate::{
     error::Error,
-    output::{file::OutputFile, progress},
+    output::{file::OutputFile, receiving::Receiving},
 };
 
 /// Where the labels come from.
@@ -48,7 +48,7 @@ impl Labels {
         };
         let directory = tempfile::Builder::new().prefix("lineate-spine-").tempdir()?;
         let path = directory.path().join("spine.parquet");
-        let rows = progress::patiently("running the query", client.sql(&statement)).await?;
+        let rows = Receiving::query(client, &statement).await?;
         save(rows, OutputFile::new(path.clone(), false)).await?;
         Ok(Spine { source: UploadSource::NamedFile { path, name: statement }, _directory: Some(directory) })
     }

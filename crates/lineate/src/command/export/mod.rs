@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, number},
+    output::{Output, Page, Report, file::OutputFile, number, receiving::Receiving},
 };
 
 const EXAMPLES: &str = "\
@@ -74,7 +74,7 @@ pub(crate) async fn run(
     }
     let (started, file) = (Instant::now(), OutputFile::new(path.clone(), force));
     file.check(None)?;
-    let saved = save(client.pull_view(&view).await?, file).await?;
+    let saved = save(Receiving::new(client.pull_view(&view).await?), file).await?;
     output.report(&Exported { view, path, saved, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
 }

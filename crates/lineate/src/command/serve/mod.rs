@@ -17,11 +17,11 @@ use lineate_storage::is_world_accessible;
 use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::Outcome;
+use super::{OPENING, Outcome};
 use crate::{
     cli::Global,
     error::Error,
-    output::{Output, Page, Report, failure},
+    output::{Output, Page, Report, failure, progress},
     telemetry,
 };
 
@@ -98,7 +98,8 @@ pub(crate) async fn run(
     let tls = settings.serve.tls.clone();
     // Install the signal handlers before announcing that the server runs.
     let stop = StopSignal::listen();
-    let server = Server::bind(settings.serve).await?;
+    let binding = Server::bind_with_progress(settings.serve, progress::advance);
+    let server = progress::patiently(OPENING, binding).await?;
     if is_world_accessible(&data_dir)? {
         let text = format!(
             "every user of this machine can read {directory}; `chmod -R o= {directory}` prevents that"

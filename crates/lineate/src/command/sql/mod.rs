@@ -1,7 +1,6 @@
 //! `lineate sql`.
 
 pub(crate) mod prompt;
-mod receiving;
 
 use std::{
     fs,
@@ -18,7 +17,6 @@ use clap::Args;
 use lineate_client::Client;
 use lineate_intake::values;
 use lineate_types::limits;
-use receiving::{RUNNING, Receiving};
 use serde_json::{Value, json};
 
 use super::{
@@ -28,7 +26,9 @@ use super::{
 use crate::{
     error::Error,
     output::{
-        Format, Output, Page, Report, file, number, plain, progress,
+        Format, Output, Page, Report, file, number, plain,
+        receiving::Receiving,
+        silence::Claim,
         table::{Side, Table},
     },
 };
@@ -88,16 +88,17 @@ pub(crate) async fn run(
         Some(statement) => statement,
         // Standard input can take as long as it likes.
         None => {
+            let _claim = Claim::take();
             tokio::task::spawn_blocking(move || read(file.as_deref())).await.map_err(io::Error::from)??
         }
     };
     if let Some(destination) = destination {
-        let rows = progress::patiently(RUNNING, client.sql(&statement)).await?;
+        let rows = Receiving::query(client, &statement).await?;
         let path = destination.path().to_owned();
         let saved = save(rows, destination).await?;
         output.report(&Written { path, saved })?;
     } else if csv {
-        let (mut rows, mut text) = (Receiving::begin(client, &statement).await?, Vec::new());
+        let (mut rows, mut text) = (Receiving::query(client, &statement).await?, Vec::new());
         file::csv_header(&rows.schema(), &mut text)?;
         print_csv(&text, output)?;
         while let Some(batch) = rows.next_batch().await {
@@ -115,7 +116,7 @@ pub(crate) async fn run(
 /// Runs a statement and prints its rows: as a table, or one JSON object a line.
 async fn answer(statement: &str, client: &Client, output: &mut Output) -> Result<(), Error> {
     let started = Instant::now();
-    let mut rows = Receiving::begin(client, statement).await?;
+    let mut rows = Receiving::query(client, statement).await?;
     if output.format() == Format::Json {
         while let Some(batch) = rows.next_batch().await {
             file::ndjson(&batch?, output.stream())?;

@@ -121,9 +121,15 @@ impl ViewTable {
         };
         let schema = Arc::new(self.schema.project(&columns)?);
         let needs_statistics = wanted.keys.is_none() && engine.config().collect_statistics();
-        let source = Arc::new(ViewSource::new(&self.session, &self.view, self.up_to, wanted, columns, parts));
         // With a condition, fewer rows may be left than are read.
         let limit = limit.filter(|_| conditions.is_empty());
+        // Only the number of all stored rows is known, and not how many of them are the latest ones or meet a condition.
+        let reads_all = self.versions == WantedVersions::All
+            && self.up_to == self.session.up_to
+            && conditions.is_empty()
+            && limit.is_none();
+        self.session.scanned.plan(reads_all.then_some(rows));
+        let source = Arc::new(ViewSource::new(&self.session, &self.view, self.up_to, wanted, columns, parts));
         let scan = ScanExec::new(source.clone(), schema.clone(), parts, Some(rows), limit);
         if !needs_statistics {
             return Ok(scan);

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use arrow::array::RecordBatch;
 use lineate_node::{RowStatistics, ViewRows, WantedRows, WantedVersions};
 use lineate_segment::segment::ReadCounts;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
@@ -73,10 +74,14 @@ impl Source for ViewSource {
         let first_bucket = |part: usize| (part * usize::from(limits::BUCKETS) / self.parts) as u16;
         let buckets = first_bucket(part)..first_bucket(part + 1);
         let rows = self.open()?;
+        let mut counted = |batch: RecordBatch| {
+            self.session.scanned.add(batch.num_rows());
+            take(batch)
+        };
         let read = match limit {
             // In the order of keys, so that the first rows do not depend on how they are divided among segments.
-            Some(_) => rows.read(buckets, &self.columns, limit, take),
-            None => rows.read_share(buckets, &self.columns, BATCH_ROWS, take),
+            Some(_) => rows.read(buckets, &self.columns, limit, &mut counted),
+            None => rows.read_share(buckets, &self.columns, BATCH_ROWS, &mut counted),
         };
         Ok(read?)
     }

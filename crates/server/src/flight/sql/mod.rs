@@ -5,14 +5,18 @@
 pub(super) mod actions;
 mod ingest;
 mod metadata;
+mod progress;
 mod statement;
+
+use std::sync::Arc;
 
 use arrow_flight::{
     FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, PutResult, Ticket,
     sql::{Any, Command, ProstMessageExt},
 };
 use futures::stream;
-use lineate_proto::v1::SqlTicket;
+use lineate_node::sql::ScannedRows;
+use lineate_proto::{QUERY_PROGRESS, v1::SqlTicket};
 use prost::Message;
 use tonic::metadata::MetadataMap;
 
@@ -67,23 +71,22 @@ pub(super) async fn info(
     Ok(info.with_descriptor(descriptor).with_endpoint(endpoint))
 }
 
-/// Streams the result of a command.
+/// Streams the result of a command, with the progress of its statement if the headers ask for it.
 ///
 /// # Errors
 /// The command is not supported, or its statement is invalid.
-pub(super) async fn rows(app: &App, command: Command) -> Result<Events<FlightData>> {
-    match command {
-        Command::TicketStatementQuery(ticket) => {
-            statement::rows(app, statement::ticket(&ticket.statement_handle)?).await
-        }
-        Command::CommandPreparedStatementQuery(prepared) => {
-            statement::rows(app, statement::ticket(&prepared.prepared_statement_handle)?).await
-        }
+pub(super) async fn rows(app: &App, command: Command, headers: &MetadataMap) -> Result<Events<FlightData>> {
+    let handle = match command {
+        Command::TicketStatementQuery(ticket) => ticket.statement_handle,
+        Command::CommandPreparedStatementQuery(prepared) => prepared.prepared_statement_handle,
         command => {
             let batch = metadata::batch(app, command).await?;
-            Ok(encoded(batch.schema(), stream::iter([Ok(batch)])))
+            return Ok(encoded(batch.schema(), stream::iter([Ok(batch)])));
         }
-    }
+    };
+    let scanned = Arc::new(ScannedRows::default());
+    let data = statement::rows(app, statement::ticket(&handle)?, scanned.clone()).await?;
+    Ok(if headers.contains_key(QUERY_PROGRESS) { progress::between(data, scanned) } else { data })
 }
 
 /// Takes the parameters of a prepared statement, or the rows of a table.

@@ -12,7 +12,7 @@ use arrow_flight::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, future, stream};
-use lineate_node::sql::{PlannedQuery, Query, QueryRows};
+use lineate_node::sql::{PlannedQuery, Query, QueryRows, ScannedRows};
 use lineate_proto::v1::SqlTicket;
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream, encode_ipc};
 use lineate_types::{Name, TimestampUs};
@@ -61,10 +61,14 @@ pub(super) async fn plan(app: &App, statement: &SqlTicket) -> Result<PlannedQuer
 ///
 /// # Errors
 /// The statement is invalid, or the caller may not read its tables.
-pub(super) async fn rows(app: &App, statement: SqlTicket) -> Result<Events<FlightData>> {
+pub(super) async fn rows(
+    app: &App,
+    statement: SqlTicket,
+    scanned: Arc<ScannedRows>,
+) -> Result<Events<FlightData>> {
     let id = Uuid::from_slice(&statement.query).unwrap_or_else(|_| Uuid::new_v4());
     let running = app.sql().running.begin(id, app.principal().clone());
-    let asked = Query { cancelled: running.cancelled.clone(), ..query(app, &statement)? };
+    let asked = Query { cancelled: running.cancelled.clone(), scanned, ..query(app, &statement)? };
     let starting = app.sql_engine().await?.run(asked);
     let QueryRows { schema, batches } = tokio::select! {
         rows = starting => rows?,
