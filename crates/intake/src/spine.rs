@@ -37,6 +37,8 @@ const REMEDY: &str =
 pub struct SpineIntake {
     time_column: String,
     keys: BTreeMap<String, KeyType>,
+    /// Keys by the names that they have in the data of their views.
+    sources: BTreeMap<String, String>,
     /// The other columns that the join uses.
     request: BTreeMap<String, DataType>,
     outputs: BTreeSet<String>,
@@ -73,6 +75,7 @@ impl SpineIntake {
         Ok(Self {
             time_column: time_column.to_owned(),
             keys: known,
+            sources: BTreeMap::new(),
             request: BTreeMap::new(),
             outputs: BTreeSet::new(),
             naive_times_are_utc,
@@ -101,6 +104,13 @@ impl SpineIntake {
     #[must_use]
     pub fn with_outputs(mut self, outputs: impl IntoIterator<Item = String>) -> Self {
         self.outputs.extend(outputs);
+        self
+    }
+
+    /// Sets the names that keys have in the data of their views (`from`): each such name with its key. A spine may have them instead.
+    #[must_use]
+    pub fn with_sources(mut self, sources: impl IntoIterator<Item = (String, String)>) -> Self {
+        self.sources.extend(sources);
         self
     }
 
@@ -223,18 +233,29 @@ impl SpineIntake {
         ConversionOptions { naive_times_are_utc: self.naive_times_are_utc, column, notices: &self.notices }
     }
 
-    /// Returns the names of the columns in the converted spine. If one that the join uses is missing, and just one column has
-    /// a name that differs only in case and punctuation, that column gets the name. `times` are the columns with times or dates, for the
-    /// error about a missing time.
+    /// Returns the names of the columns in the converted spine. If one that the join uses is missing, another column gets its name: the
+    /// one that its view names (`from`), or the only one whose name differs just in case and punctuation. `times` are the columns with
+    /// times or dates, for the error about a missing time.
     ///
     /// # Errors
     /// A name is duplicated or belongs to an output, or the time or a key column is missing.
     pub(crate) fn names_of<'a>(&'a self, present: &[&'a str], times: &[&str]) -> Result<Vec<&'a str>> {
         let mut names = present.to_vec();
         // A column can be both the time and a key.
-        let missing: BTreeSet<&str> = self.used().filter(|name| !present.contains(name)).collect();
-        let others = present.iter().copied().filter(|name| self.wanted(name).is_none());
-        for (wanted, other) in similar(missing, others) {
+        let mut missing: BTreeSet<&str> = self.used().filter(|name| !present.contains(name)).collect();
+        let mut renamed: BTreeMap<&str, &str> = BTreeMap::new();
+        let mut others: Vec<&str> = Vec::new();
+        for name in present.iter().copied().filter(|name| self.wanted(name).is_none()) {
+            match self.sources.get(name) {
+                Some(key) if missing.contains(key.as_str()) => {
+                    missing.remove(key.as_str());
+                    renamed.insert(key.as_str(), name);
+                }
+                _ => others.push(name),
+            }
+        }
+        renamed.extend(similar(missing, others));
+        for (wanted, other) in renamed {
             self.notices.add(NoticeKind::Renamed, other, format_args!("taken as `{wanted}`"));
             names.iter_mut().filter(|name| **name == other).for_each(|name| *name = wanted);
         }

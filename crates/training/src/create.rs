@@ -201,7 +201,8 @@ pub(crate) fn spine_intake(plan: &ServicePlan, time_column: &str) -> Result<Spin
     let request =
         plan.request_columns().iter().map(|(name, data_type)| (name.to_string(), data_type.clone()));
     let intake = SpineIntake::new(time_column, keys, naive_times_are_utc)?;
-    Ok(intake.with_request(request)?.with_outputs(outputs))
+    let sources = plan.key_sources().into_iter().map(|(source, key)| (source, key.to_string()));
+    Ok(intake.with_request(request)?.with_outputs(outputs).with_sources(sources))
 }
 
 /// The content to record, before its texts are sealed.

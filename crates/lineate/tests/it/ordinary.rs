@@ -126,7 +126,7 @@ fn rows_that_replace_each_other_in_a_load_are_counted() {
 }
 
 #[test]
-fn a_lookup_can_name_a_key_as_the_data_does() {
+fn lookups_and_labels_can_name_a_key_as_the_data_does() {
     let place = Place::new();
     let definitions = "\
 project: p
@@ -156,4 +156,8 @@ services:
         let (_, why) = get(service, entity).error();
         assert!(why.contains("`The ID` is not a key of this service"), "{why}");
     }
+    let made = place.json("dataset create d --spine sales.csv --service one --time ts --output d.csv");
+    assert!(made["notices"].to_string().contains("taken as `shop_id`"), "{made}");
+    let rows = place.read("d.csv");
+    assert!(rows.starts_with("shop_id,ts,x,sales__x\n7,") && rows.ends_with(",5,5\n"), "{rows}");
 }

@@ -44,6 +44,8 @@ pub struct LookupPlan {
     pub(super) tables: Vec<Arc<HotHistory>>,
     /// None if two views expect different types for a column.
     key_columns: Option<Vec<(Name, KeyType)>>,
+    /// The key columns by their names in the data.
+    key_sources: BTreeMap<String, Name>,
     /// The distinct ways to build keys: the positions of their parts among the key columns.
     key_makers: Vec<Vec<usize>>,
     naive_times_are_utc: bool,
@@ -127,6 +129,7 @@ impl LookupPlan {
             by_name,
             tables,
             key_columns,
+            key_sources: service.key_sources(),
             key_makers,
             naive_times_are_utc: service.views.iter().all(|view| view.view.naive_times_are_utc),
             hashing: hot.hashing(),
@@ -166,24 +169,10 @@ impl LookupPlan {
         }
     }
 
-    /// The key column that a request means by the name that it has in the data (`from`). `is_sent` says which columns the request has.
-    /// `None` if no key or several have this name there, if the request also has the key itself, or if the service needs a column of
-    /// this name.
+    /// The key column that a request means by the name that it has in the data ([`ServicePlan::key_sources`]). `is_sent` says which columns
+    /// the request has. `None` if it also has the key itself.
     pub fn key_sent_as(&self, sent: &str, is_sent: impl Fn(&str) -> bool) -> Option<&Name> {
-        let keys = self.key_columns.as_deref()?.iter().map(|(name, _)| name);
-        if keys.chain(self.columns_beside_keys()).any(|name| name.as_str() == sent) {
-            return None;
-        }
-        let mut found = BTreeSet::new();
-        for plan in &self.service.views {
-            for (column, key) in plan.key_columns.iter().zip(&plan.view.keys) {
-                // A key that the service reads from another column is known by that one alone.
-                if *column == key.name && plan.view.source_of(&key.name) == Some(sent) {
-                    found.insert(column);
-                }
-            }
-        }
-        found.pop_first().filter(|key| found.is_empty() && !is_sent(key.as_str()))
+        self.key_sources.get(sent).filter(|key| !is_sent(key.as_str()))
     }
 
     /// The position of a feature (`view__feature`) in the service.

@@ -1,6 +1,9 @@
 //! Resolves a service: which columns come from which view, and which keys they need.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::RecordBatch,
@@ -115,6 +118,29 @@ impl ServicePlan {
                 view.columns.iter().any(|column| computed.inputs.contains(&OnDemandInput::Feature(*column)))
             }
         })
+    }
+
+    /// Returns the key columns by the names that they have in the data (`from`), which requests and labels may use, too. A name is left out
+    /// if several keys have it, or if the service needs a column of this name.
+    pub fn key_sources(&self) -> BTreeMap<String, Name> {
+        let mut needed: BTreeSet<&str> =
+            self.request_columns().iter().map(|(name, _)| name.as_str()).collect();
+        let mut keys: BTreeMap<&str, BTreeSet<&Name>> = BTreeMap::new();
+        for plan in &self.views {
+            for (column, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+                needed.insert(column.as_str());
+                // A key that the service reads from another column is known by that one alone.
+                if *column == key.name
+                    && let Some(source) = plan.view.source_of(column)
+                {
+                    keys.entry(source).or_default().insert(column);
+                }
+            }
+        }
+        keys.retain(|source, keys| keys.len() == 1 && !needed.contains(*source));
+        keys.into_iter()
+            .filter_map(|(source, mut keys)| Some((source.to_owned(), keys.pop_first()?.clone())))
+            .collect()
     }
 
     /// Returns each key column once, with the type that the views expect.
