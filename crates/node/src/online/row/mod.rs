@@ -44,6 +44,11 @@ const FLAGS: usize = 46;
 const HAS_CREATED_TIME: u8 = 1;
 const IS_DELETED: u8 = 2;
 
+/// The processor fetches memory in lines of at least this size.
+const CACHE_LINE_BYTES: usize = 64;
+/// The lines at the start of a row that are prefetched. A lookup may need only few values of a wide row.
+const LINES_TOUCHED: usize = 4;
+
 /// A packed row.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct PackedRow(Box<[u8]>);
@@ -151,9 +156,10 @@ impl PackedRow {
         self.0.len()
     }
 
-    /// Reads the first and the last byte, to prefetch their memory while other rows are looked up.
+    /// Reads a byte of each of the first cache lines, and the last byte, to prefetch their memory while other rows are looked up.
     pub(super) fn touch(&self) -> u8 {
-        self.0.first().copied().unwrap_or(0) ^ self.0.last().copied().unwrap_or(0)
+        let starts = self.0.iter().step_by(CACHE_LINE_BYTES).take(LINES_TOUCHED);
+        starts.fold(self.0.last().copied().unwrap_or(0), |sum, byte| sum ^ *byte)
     }
 
     fn key_bytes(&self) -> usize {
@@ -225,5 +231,22 @@ impl fmt::Debug for PackedRow {
         let mut debug = f.debug_struct("PackedRow");
         debug.field("rank", &self.rank()).field("visible_at", &self.visible_at());
         debug.field("deleted", &self.is_deleted()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_cache_line_of_a_small_row_is_left_untouched() {
+        const BYTES: usize = 150;
+        let is_touched = |position: &usize| {
+            let mut bytes = vec![0_u8; BYTES];
+            bytes[*position] = 1;
+            PackedRow(bytes.into()).touch() == 1
+        };
+        let touched: Vec<usize> = (0..BYTES).filter(is_touched).collect();
+        assert_eq!(touched, [0, 64, 128, 149]);
     }
 }
