@@ -96,10 +96,7 @@ impl HotRows {
         if keys.len() < FETCHED_TOGETHER {
             return keys.iter().all(|(key, hash)| hand_over(self.find(key, hash, at)));
         }
-        // The processor waits for the memory of many keys at the same time, because none depends on another.
-        let near: Vec<Option<&Entry>> = keys.iter().map(|(_, hash)| self.entry_tagged(hash)).collect();
-        let touched = near.iter().flatten().fold(0_u8, |sum, entry| sum ^ entry.rows.touch());
-        std::hint::black_box(touched);
+        let near = self.entries_tagged(keys.iter().map(|(_, hash)| hash));
         keys.iter().zip(near).all(|((key, hash), near)| {
             hand_over(match near {
                 Some(entry) if entry.rows.key() == key => self.read(entry, at),
@@ -115,6 +112,11 @@ impl HotRows {
             None if key.is_empty() || self.coverage.knows_without_entry(key, at) => Found::Nothing,
             None => Found::Unknown,
         }
+    }
+
+    /// Brings the entries and the last rows of some keys into the cache of the processor.
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        self.entries_tagged(hashes);
     }
 
     /// Whether rows of a key are kept.
@@ -440,6 +442,15 @@ impl HotRows {
         let tag = hash as u32;
         let shard = self.shards.get(shard_number(hash, self.shards.len()))?;
         shard.find(place(tag), |entry| entry.is_of(tag, key))
+    }
+
+    /// The [`Self::entry_tagged`] of each hash, with its last row prefetched. The processor waits for the memory of many keys at the same
+    /// time, because none depends on another.
+    fn entries_tagged(&self, hashes: impl Iterator<Item = u64>) -> Vec<Option<&Entry>> {
+        let near: Vec<Option<&Entry>> = hashes.map(|hash| self.entry_tagged(hash)).collect();
+        let touched = near.iter().flatten().fold(0_u8, |sum, entry| sum ^ entry.rows.touch());
+        std::hint::black_box(touched);
+        near
     }
 
     /// The entry of a key, or rarely of another one with the same tag. Does not read the memory of rows.

@@ -15,13 +15,14 @@ mod budget;
 mod coverage;
 mod hot_rows;
 mod key_rows;
+mod lock;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::BuildHasher,
     ops::Range,
     sync::{
-        Arc,
+        Arc, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -33,10 +34,10 @@ use lineate_state::{PreparedPart, meta::Meta, rows::Rows};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId,
 };
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-use self::budget::Budget;
+use self::{budget::Budget, lock::TableLock};
 use super::row::{PackedRow, RowHeader, RowLayout};
 use crate::{Error, Result, api::CacheStats};
 
@@ -73,7 +74,7 @@ pub(super) struct HotHistory {
     /// The default mode of its view. It is the same in all versions.
     default_mode: MatchMode,
     layout: RwLock<Arc<RowLayout>>,
-    rows: RwLock<HotRows>,
+    rows: TableLock<HotRows>,
 }
 
 /// The rows of a view version on their way to the table.
@@ -151,7 +152,7 @@ impl HotTable {
         let layout = Arc::new(RowLayout::of(versions.iter().copied())?);
         let default_mode = versions.last().map_or(MatchMode::Event, |view| view.default_mode());
         let history = known.histories.entry(id).or_insert_with(|| {
-            let rows = RwLock::new(HotRows::new(self.shards, self.budget.clone()));
+            let rows = TableLock::new(HotRows::new(self.shards, self.budget.clone()));
             Arc::new(HotHistory { id, default_mode, layout: RwLock::new(layout.clone()), rows })
         });
         *history.layout.write() = layout.clone();
@@ -354,15 +355,18 @@ impl HotHistory {
     pub(super) fn add(&self, rows: impl Iterator<Item = HashedRow>, now: TimestampUs) {
         let mut rows = rows.peekable();
         while rows.peek().is_some() {
+            let some: Vec<HashedRow> = rows.by_ref().take(ROWS_AT_ONCE).collect();
+            let added = some.len();
+            if added > 1 {
+                // Most of the time of an offer is waiting for memory. Lookups can go on meanwhile.
+                self.read().prefetch(some.iter().map(|(_, hash)| *hash));
+            }
             let mut table = self.write();
-            let mut added = 0;
-            for (row, hash) in rows.by_ref().take(ROWS_AT_ONCE) {
+            for (row, hash) in some {
                 table.offer(row, hash, now);
-                added += 1;
             }
             // More than are replaced, so that they never accumulate.
             table.drop_replaced(2 * added, now);
-            RwLockWriteGuard::unlock_fair(table);
         }
     }
 }
