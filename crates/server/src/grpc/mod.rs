@@ -5,6 +5,7 @@ mod access;
 pub(crate) mod admin;
 mod backups;
 pub(crate) mod catalog;
+mod codec;
 pub(crate) mod datasets;
 mod diff;
 mod erase;
@@ -25,7 +26,6 @@ pub(crate) mod store;
 mod verify;
 mod work;
 
-use axum::{body::Body, extract::Request, response::Response};
 use lineate_node::{Pusher, api};
 use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
@@ -35,25 +35,19 @@ use lineate_proto::v1::{
 };
 use lineate_types::{ViewDefinition, limits};
 use tonic::service::Routes;
-use tower::Service as _;
 
 use crate::{Result, access::PerCaller, app::App, reader};
 
 pub(crate) use work::Events;
 
-/// Creates a service for one caller, with limits on the message size.
-macro_rules! for_caller {
-    ($server:ident, $app:expr) => {
-        $server::new(Service($app))
-            .max_decoding_message_size(limits::MESSAGE_BYTES)
-            .max_encoding_message_size(limits::MESSAGE_BYTES)
-    };
-}
-
-/// Creates a new service for each request.
+/// Creates a new service for each request, with limits on the message size.
 macro_rules! bounded {
     ($server:ident, $app:expr) => {
-        PerCaller::new($app, |app| for_caller!($server, app))
+        PerCaller::new($app, |app| {
+            $server::new(Service(app))
+                .max_decoding_message_size(limits::MESSAGE_BYTES)
+                .max_encoding_message_size(limits::MESSAGE_BYTES)
+        })
     };
 }
 
@@ -74,14 +68,6 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(AdminServer, app))
         .add_service(bounded!(BackupsServer, app))
         .add_service(bounded!(AccessServer, app))
-}
-
-/// Answers a lookup of a caller that was admitted.
-pub(crate) async fn look_up(app: App, request: Request) -> Response {
-    match for_caller!(OnlineServer, app).call(request).await {
-        Ok(response) => response.map(Body::new),
-        Err(never) => match never {},
-    }
 }
 
 /// Resolves a reference to a view version.

@@ -6,7 +6,9 @@ use arrow::{
     array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray},
     datatypes::Schema,
 };
+use axum::{body::Body, extract::Request, response::Response};
 use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture};
 use lineate_node::{FoundRows, LookupKeys, LookupPlan, Moment, api::Notice, removed_rows};
 use lineate_proto::v1::{
     EntityColumn, EntityColumns, GetFeaturesReply, GetFeaturesRequest,
@@ -17,9 +19,17 @@ use lineate_proto::v1::{
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_types::{BucketRange, ErrorCode, KeyType, KeyValue, Name, PeerId, limits};
+use tonic::server::{Grpc, UnaryService};
 
-use super::{Service, store};
-use crate::{Error, Result, app::App, metrics::StatusCounts, reader, service::service, trace};
+use super::{Service, codec::LookupCodec, store};
+use crate::{
+    Error, Result,
+    app::App,
+    metrics::StatusCounts,
+    reader,
+    service::{Answer, service},
+    trace,
+};
 
 /// Limits on the entities of one lookup.
 pub(crate) const LIMITS: IpcLimits = IpcLimits {
@@ -33,6 +43,35 @@ service! {
     impl Online for Service, |Service(app), request| {
         fn get_features(GetFeaturesRequest) -> GetFeaturesReply = lookup(app, request.into_inner()).await?;
     }
+}
+
+/// The method `GetFeatures` for one caller.
+struct GetFeatures(Arc<App>);
+
+impl UnaryService<GetFeaturesRequest> for GetFeatures {
+    type Response = GetFeaturesReply;
+    type Future = Answer<'static, GetFeaturesReply>;
+
+    fn call(&mut self, request: tonic::Request<GetFeaturesRequest>) -> Answer<'static, GetFeaturesReply> {
+        let (app, request) = (Arc::clone(&self.0), request.into_inner());
+        let answering = async move {
+            let reply = lookup(&app, request).await?;
+            Ok::<_, tonic::Status>(tonic::Response::new(reply))
+        };
+        answering.boxed()
+    }
+}
+
+/// Answers a lookup of a caller that was admitted. Like the generated service, but with a faster codec.
+pub(crate) fn look_up(app: App, request: Request) -> BoxFuture<'static, Response> {
+    let answering = async move {
+        let mut grpc = Grpc::new(LookupCodec)
+            .max_decoding_message_size(limits::MESSAGE_BYTES)
+            .max_encoding_message_size(limits::MESSAGE_BYTES);
+        let response = grpc.unary(GetFeatures(Arc::new(app)), request).await;
+        response.map(Body::new)
+    };
+    answering.boxed()
 }
 
 async fn lookup(app: &App, request: GetFeaturesRequest) -> Result<GetFeaturesReply> {

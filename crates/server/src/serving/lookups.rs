@@ -1,6 +1,6 @@
 //! Answers lookups over gRPC. They do not pass through the router, whose layers take as long as the lookup itself.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use axum::{extract::Request, http, response::Response};
 
@@ -51,7 +51,8 @@ impl Lookups {
         let head = Head::new(methods::LOOKUP, true, request.headers(), arrived);
         let deadline = head.deadline();
         let request = self.gate.receive(request);
-        let answering = async {
+        // Futures are passed on pinned. Each function that takes one by value would have room for it twice, and copy it.
+        let answering = pin!(async {
             // It is in flight until it is answered.
             let running = match queued.turn().await {
                 Ok(running) => running,
@@ -60,8 +61,9 @@ impl Lookups {
             if let Some(deadline) = deadline.filter(|deadline| *deadline <= running.began()) {
                 return too_late(true, deadline - arrived);
             }
-            running.run(self.look_up(request, sender)).await
-        };
+            let looking_up = pin!(self.look_up(request, sender));
+            running.run(looking_up).await
+        });
         self.gate.pass(head, Some(activity), answering).await
     }
 
@@ -71,8 +73,25 @@ impl Lookups {
             Err(refusal) => return refuse(true, &refusal),
         };
         match self.app.admit_lookups(token, sender, callers).await {
-            Ok(app) => grpc::look_up(app, request).await,
+            Ok(app) => grpc::online::look_up(app, request).await,
             Err(refusal) => refuse(true, &refusal),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn future_bytes<'a, Answering>(
+        _: impl FnOnce(&'a Lookups, Request, Sender, QueuedLookup, &'a Activity) -> Answering,
+    ) -> usize {
+        size_of::<Answering>()
+    }
+
+    #[test]
+    fn the_future_that_is_copied_for_each_lookup_is_small() {
+        let bytes = future_bytes(Lookups::answer);
+        assert!(bytes < 5_000, "{bytes} bytes");
     }
 }
