@@ -13,7 +13,7 @@ import lineate
 import lineate.feast
 from lineate._client import Client
 from lineate._connection import Access
-from lineate.feast import views
+from lineate.feast import sources, views
 
 
 def test_feast_repositories_work_on_a_store_and_become_definitions():
@@ -37,7 +37,7 @@ def test_a_lookup_does_not_wait_for_an_upload(tmp_path, monkeypatch):
     pq.write_table(pa.table({"k": [1], "x": [2]}), tmp_path / "rows.parquet")
     view = lineate.View("v", lineate.Entity("e", {"k": "int64"}), {"x": "int64"})
     with ThreadPoolExecutor() as threads:
-        upload = threads.submit(views._load_file, store, tmp_path / "rows.parquet", view)
+        upload = threads.submit(sources._load, store, sources._Part(str(tmp_path / "rows.parquet")), view, None)
         try:
             assert has_begun.wait(60)
             assert threads.submit(views.store_of, config, address).result(10) is store

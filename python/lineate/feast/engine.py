@@ -1,8 +1,8 @@
 """The batch engine of a Feast repository.
 
-Feast materializes features by copying them from the offline to the online store. Here both are the same rows, so it is
-enough to load the files of the source. What Feast has to compute, or to copy from or to another system, its own local
-engine does.
+Feast materializes features by copying them from the offline to the online store. Here it is enough to load the files of
+the source, up to the end of the materialization. Its start is ignored, so that the view has the whole history. What Feast
+has to compute, or to copy from or to another system, its own local engine does.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from feast.repo_config import FeastConfigBaseModel
 
 from ..errors import LineateError
 from .online import OnlineStore
-from .views import define, define_services, has_files, load
+from .sources import materialize
+from .views import define, define_services, has_files
 
 _log = logging.getLogger("lineate")
 
@@ -39,7 +40,7 @@ class ComputeEngine(LocalComputeEngine):  # type: ignore
         try:
             store = self.online_store._store(self.repo_config)
             (table,) = define(store, [view], is_written_online=True)
-            load(store, self.repo_config, view, table.view)
+            materialize(store, self.repo_config, view, table.view, task.end_time)
         except Exception as error:  # Feast raises it.
             status, failure = MaterializationJobStatus.ERROR, error
         else:

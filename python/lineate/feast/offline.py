@@ -34,18 +34,8 @@ from ..definitions import Service
 from ..errors import InvalidError, MissingKeyError, UnsupportedError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
-from .views import (
-    NO_ENTITY,
-    SOURCE,
-    Table,
-    check_sources,
-    define,
-    fitted_column,
-    load,
-    load_source,
-    store_of,
-    types_of,
-)
+from .sources import fitted_column, offline_copy, with_all_rows
+from .views import NO_ENTITY, SOURCE, Table, check_sources, define, store_of, types_of
 
 _TIME = "event_timestamp"
 
@@ -226,10 +216,8 @@ class HistoricalFeatures(Rows):
                 name = view.projection.name_to_use()
                 raise UnsupportedError(f"`{name}` names a version; only Feast's own stores have them")
         check_sources(self._views)
-        tables = define(self._store, self._views)
-        for view, table in zip(self._views, tables, strict=True):
-            load(self._store, self._config, view, table.view)
-        return tables
+        tables = zip(self._views, define(self._store, self._views), strict=True)
+        return [with_all_rows(self._store, self._config, view, table) for view, table in tables]
 
     @cached_property
     def _entities(self) -> pd.DataFrame:
@@ -284,7 +272,7 @@ class HistoricalFeatures(Rows):
                 output |= {f"{shown}{one}": f"{alias}__{table.columns[one]}" for one in chosen}
         digest = hashlib.sha256(json.dumps(features).encode()).hexdigest()
         service = Service(f"feast_{digest[:12]}", features, description="features that a Feast repository asked for")
-        self._store.apply(service, quiet=True)
+        self._store.apply(service, yes=True, quiet=True)
         mode = "known" if self._options.get("filter_by_created_timestamp") else "event"
         made = self._store.training_set(pa.table(labels), service, mode=mode)
         joined = without_extensions(made.to_arrow(columns=list(output.values())))
@@ -315,9 +303,10 @@ def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
         if one.WhichOneof("definition") == "view" and view.annotations.tags.get(SOURCE) == source.name:
             in_source = {view.sources.get(name, name): name for name in (column.name for column in _all_columns(view))}
             if in_source.keys() >= set(columns):
+                whole = store.view(view.name)
                 if isinstance(source, FileSource):
-                    load_source(store, config, source, store.view(view.name))
-                rows = store.history(view.name).to_arrow(columns=[in_source[column] for column in columns])
+                    whole = offline_copy(store, config, source, whole)
+                rows = store.history(whole).to_arrow(columns=[in_source[column] for column in columns])
                 return without_extensions(rows).rename_columns(columns)
     if not isinstance(source, FileSource):
         raise UnsupportedError(f"the rows of `{source.name}` are not in the store, and only a FileSource can be read")

@@ -1,29 +1,21 @@
-"""Feature views of Feast as views of a store, with the data of their sources.
+"""Feature views of Feast as views of a store.
 
-A feature view has a view and a service of the same name. There is one copy of its rows: what Feast writes offline or
-online goes to the same view, and both are read from it. Numbers get the widest type, so that every file and every
-value fits.
+A feature view has a view and a service of the same name. What Feast writes offline or online goes to this view. Numbers
+get the widest type, so that every file and every value fits.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-import warnings
 import weakref
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-import pyarrow as pa
-import pyarrow.dataset as ds
-import pyarrow.parquet as pq
-
 from .. import _wire
-from .._client import DataWarning
 from .._names import name, names
-from .._rows import text
 from ..definitions import Entity, Feature, Service, View
 from ..errors import LineateError, NotFoundError, UnsupportedError
 from ..store import Store, connect, open_store
@@ -38,12 +30,11 @@ NO_ENTITY = "__dummy_id"
 _WIDEST = {"int32": "int64", "float32": "float64"}
 
 _log = logging.getLogger("lineate")
-# A lookup needs only the first one, so it never waits for an upload.
-_opening, _defining, _loading = threading.Lock(), threading.Lock(), threading.Lock()
+# A lookup needs only the first one, so it never waits for a change.
+_opening, _defining = threading.Lock(), threading.Lock()
 _stores: dict[tuple[str, str], Store] = {}
 _defined: weakref.WeakKeyDictionary[Store, dict[str, tuple[View, bool]]] = weakref.WeakKeyDictionary()
 """The views by their names, and whether each has a service."""
-_loaded: weakref.WeakKeyDictionary[Store, set[tuple[str, str, int, int]]] = weakref.WeakKeyDictionary()
 _services: weakref.WeakKeyDictionary[Store, tuple[list[View], list[Service]]] = weakref.WeakKeyDictionary()
 """The feature services that were defined last, with the views that they read."""
 
@@ -135,14 +126,31 @@ def define(store: Store, feature_views: Iterable[Any], *, is_written_online: boo
         if new:
             deleted = set() if is_written_online else without_service(store)
             services = [Service(view.name, [view.use(alias=ALIAS)]) for view in new if view.name not in deleted]
-            # `feast apply` has no question that could be answered.
-            plan = store.apply(*new, *services, yes=True, quiet=True)
+            _apply(store, new, services)
             known |= {view.name: (view, view.name not in deleted) for view in new}
-            changed = {change.name for change in plan.changes if change.kind == "changed"}
-            for view in new:
-                if any(one.startswith(f"view {view.name}@") for one in changed):
-                    _fill(store, view)
     return tables
+
+
+def define_offline_copy(store: Store, view: View) -> View:
+    """Defines a view with the same columns and no service for lookups, if it is new or has changed."""
+    tags = {tag: value for tag, value in view.tags.items() if tag != SOURCE}
+    copy = replace(view, name=name(f"feast_offline_{view.name}"), tags=tags)
+    with _defining:
+        known = _defined.setdefault(store, {})
+        if known.get(copy.name) != (copy, False):
+            _apply(store, [copy], [])
+            known[copy.name] = (copy, False)
+    return copy
+
+
+def _apply(store: Store, views: list[View], services: list[Service]) -> None:
+    """Applies definitions. Views that change keep their rows."""
+    # `feast apply` has no question that could be answered.
+    plan = store.apply(*views, *services, yes=True, quiet=True)
+    changed = {change.name for change in plan.changes if change.kind == "changed"}
+    for view in views:
+        if any(one.startswith(f"view {view.name}@") for one in changed):
+            _fill(store, view)
 
 
 def define_services(store: Store, registry: Any, project: str) -> None:
@@ -179,7 +187,7 @@ def _use(table: Table, part: Any) -> dict[str, Any]:
 
 
 def without_service(store: Store) -> set[str]:
-    """The views of deleted feature views, which are not looked up."""
+    """The views that are not looked up: those of deleted feature views, and offline copies."""
     found: dict[str, set[str]] = {"entity": set(), "view": set(), "service": set()}
     request = _wire.ListCatalogRequest(project=store._client.project)
     for one in store._client.connection.read("Catalog.List", request).definitions:
@@ -241,74 +249,3 @@ def check_sources(feature_views: Iterable[Any]) -> None:
             found[one.name] = f"the data of feature view `{one.name}` is not Parquet; export it to Parquet"
     if found:
         raise UnsupportedError("; ".join(found.values()), details=found)
-
-
-def load(store: Store, config: Any, feature_view: Any, view: View) -> None:
-    """Loads the files of the source that the view does not have yet."""
-    check_sources([feature_view])
-    source = getattr(feature_view, "batch_source", None)
-    if source is not None and not is_computed(feature_view):
-        load_source(store, config, source, view)
-
-
-def load_source(store: Store, config: Any, source: Any, view: View) -> None:
-    """Loads the files of a source that a view does not have yet."""
-    uri = source.get_uri_for_file_path(config.repo_path, source.path)
-    with warnings.catch_warnings():
-        # A feature view has as many columns of its source as it needs, and files are offered again and again.
-        warnings.simplefilter("ignore", DataWarning)
-        if "://" in uri:
-            batches = ds.dataset(uri, format="parquet").scanner().to_reader()
-            store.ingest(view, batches if _fits(batches.schema, view) else fitted(batches.read_all(), view), name=uri)
-            return
-        for file in _files(Path(uri)):
-            _load_file(store, file, view)
-
-
-def _files(path: Path) -> list[Path]:
-    """The files of a source. A source to which only is pushed may have none."""
-    return sorted(path.rglob("*.parquet")) if path.is_dir() else [path] * path.exists()
-
-
-def _load_file(store: Store, file: Path, view: View) -> None:
-    status = file.stat()
-    key = (view.name, str(file), status.st_mtime_ns, status.st_size)
-    with _loading:
-        loaded = _loaded.setdefault(store, set())
-        if key in loaded:
-            return
-        if _fits(pq.read_schema(file), view):
-            store.ingest(view, file)
-        else:
-            store.ingest(view, fitted(pq.read_table(file), view), name=str(file))
-        loaded.add(key)
-
-
-def _fits(schema: pa.Schema, view: View) -> bool:
-    """Whether the view takes the columns of a source as they are."""
-    empty = schema.empty_table()
-    return bool(fitted(empty, view).schema == empty.schema)
-
-
-def fitted(rows: pa.Table, view: View) -> pa.Table:
-    """Rows of a source as the view takes them, with a key for feature views without an entity."""
-    for column, data_type in types_of(view).items():
-        in_source = getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
-        if in_source in rows.column_names:
-            values = rows[in_source]
-            if (found := fitted_column(values, data_type)) is not values:
-                rows = rows.set_column(rows.column_names.index(in_source), in_source, found)
-        elif column == name(NO_ENTITY):
-            rows = rows.append_column(column, pa.array([""] * rows.num_rows, pa.string()))
-    return rows
-
-
-def fitted_column(values: pa.ChunkedArray, data_type: str) -> pa.ChunkedArray:
-    """Values as a column of this type takes them. Other stores of Feast ignore the declared types, so there are numbers
-    for texts. And pandas writes dictionaries as structs, in which a key that is missing is null."""
-    if data_type == "string" and pa.types.is_integer(values.type):
-        return values.cast(pa.string())
-    if data_type == "map<string,string>" and pa.types.is_struct(values.type):
-        rows = [row and [(key, text(one)) for key, one in row.items() if one is not None] for row in values.to_pylist()]
-        return pa.chunked_array([rows], pa.map_(pa.string(), pa.string()))
-    return values

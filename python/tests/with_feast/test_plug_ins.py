@@ -282,6 +282,85 @@ def test_a_feature_view_that_was_deleted_has_no_answers_until_it_is_written_agai
     assert answers() == [10]
 
 
+@pytest.fixture(params=["lineate.feast.ComputeEngine", "local"])
+def with_engine(request, repository) -> FeatureStore:
+    """Another repository on the same store, with each batch engine."""
+    project = request.param.replace(".", "_")
+    root = Path(repository.repo_path).with_name(project)
+    root.mkdir()
+    configuration = CONFIGURATION.replace("lineate.feast.ComputeEngine", request.param)
+    (root / "feature_store.yaml").write_text(configuration.replace("shop", project))
+    return FeatureStore(str(root))
+
+
+def test_lookups_only_return_what_is_materialized_or_pushed(with_engine):
+    repository = with_engine
+    times = [NOW - hours * HOUR for hours in (5, 3, 1, 1)]
+    rows = {"driver_id": [1, 1, 1, 2], "trips": [5, 3, 1, 21], "event_timestamp": times}
+    pd.DataFrame(rows).to_parquet(Path(repository.repo_path, "trips.parquet"))
+    source = PushSource(name="pushed", batch_source=FileSource(path="trips.parquet", timestamp_field="event_timestamp"))
+    view = FeatureView(name="drivers", entities=[driver], source=source, schema=[Field(name="trips", dtype=Int64)])
+    repository.apply([driver, view])
+
+    def historical(time: pd.Timestamp) -> list:
+        asked = entities(driver_id=[1, 2]).assign(event_timestamp=time)
+        return repository.get_historical_features(asked, ["drivers:trips"]).to_df()["trips"].tolist()
+
+    assert historical(NOW) == [1, 21] and online(repository, 1, 2)["trips"] == [None, None]
+    repository.materialize((NOW - 9 * HOUR).to_pydatetime(), (NOW - 3 * HOUR).to_pydatetime())
+    assert online(repository, 1, 2)["trips"] == [3, None], "the end is included"
+    assert historical(NOW) == [1, 21] and online(repository, 1, 2)["trips"] == [3, None]
+
+    # After the end, and before a row of the source that is not materialized.
+    repository.push("pushed", pd.DataFrame([{"driver_id": 1, "event_timestamp": NOW - 2 * HOUR, "trips": 2}]))
+    assert online(repository, 1, 2)["trips"] == [2, None]
+    assert historical(NOW - 2 * HOUR) == [2, pd.NA] and historical(NOW) == [1, 21]
+
+    repository.materialize_incremental(NOW.to_pydatetime())
+    assert online(repository, 1, 2)["trips"] == historical(NOW) == [1, 21]
+    repository.materialize((NOW - 9 * HOUR).to_pydatetime(), (NOW - 4 * HOUR).to_pydatetime())
+    assert online(repository, 1, 2)["trips"] == [1, 21], "an earlier end takes nothing back"
+
+
+@pytest.mark.parametrize("kind", ["naive", "zoned", "date", "text"])
+def test_the_end_is_compared_with_times_of_every_kind(repository, kind):
+    times = pd.Series(pd.to_datetime(["2024-01-01", "2024-01-02"]))
+    zoned = times.dt.tz_localize("UTC").dt.tz_convert("US/Pacific")
+    column = {"naive": times, "zoned": zoned, "date": times.dt.date, "text": zoned.astype(str)}[kind]
+    view = parquet(repository, f"times_{kind}", day=(0, Int64))
+    rows = pd.DataFrame({"street": 7, "day": [1, 2], "event_timestamp": column})
+    rows.to_parquet(Path(repository.repo_path, view.batch_source.path))
+    for end, day in (("2023-12-31T23:59:59Z", None), ("2024-01-01T23:59:59Z", 1), ("2024-01-02T00:00:00Z", 2)):
+        repository.materialize(pd.Timestamp("2023-01-01T00:00Z"), pd.Timestamp(end), [view.name])
+        assert repository.get_online_features([f"{view.name}:day"], [{"street": "7"}]).to_dict()["day"] == [day]
+
+
+def test_a_source_that_is_materialized_to_its_end_is_stored_once(repository):
+    parquet(repository, "lamps", watts=(40, Int64))
+    repository.materialize_incremental(NOW.to_pydatetime(), ["lamps"])
+    found = repository.get_historical_features(entities(street=["7"]), ["lamps:watts"]).to_df()
+    store = views.store_of(repository.config, "../store")
+    assert found["watts"].tolist() == [40] and [one for one in store.views() if "lamps" in one] == ["shop/lamps@v1"]
+
+
+def test_historical_features_follow_a_changed_feature_view(repository):
+    view = parquet(repository, "signs", width=(2, Int64))
+    asked = entities(street=["7"])
+    assert repository.get_historical_features(asked, ["signs:width"]).to_df()["width"].tolist() == [2]
+    view.ttl = datetime.timedelta(minutes=1)
+    repository.apply([view])
+    assert repository.get_historical_features(asked, ["signs:width"]).to_df()["width"].isna().all()
+
+
+def test_a_source_without_times_is_refused(repository):
+    view = parquet(repository, "benches", seats=(3, Int64))
+    for column, error in (("at", lineate.MissingColumnError), ("event_timestamp", lineate.WrongTypeError)):
+        rows = pd.DataFrame({"street": [7], "seats": [3], column: ["noon"]})
+        rows.to_parquet(Path(repository.repo_path, view.batch_source.path))
+        with pytest.raises(error, match="benches.parquet"):
+            repository.materialize_incremental(NOW.to_pydatetime(), ["benches"])
+
+
 def test_what_does_not_work_is_named(repository):
     with pytest.raises(lineate.MissingKeyError, match="no column `driver_id`"):
         repository.get_historical_features(entities(label=[1]), ["drivers:rate"]).to_df()

@@ -1,0 +1,191 @@
+"""Loads the files of Feast's sources into views.
+
+Lookups must not return a row of a source before it is materialized. So the view of a feature view only gets the rows up
+to the end of its materializations. If historical features need later ones, they are read from its offline copy: a second
+view that no lookup reads, with the whole source and all rows of the first one (ADR 0079).
+"""
+
+from __future__ import annotations
+
+import functools
+import threading
+import warnings
+import weakref
+from dataclasses import dataclass, replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.dataset as ds
+
+from .._client import DataWarning
+from .._names import name
+from .._rows import text
+from ..definitions import View
+from ..errors import MissingColumnError, WrongTypeError
+from ..store import Store
+from .views import NO_ENTITY, Table, check_sources, define_offline_copy, has_files, types_of
+
+_UTC = pa.timestamp("us", "UTC")
+_REMEMBERED_FILES = 4096
+
+_loading = threading.Lock()
+_loaded: weakref.WeakKeyDictionary[Store, dict[tuple[str, str], tuple[View, _Part, datetime | None]]]
+_loaded = weakref.WeakKeyDictionary()
+"""What was loaded last, by the name of a view and the path of a file."""
+
+
+@dataclass(frozen=True)
+class _Part:
+    """A file of a source on this machine, or all files of a source elsewhere."""
+
+    path: str
+    version: tuple[int, int] | None = None
+    """The modification time and the size of a file on this machine."""
+
+    def open(self) -> ds.Dataset:
+        return ds.dataset(self.path, format="parquet")
+
+
+def materialize(store: Store, config: Any, feature_view: Any, view: View, end: datetime) -> None:
+    """Loads the rows of the source up to an event time, inclusive."""
+    check_sources([feature_view])
+    for part in _parts(config, feature_view.batch_source):
+        _load(store, part, view, end)
+
+
+def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) -> Table:
+    """The table from which historical features are read: this one, unless the source has rows that are not materialized."""
+    if not has_files(feature_view):
+        return table
+    source, end = feature_view.batch_source, feature_view.most_recent_end_time
+    if any(end is None or _has_rows_after(part, table.view, end) for part in _parts(config, source)):
+        return replace(table, view=offline_copy(store, config, source, table.view))
+    materialize(store, config, feature_view, table.view, end)
+    return table
+
+
+def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
+    """Brings the offline copy of a view up to date, and returns it."""
+    copy = define_offline_copy(store, view)
+    for part in _parts(config, source):
+        _load(store, part, copy, None)
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DataWarning)
+        # Pushed rows are only written to the view, whichever client sends them.
+        store.fill(copy, from_view=view)
+    return copy
+
+
+def _parts(config: Any, source: Any) -> list[_Part]:
+    """The files of a source. A source to which only is pushed may have none."""
+    uri = source.get_uri_for_file_path(config.repo_path, source.path)
+    if "://" in uri:
+        return [_Part(uri)]
+    path = Path(uri)
+    files = sorted(path.rglob("*.parquet")) if path.is_dir() else [path] * path.exists()
+    return [_Part(str(file), (file.stat().st_mtime_ns, file.stat().st_size)) for file in files]
+
+
+def _load(store: Store, part: _Part, view: View, end: datetime | None) -> None:
+    """Loads the rows up to an event time, or all of them. The server skips data that the view has already."""
+    if end is not None and not _has_rows_after(part, view, end):
+        end = None
+    with _loading, warnings.catch_warnings():
+        # A feature view has as many columns of its source as it needs, and files are offered again and again.
+        warnings.simplefilter("ignore", DataWarning)
+        loaded = _loaded.setdefault(store, {})
+        if part.version and loaded.get((view.name, part.path)) == (view, part, end):
+            return
+        files = part.open()
+        if part.version and end is None and _fits(files.schema, view):
+            store.ingest(view, part.path)
+        else:
+            store.ingest(view, _rows(files, view, end), name=part.path)
+        loaded[view.name, part.path] = (view, part, end)
+
+
+def _rows(files: ds.Dataset, view: View, end: datetime | None) -> pa.RecordBatchReader:
+    """Streams the rows up to an event time, or all of them, as the view takes them."""
+
+    def chosen(rows: pa.Table) -> pa.Table:
+        if end is not None:
+            # A row without a time stays, so that the server refuses it.
+            rows = rows.filter(pc.less_equal(_times(rows[_time_column(view)]), pa.scalar(end, _UTC)).fill_null(True))
+        return fitted(rows, view)
+
+    tables = (chosen(pa.Table.from_batches([batch])) for batch in files.to_batches())
+    schema = fitted(files.schema.empty_table(), view).schema
+    return pa.RecordBatchReader.from_batches(schema, (batch for rows in tables for batch in rows.to_batches()))
+
+
+def _has_rows_after(part: _Part, view: View, end: datetime) -> bool:
+    newest_us = (_remembered_newest_us if part.version else _newest_us)(part, _time_column(view))
+    return newest_us is not None and newest_us > pa.scalar(end, _UTC).value
+
+
+def _newest_us(part: _Part, column: str) -> int | None:
+    """The greatest event time; none if there are no rows."""
+    files = part.open()
+    if column not in files.schema.names:
+        raise MissingColumnError(
+            f"{part.path} has no column `{column}`; set `timestamp_field` of its source to one of "
+            f"{', '.join(files.schema.names)}",
+            details={"column": column},
+        )
+    try:
+        newest = [pc.max(_times(batch[column])).value for batch in files.to_batches(columns=[column])]
+    except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
+        raise WrongTypeError(f"`{column}` of {part.path} has no times; write it as timestamps: {error}") from error
+    return max((time for time in newest if time is not None), default=None)
+
+
+_remembered_newest_us = functools.lru_cache(_REMEMBERED_FILES)(_newest_us)
+
+
+def _time_column(view: View) -> str:
+    """The column of the source with the event times."""
+    return view.sources.get(view.event_time, view.event_time)
+
+
+def _times(values: Any) -> Any:
+    """Timestamps, dates or texts as times. Those without a zone are UTC, as in Feast."""
+    if pa.types.is_temporal(values.type):
+        return values.cast(_UTC, safe=False)
+    texts = values.cast(pa.string())
+    try:
+        return texts.cast(_UTC)
+    except pa.ArrowInvalid:
+        return texts.cast(pa.timestamp("us")).cast(_UTC)
+
+
+def _fits(schema: pa.Schema, view: View) -> bool:
+    """Whether the view takes the columns of a source as they are."""
+    empty = schema.empty_table()
+    return bool(fitted(empty, view).schema == empty.schema)
+
+
+def fitted(rows: pa.Table, view: View) -> pa.Table:
+    """Rows of a source as the view takes them, with a key for feature views without an entity."""
+    for column, data_type in types_of(view).items():
+        in_source = getattr(view.features.get(column), "source", None) or view.sources.get(column, column)
+        if in_source in rows.column_names:
+            values = rows[in_source]
+            if (found := fitted_column(values, data_type)) is not values:
+                rows = rows.set_column(rows.column_names.index(in_source), in_source, found)
+        elif column == name(NO_ENTITY):
+            rows = rows.append_column(column, pa.array([""] * rows.num_rows, pa.string()))
+    return rows
+
+
+def fitted_column(values: pa.ChunkedArray, data_type: str) -> pa.ChunkedArray:
+    """Values as a column of this type takes them. Other stores of Feast ignore the declared types, so there are numbers
+    for texts. And pandas writes dictionaries as structs, in which a key that is missing is null."""
+    if data_type == "string" and pa.types.is_integer(values.type):
+        return values.cast(pa.string())
+    if data_type == "map<string,string>" and pa.types.is_struct(values.type):
+        rows = [row and [(key, text(one)) for key, one in row.items() if one is not None] for row in values.to_pylist()]
+        return pa.chunked_array([rows], pa.map_(pa.string(), pa.string()))
+    return values
