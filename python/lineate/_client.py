@@ -11,7 +11,7 @@ from ._change import Change, Sessions
 from ._connection import Access, Connection, Retry
 from ._progress import Progress
 from ._upload import Source, Uploaded, upload_patiently
-from .errors import LineateError, in_python
+from .errors import LineateError, in_python, unexpected
 
 
 class DataWarning(UserWarning):
@@ -68,6 +68,8 @@ class Client:
 
     def reference(self, text: str) -> str:
         """A reference as the server is to read it: `[project/]name[@vN]`."""
+        if not isinstance(text, str):
+            raise unexpected(text, "a name")
         return f"{self.project}/{text}" if self.project and text and "/" not in text else text
 
     def node(self, text: str) -> str:

@@ -230,6 +230,13 @@ def unexpected(value: object, expected: str) -> WrongTypeError:
     return WrongTypeError(f"`{type(value).__name__}` is not understood; expected {expected}")
 
 
+def check_texts(**arguments: object) -> None:
+    """Checks that arguments are text or None. Protobuf would not say which one is wrong."""
+    for name, value in arguments.items():
+        if value is not None and not isinstance(value, str):
+            raise unexpected(value, f"text for `{name}`")
+
+
 def closed() -> InvalidError:
     """A store is used after it was closed."""
     return InvalidError("this store is closed; call `lineate.open` or `lineate.connect` again")

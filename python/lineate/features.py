@@ -12,7 +12,7 @@ from . import _wire
 from ._one_row import OneRowReader
 from ._rows import ipc_stream, is_row, is_rows, rows_table, text, to_arrow
 from ._times import Time, from_us
-from .errors import InvalidError, MissingKeyError, TooManyEntitiesError
+from .errors import InvalidError, MissingKeyError, TooManyEntitiesError, unexpected
 from .rows import to_pandas
 
 if TYPE_CHECKING:
@@ -147,6 +147,8 @@ def request(service: str, entities: Any, at_us: int | None, mode: str | None = N
             raise MissingKeyError("the entities have different keys; give each of them every key")
         if not _has_null(entities):
             for name in names:
+                if not isinstance(name, str):
+                    raise unexpected(name, "text for the name of a key")
                 _fill(message.columns.columns.add(name=name), [entity[name] for entity in entities])
             return message, entities
         entities = rows_table(entities)

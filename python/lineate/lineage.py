@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, SupportsIndex
 
 from . import _html, _svg, _wire
 from ._client import Client
 from ._times import Time, TimeLike, from_us, to_us
+from .errors import InvalidError
 
 _DIRECTION_UP, _DIRECTION_DOWN = 1, 2
 _DRAWING_TREE = 1
@@ -81,6 +82,8 @@ class Lineage:
 
 def trace(client: Client, node: str, down: bool, depth: int | None, at: TimeLike | None) -> Lineage:
     """Walks from a node to everything that it was made from, or that was made from it."""
+    if depth is not None and not (isinstance(depth, SupportsIndex) and 0 <= depth < 2**32):
+        raise InvalidError(f"the depth is {depth!r}; expected a number of steps, such as 3")
     request = _wire.TraceRequest(
         node=client.node(node), direction=_DIRECTION_DOWN if down else _DIRECTION_UP, depth=depth, at_us=to_us(at)
     )

@@ -17,7 +17,7 @@ import uuid
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, SupportsFloat
 
 import pyarrow as pa
 
@@ -34,6 +34,7 @@ from .errors import (
     NotFoundError,
     UnavailableError,
     WrongTypeError,
+    unexpected,
 )
 from .features import Features
 from .rows import without_extensions
@@ -86,8 +87,8 @@ class PredictionLog:
         retention: Duration | None,
         most_waiting: int,
     ) -> None:
-        if not 0 < sample <= 1:
-            raise InvalidError(f"the sample is {sample}; expected the share of predictions to keep, such as 0.1")
+        if not (isinstance(sample, SupportsFloat) and 0 < sample <= 1):
+            raise InvalidError(f"the sample is {sample!r}; expected the share of predictions to keep, such as 0.1")
         node = store._client.node(model if model.startswith("model:") else f"model:{model}")
         shown = store._client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=node))
         version = shown.node.title.removeprefix("model:")
@@ -118,6 +119,8 @@ class PredictionLog:
         `outputs` is a list, an array, a column of a data frame, or one value for one entity. `ids` are new UUIDs,
         unless you have others, such as those of requests.
         """
+        if not isinstance(features, Features):
+            raise unexpected(features, "what `store.get` returned")
         values = _values(outputs, self._writer.table.output)
         if len(values) != len(features) or (ids is not None and len(ids) != len(values)):
             raise InvalidError(f"there are {len(values)} predictions for {len(features)} entities; each needs one")

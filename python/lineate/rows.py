@@ -8,7 +8,7 @@ import shutil
 import tempfile
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from . import _parquet
-from .errors import InvalidError, LineateError
+from .errors import InvalidError, LineateError, unexpected
 
 if TYPE_CHECKING:
     import datasets
@@ -88,6 +88,8 @@ class Rows(ABC):
 @contextlib.contextmanager
 def writing(path: str | os.PathLike[str]) -> Iterator[None]:
     """Says which file cannot be written."""
+    if not isinstance(path, str | os.PathLike):
+        raise unexpected(path, "the path of a file")
     try:
         yield
     except OSError as error:
@@ -125,6 +127,8 @@ def without_extensions(table: pa.Table) -> pa.Table:
 
 def checked_columns(schema: pa.Schema, columns: Sequence[str] | None) -> list[str]:
     """The chosen columns, or all."""
+    if columns is not None and (isinstance(columns, str) or not isinstance(columns, Iterable)):
+        raise unexpected(columns, "a list of columns")
     for name in columns or ():
         if name not in schema.names:
             raise InvalidError(f"there is no column `{name}`; the columns are {', '.join(schema.names)}")

@@ -27,7 +27,7 @@ from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
 from .definitions import Definition, Duration, Entity, Feature, Service, View, definitions_document, duration_s
-from .errors import ConflictError, InvalidError, MissingColumnError, WrongTypeError, unexpected
+from .errors import ConflictError, InvalidError, MissingColumnError, WrongTypeError, check_texts, unexpected
 from .features import Features, column_names, read_schema
 from .features import request as features_request
 from .models import Model
@@ -217,14 +217,16 @@ class Store:
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls
         data without a file.
         """
+        check_texts(name=name)
+        _check_columns(columns)
         uploads = [self._client.upload(one, on_progress) for one in _sources(data, name)]
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),
             files=[_wire.IngestFile(name=sent.source.name, hash=sent.hash) for sent in uploads],
-            again=again,
+            again=bool(again),
             run=self._run_id(),
             columns=columns,
-            strict=strict,
+            strict=bool(strict),
         )
 
         def fill(request: Any, sent: list[Uploaded]) -> None:
@@ -245,7 +247,8 @@ class Store:
 
         Batches of up to 10,000 rows are atomic. Rows have every column of the view.
         """
-        opening = _wire.PushOpen(view=self._client.reference(_name(view)), columns=columns, strict=strict)
+        _check_columns(columns)
+        opening = _wire.PushOpen(view=self._client.reference(_name(view)), columns=columns, strict=bool(strict))
         with advising(rows):
             pushed: Pushed = Push(self._client, opening).run(rows)
         warn(pushed.notices)
@@ -285,6 +288,8 @@ class Store:
         A model, such as `model:churn@production`, stands for the service that it was trained with. Finding that takes
         further requests, so name the service if every millisecond counts.
         """
+        if mode is not None:
+            check_texts(mode=mode)
         at_us = to_us(at)
         name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
         request, looked_up = features_request(name, entities, at_us, mode)
@@ -316,11 +321,14 @@ class Store:
         """Adds to each label the features that were known at its time, and keeps the result as a new version of a
         training set.
 
-        `labels` is the same as the data of `ingest`, with the keys of the service, and a time in the column `time`
+        `labels` is a table or one file, as for `ingest`, with the keys of the service, and a time in the column `time`
         (default `event_timestamp`). The order, the duplicates and all columns of the labels stay. Without a name, the
         set is called like the service.
         """
-        (labels_source,) = _sources(labels, "labels", are_labels=True)
+        check_texts(time=time, mode=mode)
+        labels_source, *others = _sources(labels, "labels", are_labels=True)
+        if others:
+            raise InvalidError(f"the labels are in {len(others) + 1} files; read them into one table")
         uploads = [self._client.upload(labels_source, on_progress)]
         service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
@@ -369,6 +377,7 @@ class Store:
         The table of a view has the row of each key that a lookup returns now, `weather__history` has all rows, and
         `delays__dataset` is a training set. `SHOW TABLES` lists them all.
         """
+        check_texts(statement=statement)
         return flight.Query(self._client, statement)
 
     def export(self, view: str | View, path: str | os.PathLike[str]) -> None:
@@ -379,6 +388,7 @@ class Store:
 
     def run(self, job: str, *, parameters: Mapping[str, Any] | None = None, code: str | None = None) -> Run:
         """Starts a run of a job, with the git revision and the installed packages. Use it in a `with` statement."""
+        check_texts(code=code)
         return Run(self, job, parameters or {}, code)
 
     def _run_id(self) -> str:
@@ -416,6 +426,7 @@ class Store:
 
     def promote(self, model: str | Model, alias: str) -> None:
         """Points an alias of a model, such as `production`, to a version."""
+        check_texts(alias=alias)
         name = model.name if isinstance(model, Model) else self._client.reference(model)
         self._client.change("Models.Promote", _wire.PromoteModelRequest(model=name, alias=alias))
 
@@ -457,6 +468,7 @@ class Store:
         Raises:
             ConflictError: It is in use, or it was not confirmed.
         """
+        check_texts(reason=reason)
         named = _node(node)
         named = named if named.startswith("project:") else self._client.node(named)
         if plan or not yes:
@@ -489,6 +501,7 @@ class Store:
 
         `head` is that of an earlier report: this also proves that nothing before it was changed.
         """
+        check_texts(head=head)
         request = _wire.VerifyRequest(node=self._client.node(_node(node)) if node else "")
         if head:
             size, _, root = head.partition(":")
@@ -543,7 +556,9 @@ def connect(
     server is silent for a while.
     """
     given = {"token": token, "tls_ca": tls_ca, "tls_cert": tls_cert, "tls_key": tls_key}
-    named = {name: os.fspath(value) for name, value in given.items() if value is not None}
+    texts = {name: os.fspath(value) if isinstance(value, os.PathLike) else value for name, value in given.items()}
+    check_texts(**texts)
+    named = {name: value for name, value in texts.items() if value is not None}
     access = dataclasses.replace(Access.of_environment(), **named)
     where = str(address or os.environ.get("LINEATE_ADDR") or DEFAULT_ADDRESS)
     client = _client(where, project, access, timeout)
@@ -566,6 +581,7 @@ def _client(
     timeout: Duration | None = None,
     address_now: Callable[[], str] | None = None,
 ) -> Client:
+    check_texts(project=project)
     timeout = timeout or os.environ.get("LINEATE_TIMEOUT") or None
     timeout_s = duration_s(timeout) if timeout else None
     return Client(address, project or os.environ.get("LINEATE_PROJECT") or None, access, timeout_s, address_now)
@@ -589,6 +605,13 @@ def _sources(data: Data, name: str | None, *, are_labels: bool = False) -> list[
     if isinstance(data, list | tuple) and data and all(isinstance(one, str | os.PathLike) for one in data):
         return [file_source(one) for one in data]
     return [source(data, name, are_labels=are_labels)]
+
+
+def _check_columns(columns: object) -> None:
+    if columns is None:
+        return
+    if not isinstance(columns, Mapping) or not all(isinstance(one, str) for one in (*columns, *columns.values())):
+        raise WrongTypeError('`columns` is a dictionary of names, such as {"amount": "Total Amount"}')
 
 
 def _name(definition: str | View | Service) -> str:

@@ -106,6 +106,8 @@ def test_what_cannot_be_logged_is_said_at_once(store):
         store.log_predictions("other")
     with pytest.raises(lineate.InvalidError, match="number"):
         store.log_predictions("churn", output="number")
+    with pytest.raises(lineate.WrongTypeError, match="what `store.get` returned"):
+        store.log_predictions("churn").add({"k": 1}, 0.5)
 
 
 FORKING = """
