@@ -5,7 +5,7 @@
 //! operation without an answer is unknown until the store itself says what became of it, never "failed".
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -18,6 +18,8 @@ use crate::random::Random;
 
 /// Entities of the workload.
 pub const ENTITIES: u64 = 300;
+/// Values of lookups that are kept for the next check.
+const SERVED_VALUES: usize = 8_000;
 /// The event time of the first row: 2020-01-01.
 const FIRST_EVENT_US: i64 = 1_577_836_800_000_000;
 /// Rows of one interval of event time.
@@ -134,6 +136,17 @@ pub struct Label {
     pub at_us: i64,
 }
 
+/// What a lookup returned for one entity.
+#[derive(Debug, Clone, Copy)]
+pub struct Served {
+    /// The entity, and the `as_of` of the answer.
+    pub label: Label,
+    /// The view.
+    pub view: View,
+    /// Its value.
+    pub value: Option<i64>,
+}
+
 /// What is known to be in a view for a label: the newest present row, by event time.
 pub type Floor = Option<i64>;
 
@@ -154,6 +167,8 @@ pub struct History {
     pub trainings: Vec<Training>,
     /// The greatest `as_of` of an answer.
     as_of: i64,
+    /// The newest values of lookups that were not compared with a training set yet.
+    served: VecDeque<Served>,
     /// Lookups that were answered.
     pub lookups: u64,
     /// The greatest number of ledger entries that was seen.
@@ -186,6 +201,19 @@ impl History {
     /// Records the `as_of` of an answer.
     pub fn answer(&mut self, as_of: i64) {
         self.as_of = self.as_of.max(as_of);
+    }
+
+    /// Records a value that a lookup returned. Only the newest ones are kept, because they are closest to a crash.
+    pub fn serve(&mut self, served: Served) {
+        if self.served.len() == SERVED_VALUES {
+            self.served.pop_front();
+        }
+        self.served.push_back(served);
+    }
+
+    /// Removes and returns the recorded values of lookups.
+    pub fn take_served(&mut self) -> Vec<Served> {
+        self.served.drain(..).collect()
     }
 
     /// Whether a batch is recent enough for its session to remember the answer.

@@ -1,16 +1,20 @@
 //! Lookups at `as_of` equal the training set in mode `served` at that time, and time does not go back.
+//!
+//! This is checked for the last lookups before the crash, which ran beside pushes, loads, seals and compactions, and for a lookup of all
+//! entities after it.
 
 use lineate_client::Client;
 
 use crate::{
     Error, Result,
-    history::{History, Shared, View},
+    history::{History, Label, Served, Shared, View},
     request::ask,
     table::{self, SERVICE},
     workload::{entities, everyone, pull, train},
 };
 
 pub(super) async fn equals_served(client: &Client, history: &Shared) -> Result<()> {
+    let mut served = history.lock().take_served();
     let asked = client.get_features(SERVICE, entities(&everyone()), None);
     let answer = ask("looking everyone up", asked).await?;
     {
@@ -21,19 +25,30 @@ pub(super) async fn equals_served(client: &Client, history: &Shared) -> Result<(
         }
         history.answer(answer.as_of.0);
     }
-    let labels = History::everyone_at(answer.as_of);
+    for view in [View::Pushed, View::Loaded] {
+        let values =
+            History::everyone_at(answer.as_of).into_iter().zip(table::values(&answer.features, view)?);
+        served.extend(values.map(|(label, value)| Served { label, view, value }));
+    }
+    let labels: Vec<Label> = served.iter().map(|served| served.label).collect();
     let dataset = train(client, history, "served", "served", &labels, None).await?;
-    let (_, trained) = pull(client, &dataset).await?;
-    for (view, trained) in [View::Pushed, View::Loaded].into_iter().zip(trained) {
-        let looked_up = table::values(&answer.features, view)?;
-        let differs = looked_up.iter().zip(&trained).position(|(looked_up, trained)| looked_up != trained);
-        if let Some(entity) = differs {
+    let (found, [pushed, loaded]) = pull(client, &dataset).await?;
+    if found != labels {
+        return Err(Error::violation("a training set in mode `served` has other labels than were sent"));
+    }
+    for (Served { label, view, value }, (pushed, loaded)) in
+        served.into_iter().zip(pushed.into_iter().zip(loaded))
+    {
+        let trained = match view {
+            View::Pushed => pushed,
+            View::Loaded => loaded,
+        };
+        if value != trained {
             return Err(Error::violation(format!(
-                "{} of entity {entity} at {} is {:?} online and {:?} in training",
+                "{} of entity {} at {} is {value:?} online and {trained:?} in training",
                 view.name(),
-                answer.as_of.0,
-                looked_up.get(entity),
-                trained.get(entity)
+                label.key,
+                label.at_us
             )));
         }
     }

@@ -5,7 +5,7 @@ use lineate_client::Client;
 use super::{Context, entities};
 use crate::{
     Error, Result,
-    history::{ENTITIES, Label, Shared, View},
+    history::{ENTITIES, Label, Served, Shared, View},
     random::Random,
     request::ask,
     table::{self, SERVICE},
@@ -26,7 +26,7 @@ pub(super) async fn run(context: Context, mut random: Random) -> Result<()> {
     context.forgive(worked)
 }
 
-/// Looks entities up, and checks the answer against the history.
+/// Looks entities up, and checks the answer against the history. The next check compares it with a training set.
 ///
 /// # Errors
 /// A guarantee is violated, or the server is gone.
@@ -55,6 +55,7 @@ pub async fn look_up(history: &Shared, client: &Client, keys: &[i64]) -> Result<
             history
                 .can_be(view, newest(key), floor, value)
                 .map_err(|why| Error::violation(format!("lookup: {why}")))?;
+            history.serve(Served { label: Label { key: *key, at_us: answer.as_of.0 }, view, value });
         }
     }
     Ok(())
