@@ -76,7 +76,7 @@ struct ReportArguments {
     /// Where the page goes [default: benches/REPORT.md]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// The share of the rows, keys and labels of generated histories, such as 0.1, and the scale of TPC-H
+    /// The share of the rows, keys and labels of generated histories and of the entities in memory, such as 0.1, and the scale of TPC-H
     #[arg(long, value_name = "SHARE", default_value_t = 1.0, requires = "output", value_parser = share)]
     scale: f64,
     /// Keeps generated histories in this directory, for the next report. All of them take 15 GB

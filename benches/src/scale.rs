@@ -9,7 +9,7 @@ pub struct Scale {
     pub runs: usize,
     /// The generated data.
     pub data: DataScale,
-    /// The share of the rows, keys and labels of generated histories, and the scale of TPC-H.
+    /// The share of the rows, keys and labels of generated histories and of the entities in memory, and the scale of TPC-H.
     pub histories: f64,
     /// Rows of a pushed batch, one figure each.
     pub push_batch_rows: Vec<usize>,

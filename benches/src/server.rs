@@ -50,10 +50,23 @@ impl Server {
     /// # Errors
     /// It does not start, or refuses the definitions.
     pub async fn start(program: &Path, scratch: &Path, definitions: &Path) -> Result<Self> {
+        Self::start_with(program, scratch, definitions, &[]).await
+    }
+
+    /// Like [`Self::start`], with settings as variables of the environment.
+    ///
+    /// # Errors
+    /// It does not start, or refuses the definitions.
+    pub async fn start_with(
+        program: &Path,
+        scratch: &Path,
+        definitions: &Path,
+        settings: &[(&str, &str)],
+    ) -> Result<Self> {
         let directory = tempfile::tempdir_in(scratch).map_err(Error::file(scratch))?;
         let (store, log) = (directory.path().join(STORE), directory.path().join("lineate.log"));
         let mut node = Node::new(program, &store, &log);
-        node.command.env("LINEATE_RESP", "127.0.0.1:0");
+        node.command.env("LINEATE_RESP", "127.0.0.1:0").envs(settings.iter().copied());
         let mut serving = node.start()?;
         let resp = serving.resp_address()?;
         let client = Client::connect(&serving.address).await?;

@@ -63,6 +63,22 @@ impl Wide {
         }
     }
 
+    /// The key of a row for Redis clients.
+    pub fn redis_key(self, row: u64) -> String {
+        format!("{}:{}", self.name(), key(row))
+    }
+
+    /// Writes rows of this kind into a directory.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn write(self, directory: &Path, rows: u64) -> Result<Log> {
+        let path = directory.join(format!("{}.parquet", self.name()));
+        let chunks = (0..rows).step_by(CHUNK_ROWS as usize);
+        file::write(&path, chunks.map(|start| self.batch(start..rows.min(start + CHUNK_ROWS))))?;
+        Ok(Log { view: self.name().to_owned(), path })
+    }
+
     const fn data_type(self, feature: usize) -> &'static str {
         match self {
             Self::Fifty if feature < 20 => "int64",
@@ -121,17 +137,18 @@ pub fn name(feature: usize) -> String {
 /// # Errors
 /// A file cannot be written.
 pub fn write(directory: &Path, most_rows: u64) -> Result<(PathBuf, Vec<Log>)> {
+    let logs = Wide::ALL.into_iter().map(|wide| wide.write(directory, wide.rows(most_rows)));
+    Ok((write_definitions(directory)?, logs.collect::<Result<_>>()?))
+}
+
+/// Writes the definitions of all kinds into a directory.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn write_definitions(directory: &Path) -> Result<PathBuf> {
     let definitions = directory.join("wide.yaml");
     fs::write(&definitions, yaml()).map_err(Error::file(&definitions))?;
-    let mut logs = Vec::new();
-    for wide in Wide::ALL {
-        let path = directory.join(format!("{}.parquet", wide.name()));
-        let rows = wide.rows(most_rows);
-        let chunks = (0..rows).step_by(CHUNK_ROWS as usize);
-        file::write(&path, chunks.map(|start| wide.batch(start..rows.min(start + CHUNK_ROWS))))?;
-        logs.push(Log { view: wide.name().to_owned(), path });
-    }
-    Ok((definitions, logs))
+    Ok(definitions)
 }
 
 fn yaml() -> String {

@@ -1,4 +1,4 @@
-//! The greatest memory use of another process.
+//! The memory use of another process, and the memory that the machine has left.
 
 use std::fs;
 
@@ -23,16 +23,35 @@ impl PeakMemory {
     /// # Errors
     /// The process is gone.
     pub fn megabytes(&self) -> Result<f64> {
-        let path = format!("/proc/{}/status", self.process_id);
-        let status = fs::read_to_string(&path).map_err(Error::file(&path))?;
-        megabytes(&status).ok_or_else(|| Error::program(path, "it has no peak of memory use"))
+        Ok(read_bytes(&format!("/proc/{}/status", self.process_id), "VmHWM:")? as f64 / 1e6)
     }
 }
 
-fn megabytes(status: &str) -> Option<f64> {
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kibibytes: f64 = peak.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kibibytes * 1_024.0 / 1e6)
+/// The resident memory of a process, without the pages of files.
+///
+/// # Errors
+/// The process is gone.
+pub fn anonymous_bytes(process_id: u32) -> Result<u64> {
+    read_bytes(&format!("/proc/{process_id}/status"), "RssAnon:")
+}
+
+/// The memory that new processes can use without swapping.
+///
+/// # Errors
+/// The system does not say.
+pub fn available_bytes() -> Result<u64> {
+    read_bytes("/proc/meminfo", "MemAvailable:")
+}
+
+fn read_bytes(path: &str, name: &str) -> Result<u64> {
+    let text = fs::read_to_string(path).map_err(Error::file(path))?;
+    bytes(&text, name).ok_or_else(|| Error::program(path, format!("it has no line `{name}`")))
+}
+
+fn bytes(text: &str, name: &str) -> Option<u64> {
+    let size = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kibibytes: u64 = size.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kibibytes * 1_024)
 }
 
 #[cfg(test)]
@@ -41,11 +60,9 @@ mod tests {
 
     #[test]
     fn the_peak_is_read_from_the_status() {
-        assert_eq!(
-            megabytes("Name:\ta\nVmPeak:\t   9 kB\nVmHWM:\t   62500 kB\nVmRSS:\t   1 kB\n"),
-            Some(64.0)
-        );
-        assert_eq!(megabytes("Name:\ta\n"), None);
+        let status = "Name:\ta\nVmPeak:\t   9 kB\nVmHWM:\t   62500 kB\nVmRSS:\t   1 kB\n";
+        assert_eq!(bytes(status, "VmHWM:"), Some(64_000_000));
+        assert_eq!(bytes("Name:\ta\n", "VmHWM:"), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::future::Future;
 pub use closed::Closed;
 pub use cpu::CpuTime;
 pub use latency::Latency;
-pub use memory::PeakMemory;
+pub use memory::{PeakMemory, anonymous_bytes, available_bytes};
 pub use open::Open;
 pub use share::CpuShare;
 pub use spread::Spread;

@@ -95,17 +95,33 @@ impl Redis {
         Connection::open(&self.serving.address).await
     }
 
-    /// The memory that it uses, in bytes.
+    /// The number of its keys.
     ///
     /// # Errors
     /// The connection broke, or it does not say.
-    pub async fn used_bytes(&self) -> Result<f64> {
+    pub async fn keys(&self) -> Result<u64> {
         let mut stream = TcpStream::connect(&self.serving.address).await.map_err(broken)?;
-        stream.write_all(b"INFO memory\r\nQUIT\r\n").await.map_err(broken)?;
+        stream.write_all(b"DBSIZE\r\nQUIT\r\n").await.map_err(broken)?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await.map_err(broken)?;
-        let used = answer.lines().find_map(|line| line.strip_prefix("used_memory:")?.trim().parse().ok());
-        used.ok_or_else(|| Error::program(PROGRAM, "it does not say how much memory it uses"))
+        let keys = answer.lines().find_map(|line| line.strip_prefix(':')?.parse().ok());
+        keys.ok_or_else(|| Error::program(PROGRAM, "it does not say how many keys it has"))
+    }
+
+    /// Copies the value of the first key of each pair to the second one. The copies share no memory.
+    ///
+    /// # Errors
+    /// The connection broke, or Redis is older than 6.2.
+    pub async fn duplicate(&self, pairs: impl Iterator<Item = (String, String)>) -> Result<()> {
+        let (connection, mut pairs) = (self.connect().await?, pairs.peekable());
+        while pairs.peek().is_some() {
+            let mut pipeline = Pipeline::default();
+            for (from, to) in pairs.by_ref().take(LOAD_COMMANDS as usize) {
+                pipeline.push(&[b"COPY", from.as_bytes(), to.as_bytes()]);
+            }
+            connection.send(pipeline).await?;
+        }
+        Ok(())
     }
 
     /// Copies hashes from another server that speaks the protocol.

@@ -7,6 +7,7 @@ mod history_loads;
 mod ingest;
 mod lookup;
 mod measure;
+mod memory;
 mod push;
 mod python_package;
 mod replication;
@@ -117,6 +118,8 @@ pub enum Workload {
     W4,
     /// Training sets of more and more labels, and of longer and longer histories.
     Growth,
+    /// The memory of 10 million entities with 50 features, beside Redis.
+    Memory,
     /// Files in bulk.
     Ingest,
     /// Rows in a stream.
@@ -133,7 +136,7 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 15] = [
+    pub const SMOKE: [Self; 16] = [
         Self::Wide,
         Self::Lookup,
         Self::Replication,
@@ -145,6 +148,7 @@ impl Workload {
         Self::PythonFrames,
         Self::Sql,
         Self::Recall,
+        Self::Memory,
         Self::Ingest,
         Self::Push,
         Self::Outages,
@@ -189,6 +193,7 @@ impl Workload {
             Self::Tpch => tpch::run(bench).await,
             Self::W4 => training::run_histories(bench, "W4", &Histories::W4, 70.0).await,
             Self::Growth => training_growth::run(bench).await,
+            Self::Memory => memory::run(bench).await,
             Self::Ingest => ingest::run(bench).await,
             Self::Push => push::run(bench).await,
             Self::Outages => replication::run_outages(bench).await,

@@ -2,7 +2,6 @@
 //! shares of that, of the server, of an echo of its bytes and of Redis, all at the same rates.
 
 mod cold;
-mod memory;
 mod overload;
 mod page;
 mod target;

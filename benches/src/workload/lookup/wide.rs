@@ -10,7 +10,7 @@ use lineate_client::{
 
 use super::{
     super::measure::{Measured, Way, measure, with_few_failures},
-    Bench, memory,
+    Bench,
     target::{self, Route},
     tell,
 };
@@ -74,35 +74,29 @@ pub(in crate::workload) async fn run(bench: &Bench) -> Result<Section> {
     tell("wide rows, loading");
     let (definitions, logs) = wide::write(&bench.scratch, bench.scale.wide_rows)?;
     let server = Server::start(&bench.lineate, &bench.scratch, &definitions).await?;
-    let mut of_entity = 0.0;
-    for (wide, log) in Wide::ALL.into_iter().zip(&logs) {
+    for log in &logs {
         let file = server.upload(&log.path).await?;
         server.load(log, file).await?;
-        if wide == Wide::Fifty {
-            of_entity = memory::of_entity(&server, wide.rows(bench.scale.wide_rows)).await?;
-        }
     }
     server.settle().await?;
     let mut tables = vec![over_grpc(bench, &server).await?];
-    let (mut of_hash, mut goals) = (None, Vec::new());
+    let mut goals = Vec::new();
     if bench.redis.is_ok() {
         let redis = Redis::start(server.beside())?;
-        let bytes = copy(bench, &server, &redis).await?;
-        of_hash = Some(bytes);
+        for wide in Wide::ALL {
+            let keys = (0..wide.rows(bench.scale.wide_rows)).map(|row| wide.redis_key(row));
+            redis.copy(&server.resp, keys).await?;
+        }
         let (table, of_commands) = over_resp(bench, &server, &redis).await?;
         tables.push(table);
         goals = of_commands;
-        let memory = Spread::of([of_entity / bytes]);
-        goals.push(Goal::at_most(0.5, "x", "memory of an entity with 50 features, times Redis", memory));
     }
-    tables.push(memory::table(of_entity, of_hash));
     Ok(Section {
         title: "Lookups of wide rows".into(),
         paragraphs: vec![
             "Rows with 50 numbers, with 1,000 numbers, and with a vector of 768 floats, each of a view of its own; keys are \
              asked for at random. The *echo* returns a reply of the server that was made before. Where Redis is a peer, \
-             `redis-benchmark` sends both the same HMGET, and Redis has the same hashes. Memory is what each says that it uses: \
-             Lineate for the rows from which it answers lookups, Redis for all it has."
+             `redis-benchmark` sends both the same HMGET, and Redis has the same hashes."
                 .into(),
         ],
         goals,
@@ -154,20 +148,6 @@ async fn over_grpc(bench: &Bench, server: &Server) -> Result<Table> {
         }
     }
     Ok(table)
-}
-
-/// Copies all rows to Redis. Returns the bytes that a hash with 50 fields takes there.
-async fn copy(bench: &Bench, server: &Server, redis: &Redis) -> Result<f64> {
-    let mut of_hash = 0.0;
-    for wide in Wide::ALL {
-        let (rows, before) = (wide.rows(bench.scale.wide_rows), redis.used_bytes().await?);
-        let keys = (0..rows).map(|row| format!("{}:{}", wide.name(), wide::key(row)));
-        redis.copy(&server.resp, keys).await?;
-        if wide == Wide::Fifty {
-            of_hash = (redis.used_bytes().await? - before) / rows as f64;
-        }
-    }
-    Ok(of_hash)
 }
 
 async fn over_resp(bench: &Bench, server: &Server, redis: &Redis) -> Result<(Table, Vec<Goal>)> {
