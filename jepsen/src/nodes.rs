@@ -85,11 +85,30 @@ pub(crate) async fn remove_and_let_in(cluster: &mut Cluster, node: usize, pause:
     let_in(cluster, node).await
 }
 
-/// Adds a node, and waits until it has caught up.
+/// Adds a node, and waits until it has caught up and copied its files, as `lineate cluster replace` does.
 pub(crate) async fn let_in(cluster: &mut Cluster, node: usize) -> Result<()> {
     let replaced = client(cluster).await?.replace_node(number(node)?, true).await;
     replaced.map_err(Error::asking("replacing a node"))?;
-    wait_until_ready(cluster, node).await
+    wait_until_ready(cluster, node).await?;
+    wait_for_files(&client(cluster).await?, node).await
+}
+
+/// Waits until a node has the files that are named by now. Before that, another node can have the only copy of one.
+async fn wait_for_files(client: &Client, node: usize) -> Result<()> {
+    let (node, since, mut index) = (u32::from(number(node)?), Instant::now(), None);
+    loop {
+        let members = ask("asking for the files of a node", client.status()).await?.members;
+        let newest = members.iter().map(|member| member.applied_index).max().unwrap_or(0);
+        let index = *index.get_or_insert(newest);
+        let member = members.iter().find(|member| member.node == node);
+        if member.is_some_and(|member| member.copied_index >= index) {
+            return Ok(());
+        }
+        if since.elapsed() > PATIENCE {
+            return Err(Error::violation(format!("node {node} lacks files after {PATIENCE:?}: {member:?}")));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// Waits until no change of the votes is under way, and exactly these nodes have no vote. The numbers are ascending.

@@ -26,8 +26,11 @@ use crate::{
 
 /// How often to compare.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long to wait after files could not be copied or removed.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// How long to wait after files could not be copied or removed for the first time. Often, a connection was just being made, or a later
+/// command drops them. Meanwhile, new files lack their copy on this node.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause doubles up to this.
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long to copy files before comparing again.
 const COPYING: Duration = Duration::from_secs(10);
 /// How many files are removed before comparing again.
@@ -78,6 +81,7 @@ impl FileBalancer {
     /// Runs until the node stops.
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let (mut seen, mut reviewed) = (None, Instant::now());
+        let mut retry_pause = FIRST_RETRY_PAUSE;
         loop {
             let mut pause = PAUSE;
             if !self.has_searched {
@@ -92,13 +96,16 @@ impl FileBalancer {
             }
             let applied = self.replica.commands.status().applied;
             if seen != Some(applied) {
-                match self.look(&stop).await {
-                    Ok(Outcome::Done) => seen = Some(applied),
-                    Ok(Outcome::Unfinished) => {}
-                    Ok(Outcome::Stuck) => pause = RETRY_PAUSE,
-                    Err(error) => {
-                        tracing::warn!(%error, "failed to compare the files of this node with what is named");
-                        pause = RETRY_PAUSE;
+                let outcome = self.look(&stop).await.unwrap_or_else(|error| {
+                    tracing::warn!(%error, "failed to compare the files of this node with what is named");
+                    Outcome::Stuck
+                });
+                match outcome {
+                    Outcome::Done => (seen, retry_pause) = (Some(applied), FIRST_RETRY_PAUSE),
+                    Outcome::Unfinished => {}
+                    Outcome::Stuck => {
+                        pause = retry_pause;
+                        retry_pause = LONGEST_RETRY_PAUSE.min(2 * retry_pause);
                     }
                 }
             }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use lineate_client::{
     Client,
-    v1::{Progress, progress::Unit, status_reply::Member},
+    v1::{Progress, StatusReply, progress::Unit, status_reply::Member},
 };
 use tokio::time::sleep;
 
@@ -23,7 +23,7 @@ pub(super) async fn wait(client: &Client, node: u16) -> Result<(), Error> {
     let mut most_missing = 0;
     loop {
         let status = client.status().await?;
-        let index = *index.get_or_insert(status.log.map_or(0, |log| log.committed_index));
+        let index = *index.get_or_insert(newest_index(&status));
         let Some(member) = status.members.into_iter().find(|member| member.node == u32::from(node)) else {
             return Ok(());
         };
@@ -43,6 +43,12 @@ pub(super) async fn wait(client: &Client, node: u16) -> Result<(), Error> {
     }
 }
 
+/// The last log index that any node knows to be committed. The one that answers may be far behind, above all if it is the new one.
+fn newest_index(status: &StatusReply) -> u64 {
+    let applied = status.members.iter().map(|member| member.applied_index);
+    applied.chain(status.log.map(|log| log.committed_index)).max().unwrap_or(0)
+}
+
 /// How far a node is. `most_missing` is the largest number of files that it has lacked, including now.
 fn progress_of(Member { node, missing_files, .. }: &Member, most_missing: u64) -> Progress {
     match missing_files {
@@ -60,6 +66,12 @@ fn progress_of(Member { node, missing_files, .. }: &Member, most_missing: u64) -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_node_is_not_compared_with_itself() {
+        let members = [0, 70].map(|applied_index| Member { applied_index, ..Member::default() });
+        assert_eq!(newest_index(&StatusReply { members: members.into(), ..StatusReply::default() }), 70);
+    }
 
     #[test]
     fn files_that_are_no_longer_missing_count_as_done() {
