@@ -234,27 +234,26 @@ impl SpineIntake {
     }
 
     /// Returns the names of the columns in the converted spine. If one that the join uses is missing, another column gets its name: the
-    /// one that its view names (`from`), or the only one whose name differs just in case and punctuation. `times` are the columns with
-    /// times or dates, for the error about a missing time.
+    /// only one whose name differs just in case and punctuation, or else the only one that a view names (`from`). `times` are the columns
+    /// with times or dates, for the error about a missing time.
     ///
     /// # Errors
     /// A name is duplicated or belongs to an output, or the time or a key column is missing.
     pub(crate) fn names_of<'a>(&'a self, present: &[&'a str], times: &[&str]) -> Result<Vec<&'a str>> {
         let mut names = present.to_vec();
         // A column can be both the time and a key.
-        let mut missing: BTreeSet<&str> = self.used().filter(|name| !present.contains(name)).collect();
-        let mut renamed: BTreeMap<&str, &str> = BTreeMap::new();
-        let mut others: Vec<&str> = Vec::new();
-        for name in present.iter().copied().filter(|name| self.wanted(name).is_none()) {
-            match self.sources.get(name) {
-                Some(key) if missing.contains(key.as_str()) => {
-                    missing.remove(key.as_str());
-                    renamed.insert(key.as_str(), name);
-                }
-                _ => others.push(name),
+        let missing: BTreeSet<&str> = self.used().filter(|name| !present.contains(name)).collect();
+        let mut others: Vec<&str> =
+            present.iter().copied().filter(|name| self.wanted(name).is_none()).collect();
+        let mut renamed = similar(missing.iter().copied(), others.iter().copied());
+        others.retain(|name| renamed.values().all(|taken| taken != name));
+        for key in missing {
+            let is_source = |name: &&str| self.sources.get(*name).is_some_and(|of| of == key);
+            let mut found = others.iter().copied().filter(is_source);
+            if let (Some(only), None) = (found.next(), found.next()) {
+                renamed.entry(key).or_insert(only);
             }
         }
-        renamed.extend(similar(missing, others));
         for (wanted, other) in renamed {
             self.notices.add(NoticeKind::Renamed, other, format_args!("taken as `{wanted}`"));
             names.iter_mut().filter(|name| **name == other).for_each(|name| *name = wanted);

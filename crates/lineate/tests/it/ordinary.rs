@@ -161,3 +161,34 @@ services:
     let rows = place.read("d.csv");
     assert!(rows.starts_with("shop_id,ts,x,sales__x\n7,") && rows.ends_with(",5,5\n"), "{rows}");
 }
+
+#[test]
+fn a_name_from_the_data_is_no_key_if_another_column_may_be_meant() {
+    let place = Place::new();
+    let definitions = "\
+project: p
+entities:
+  - {name: shop, keys: [{name: shop_id, type: int64}]}
+views:
+  - {name: sales, entity: shop, event_time: ts, from: {shop_id: id}, features: [{name: x, type: int64}]}
+  - {name: rents, entity: shop, event_time: ts, from: {shop_id: store}, features: [{name: y, type: int64}]}
+services:
+  - {name: both, features: [sales.x, rents.y]}
+";
+    place.write("p.yaml", definitions);
+    place.write("sales.csv", "id,ts,x\n7,2024-01-01T00:00:00Z,5\n");
+    place.json("apply p.yaml");
+    place.json("ingest sales sales.csv");
+    let (_, why) = place.embedded(&["get", "both", "--entity", "id=1,store=7", "--format", "json"]).error();
+    assert!(why.contains("is not a key of this service"), "{why}");
+
+    place.write("two.csv", "id,store,ts\n1,7,2024-01-02T00:00:00Z\n");
+    let create = ["dataset", "create", "d", "--spine", "two.csv", "--service", "both", "--time", "ts"];
+    let (_, why) = place.embedded(&[&create[..], &["--format", "json"]].concat()).error();
+    assert!(why.contains("shop_id"), "{why}");
+
+    place.write("similar.csv", "id,ShopID,ts\n1,7,2024-01-02T00:00:00Z\n");
+    let made = place.json("dataset create d --spine similar.csv --service both --time ts --output d.csv");
+    let rows = place.read("d.csv");
+    assert!(rows.starts_with("id,shop_id,ts,") && rows.contains(",5,"), "{rows} {made}");
+}

@@ -170,9 +170,11 @@ impl LookupPlan {
     }
 
     /// The key column that a request means by the name that it has in the data ([`ServicePlan::key_sources`]). `is_sent` says which columns
-    /// the request has. `None` if it also has the key itself.
+    /// the request has. `None` if it also has the key itself, or another name of it.
     pub fn key_sent_as(&self, sent: &str, is_sent: impl Fn(&str) -> bool) -> Option<&Name> {
-        self.key_sources.get(sent).filter(|key| !is_sent(key.as_str()))
+        let key = self.key_sources.get(sent).filter(|key| !is_sent(key.as_str()))?;
+        let mut others = self.key_sources.iter().filter(|(source, of)| *of == key && *source != sent);
+        others.all(|(source, _)| !is_sent(source)).then_some(key)
     }
 
     /// The position of a feature (`view__feature`) in the service.
