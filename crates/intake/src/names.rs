@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use crate::{
     Error, Intake, NoticeKind, Result,
-    conversion_error::{RowNumbers, hint},
+    conversion_error::{PERIOD_ADVICE, RowNumbers, hint, is_period},
     rows::Column,
 };
 
@@ -62,7 +62,8 @@ pub(crate) fn index_columns(schema: &Schema) -> BTreeSet<String> {
     index(schema).into_iter().filter_map(|column| column.as_str().map(str::to_owned)).collect()
 }
 
-/// Says so if a missing column is the index of a data frame. pandas does not store one whose values have equal steps.
+/// Says so if a missing column is the index of a data frame. pandas does not store one whose values have equal steps. If a time is
+/// missing, points out a pandas Period.
 pub(crate) fn explain_missing(error: Error, foreign: &Schema) -> Error {
     let is_index = |column: &str| {
         index(foreign).iter().any(|index| index.get("name").is_some_and(|name| name.as_str() == Some(column)))
@@ -72,6 +73,14 @@ pub(crate) fn explain_missing(error: Error, foreign: &Schema) -> Error {
             let hint =
                 "; it is the index of the data frame, which pandas did not store: save `df.reset_index()`";
             Error::MissingColumn { column, expected, owner, hint: hint.to_owned(), code }
+        }
+        Error::MissingColumn { column, expected, owner, hint, code } if expected == "timestamp" => {
+            let period = foreign.fields().iter().find(|field| is_period(field));
+            let hint = match period {
+                Some(field) => format!("{hint}; `{}` {PERIOD_ADVICE}", field.name()),
+                None => hint,
+            };
+            Error::MissingColumn { column, expected, owner, hint, code }
         }
         other => other,
     }

@@ -149,9 +149,12 @@ impl Intake {
         let mut columns: Vec<ArrayRef> = Vec::with_capacity(self.columns.len() + 1);
         let (mut bytes, limit) = (0, limits::INTAKE_COLUMN_BYTES as u64);
         for (column, position) in self.columns.iter().zip(&found.columns) {
-            let converted = match position.map(|position| foreign.columns().get(position)) {
-                Some(Some(found)) => convert(found, &column.data_type, self.options(&column.name))
-                    .map_err(|error| error.of_column(&column.name, rows))?,
+            let found_at = |at: usize| foreign.columns().get(at).zip(foreign.schema_ref().fields().get(at));
+            let converted = match position.map(found_at) {
+                Some(Some((found, field))) => {
+                    convert(found, &column.data_type, self.options(&column.name))
+                        .map_err(|error| error.explain_period(field).of_column(&column.name, rows))?
+                }
                 Some(None) => {
                     return Err(Error::Invalid(format!("column `{}` is missing in a batch", column.name)));
                 }

@@ -164,7 +164,7 @@ impl SpineIntake {
                 continue;
             };
             let converted = convert(column, &data_type, self.options(name));
-            let converted = converted.map_err(|error| error.of_column(name, rows))?;
+            let converted = converted.map_err(|error| error.explain_period(field).of_column(name, rows))?;
             if name == self.time_column {
                 if let Some(at) = converted.nulls().and_then(|nulls| nulls.iter().position(|valid| !valid)) {
                     return Err(ConversionError::value(at, "the time must not be null").of_column(name, rows));
@@ -255,7 +255,11 @@ impl SpineIntake {
             }
         }
         for (wanted, other) in renamed {
-            self.notices.add(NoticeKind::Renamed, other, format_args!("taken as `{wanted}`"));
+            self.notices.add(
+                NoticeKind::Renamed,
+                other,
+                format_args!("taken as `{wanted}`, which is its name in the training set"),
+            );
             names.iter_mut().filter(|name| **name == other).for_each(|name| *name = wanted);
         }
         self.check_names(&names, times)?;
@@ -290,7 +294,7 @@ impl SpineIntake {
                 expected: self.wanted(missing).map_or(String::new(), |wanted| wanted.to_string()),
                 owner: OWNER.to_owned(),
                 hint: match hint(missing, present) {
-                    near if missing == self.time_column => time_hint(&near, times),
+                    near if missing == self.time_column => time_hint(missing, &near, times),
                     near => near,
                 },
                 code: match () {
@@ -305,12 +309,16 @@ impl SpineIntake {
 }
 
 /// Says how to select the time of the labels. `near` suggests a column with a similar name, or is empty.
-fn time_hint(near: &str, times: &[&str]) -> String {
+fn time_hint(column: &str, near: &str, times: &[&str]) -> String {
     let mut named = times.iter().filter(|name| !is_row_index(name));
     match (named.next(), named.next()) {
         (Some(only), None) if near.is_empty() => {
             format!("; it is the time of each label, and only `{only}` has times; select it with `--time`")
         }
+        (None, _) if near.is_empty() => format!(
+            "; it is the time of each label, and no column is of a time type; convert one, or add one, in pandas \
+             `df[\"{column}\"] = pd.Timestamp(\"2024-01-01\", tz=\"UTC\")`"
+        ),
         _ => format!("; it is the time of each label, select another column with `--time`{near}"),
     }
 }

@@ -8,7 +8,7 @@ use clap::{
     error::ErrorKind,
 };
 
-use lineate_types::{DurationUs, Name, ParseTimeError, TimestampUs};
+use lineate_types::{DurationUs, Name, TimestampUs};
 
 use crate::{
     command::Command,
@@ -78,8 +78,14 @@ pub(crate) struct Global {
 }
 
 /// Parses a time of an option. A date means 00:00 UTC, as in labels.
-pub(crate) fn time(text: &str) -> Result<TimestampUs, ParseTimeError> {
-    text.parse::<TimestampUs>().or_else(|cause| format!("{text}T00:00:00Z").parse().map_err(|_| cause))
+pub(crate) fn time(text: &str) -> Result<TimestampUs, String> {
+    let with = |suffix: &str| format!("{text}{suffix}").parse::<TimestampUs>();
+    with("").or_else(|cause| {
+        with("T00:00:00Z").map_err(|_| match with("Z") {
+            Ok(_) => format!("`{text}` has no zone; add `Z` for UTC, or an offset such as `+02:00`"),
+            Err(_) => cause.to_string(),
+        })
+    })
 }
 
 /// Prints why the command line was not run. Help and version are not errors.
@@ -148,10 +154,10 @@ mod tests {
 
     #[test]
     fn a_date_means_its_first_moment_in_utc() {
-        assert_eq!(time("2013-06-01"), "2013-06-01T00:00:00Z".parse());
-        assert_eq!(time("2013-06-01T14:00:00+02:00"), "2013-06-01T12:00:00Z".parse());
+        assert_eq!(time("2013-06-01").ok(), "2013-06-01T00:00:00Z".parse().ok());
+        assert_eq!(time("2013-06-01T14:00:00+02:00"), Ok(TimestampUs(1_370_088_000_000_000)));
+        assert!(time("2005-03-15 12:00").is_err_and(|why| why.contains("add `Z`")));
         for text in ["2013-06-01T14:00:00", "2013-06-31", "2013", "yesterday", ""] {
-            assert_eq!(time(text), text.parse(), "{text}");
             assert!(time(text).is_err(), "{text}");
         }
     }

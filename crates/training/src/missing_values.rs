@@ -10,7 +10,7 @@ use lineate_state::{
     command::CreateDataset,
     rows::{History, Rows},
 };
-use lineate_types::TimestampUs;
+use lineate_types::{TimestampUs, ViewDefinition};
 
 use crate::join::Unanswered;
 
@@ -49,7 +49,7 @@ pub(crate) fn missing_values(
             (_, Some(unanswered)) if first.is_some() => format!(", but {}", reason(*unanswered)),
             _ => String::new(),
         };
-        let first = first.unwrap_or_else(|| "the snapshot has no rows of it".to_owned());
+        let first = first.unwrap_or_else(|| no_rows(view, rows.history(view.history)));
         let mode = draft.mode.unwrap_or(view.default_mode());
         notices
             .push(notice(format!("no label found a row of view {view}{alias} in mode {mode}; {first}{why}")));
@@ -66,6 +66,20 @@ pub(crate) fn missing_values(
         notices.push(notice(format!("features are null in all rows: {}{more}", named.join(", "))));
     }
     notices
+}
+
+/// Says that the snapshot has no rows of a view, and how to load some if it has no later ones either.
+fn no_rows(view: &ViewDefinition, history: Option<&History>) -> String {
+    let advice = match history.and_then(|history| history.sealed.values().next()) {
+        Some(_) => String::new(),
+        None if view.version > 1 => {
+            format!(
+                "; load some with `lineate ingest`, or those of earlier versions with `lineate fill {view}`"
+            )
+        }
+        None => "; load some with `lineate ingest`".to_owned(),
+    };
+    format!("the snapshot has no rows of it{advice}")
 }
 
 fn reason(why: Unanswered) -> &'static str {

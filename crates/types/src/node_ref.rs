@@ -127,8 +127,8 @@ impl FromStr for NodeRef {
         let Some((kind, rest)) = text.split_once(':') else {
             let name = if text.is_empty() { "NAME" } else { text };
             return Err(error(format!(
-                "its kind is missing, as in view:{name} or model:{name}; the kinds are {}, and a record is b3:HEX with at least \
-                 8 digits",
+                "its kind is missing, as in view:{name}, dataset:{name} or model:{name}; the kinds are {}, and a record is \
+                 b3:HEX with at least 8 digits",
                 kinds()
             )));
         };

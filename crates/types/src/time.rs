@@ -151,11 +151,15 @@ impl FromStr for DurationUs {
                 number.parse().map_err(|_| error("expected a number and a unit (w d h m s ms us)"))?;
             let letters = tail.len() - tail.trim_start_matches(|c: char| c.is_ascii_alphabetic()).len();
             let (unit, tail) = tail.split_at(letters);
-            let (position, (_, size)) = UNITS
-                .into_iter()
-                .enumerate()
-                .find(|(_, (name, _))| *name == unit)
-                .ok_or_else(|| error("its unit is unknown; expected one of w d h m s ms us"))?;
+            let (position, (_, size)) =
+                UNITS.into_iter().enumerate().find(|(_, (name, _))| *name == unit).ok_or_else(
+                    || match unit {
+                        "mo" | "month" | "months" => {
+                            error("a duration has no months; write `31d` for one (`m` is minutes)")
+                        }
+                        _ => error("its unit is unknown; expected one of w d h m s ms us"),
+                    },
+                )?;
             if position < largest_allowed {
                 return Err(error("its units must go from large to small, each once"));
             }
@@ -215,6 +219,7 @@ mod tests {
     fn durations_parse_with_units() {
         assert_eq!("1d12h".parse(), Ok(DurationUs(129_600_000_000)));
         assert_eq!("500us".parse(), Ok(DurationUs(500)));
+        assert!("1mo".parse::<DurationUs>().is_err_and(|error| error.to_string().contains("`31d`")));
         assert_eq!("3h".parse::<DurationUs>().map(|d| d.to_string()), Ok("3h".into()));
         assert_eq!("12w6d".parse::<DurationUs>().map(|d| d.to_string()), Ok("90d".into()));
         for text in ["", "3", "h", "1h1d", "1h1h", "-3h", "1y", "99999999999999w"] {

@@ -31,7 +31,8 @@ pub(super) fn timestamps(
     match array.data_type() {
         ArrowType::Timestamp(_, None) if !options.naive_times_are_utc => Err(ConversionError::wrong_type(
             "timestamps with a time zone",
-            "timestamps without one; write them with a zone, or set `naive_times: utc` in the view",
+            "timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they \
+             are UTC, set `naive_times: utc` in the view",
         )),
         ArrowType::Timestamp(unit, _) => {
             // Arrow changes the value of times that get a zone, so cast between times without one.

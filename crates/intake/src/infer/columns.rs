@@ -14,7 +14,7 @@ use super::progress::{Pass, estimated_rows};
 use crate::{
     Error, FileFormat, ForeignFile, Result,
     arrow_columns::unpack,
-    conversion_error::RowNumbers,
+    conversion_error::{RowNumbers, is_period},
     epoch::EpochUnit,
     files::{TypedBatches, open_typed},
     names::is_row_index,
@@ -43,6 +43,8 @@ pub(super) struct Column {
     /// Whether its values are short enough for a key.
     pub(super) is_short: bool,
     pub(super) is_index: bool,
+    /// Whether it is a pandas Period.
+    pub(super) is_period: bool,
     /// Whether it is text like 31/01/2024, which is not read as a time.
     pub(super) is_foreign_date: bool,
     /// What makes it text although most of its values are numbers.
@@ -69,6 +71,7 @@ impl Column {
             is_epoch: false,
             is_short: true,
             is_index: false,
+            is_period: false,
             is_foreign_date: false,
             not_a_number: None,
         }
@@ -92,6 +95,7 @@ impl Column {
         self.has_naive_times |= other.has_naive_times;
         self.is_short &= other.is_short;
         self.is_index |= other.is_index;
+        self.is_period |= other.is_period;
         self.is_foreign_date |= other.is_foreign_date;
         self.not_a_number = self.not_a_number.take().or(other.not_a_number);
         Ok(())
@@ -179,6 +183,7 @@ fn of_typed(
     let mut texts: Vec<TextGuess> = vec![TextGuess::default(); columns.len()];
     for (column, field) in columns.iter_mut().zip(schema.fields()) {
         column.is_index = is_row_index(field.name());
+        column.is_period = is_period(field);
         column.has_naive_times = matches!(
             field.data_type(),
             ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64

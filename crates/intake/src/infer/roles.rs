@@ -10,14 +10,14 @@ use super::{
     key_type, keys, names, position,
     rows::Counted,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, conversion_error::PERIOD_ADVICE};
 
 /// The maximum number of key candidates to compare.
 const MOST_KEYS: usize = 8;
 /// If a key has more rows than this for each time, it does not say what a row is about. Only one of them can be looked up.
 const MOST_ROWS_PER_ENTITY: u64 = 10;
-/// Why there is no key, if there is not even a candidate.
-const NO_CANDIDATE: &str = "no column can be one";
+/// How errors begin if no key is found.
+const NO_KEY: &str = "no column says what a row is about";
 /// What to do if no key is found.
 const KEY_ADVICE: &str = "name the key with --key, or add one, in pandas `df[\"id\"] = df.index` if each row is about another \
                           thing, or `df[\"station\"] = \"seattle\"` if all are about one";
@@ -80,7 +80,7 @@ pub(super) fn candidates(columns: &[Column], known: &Known) -> Result<Candidates
         keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
     };
     if keys.is_empty() {
-        return Err(no_key(NO_CANDIDATE));
+        return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
     }
     Ok(Candidates { keys, event_time, created_time })
 }
@@ -180,12 +180,15 @@ fn with_key_advice(about_time: Error, columns: &[Column], known: &Known) -> Erro
                 "no column has the name of a key; if `{name}` does not say what a row is about, {KEY_ADVICE}"
             )
         }
-        None => no_key(NO_CANDIDATE).to_string(),
+        None => format!("{NO_KEY}; {KEY_ADVICE}"),
     };
     Error::Invalid(format!("{about_time}; also, {about_key}"))
 }
 
 fn no_time(columns: &[Column]) -> Error {
+    if let Some(Column { name, .. }) = columns.iter().find(|column| column.is_period) {
+        return Error::Invalid(format!("no column says when its row happened: `{name}` {PERIOD_ADVICE}"));
+    }
     let looks_like_one =
         |column: &&Column| column.is_type(&DataType::String) && names::time_score(&column.name) > 0;
     // Not the year in which a house was built.
@@ -263,5 +266,5 @@ fn time_with_gaps(column: &Column) -> Error {
 }
 
 fn no_key(why: &str) -> Error {
-    Error::Invalid(format!("no column says what a row is about: {why}; {KEY_ADVICE}"))
+    Error::Invalid(format!("{NO_KEY}: {why}; {KEY_ADVICE}"))
 }

@@ -104,7 +104,7 @@ impl Zones {
             return self.see(text, false).map(|()| time.0);
         }
         Err(match !naive_times_are_utc && has_no_zone(text) {
-            true => format!("{why}; or set `naive_times: utc` in the view"),
+            true => format!("{why}; only if the times are UTC, set `naive_times: utc` in the view"),
             false => why.to_string(),
         })
     }

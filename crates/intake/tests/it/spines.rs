@@ -78,9 +78,9 @@ fn times_and_keys_are_found_under_similar_names_and_an_index_is_left_out() {
     assert_eq!(
         notices,
         [
-            "At: taken as `at`",
-            "Flight: taken as `flight`",
-            "ORIGIN: taken as `origin`",
+            "At: taken as `at`, which is its name in the training set",
+            "Flight: taken as `flight`, which is its name in the training set",
+            "ORIGIN: taken as `origin`, which is its name in the training set",
             "__index_level_0__: the index of a data frame, which is left out",
         ]
     );
@@ -107,7 +107,7 @@ fn invalid_spines_are_rejected() {
     };
     let with = |more: Vec<(&'static str, ArrayRef)>| table(keys().into_iter().chain(more).collect());
     let error = |foreign: RecordBatch| intake().convert(&foreign, 9).expect_err("rejected").to_string();
-    expect!["column `at` (timestamp) of the spine is missing; it is the time of each label, select another column with `--time`"]
+    expect![[r#"column `at` (timestamp) of the spine is missing; it is the time of each label, and no column is of a time type; convert one, or add one, in pandas `df["at"] = pd.Timestamp("2024-01-01", tz="UTC")`"#]]
         .assert_eq(&error(with(vec![])));
     expect!["row 10, column `at`: the time must not be null"]
         .assert_eq(&error(with(vec![("at", times(vec![None]))])));

@@ -200,11 +200,11 @@ impl Report for Definition {
         }
         match inferred.ttl {
             Some(found) => page.line(&format!(
-                "    ttl: {}  # how long a row is an answer; the rows of one {entity} are usually {} apart",
+                "    ttl: {}  # how long a row is an answer, counted from the event time; the rows of one {entity} are usually {} apart",
                 span(found.ttl),
                 span(found.usual_gap)
             )),
-            None => page.line("    # ttl: 30d  # how long a row is an answer; without it, for ever"),
+            None => page.line("    # ttl: 30d  # how long a row is an answer, counted from the event time; without it, for ever"),
         }
         if inferred.has_naive_times {
             page.line("    naive_times: utc  # times without a zone are UTC; local ones need theirs");

@@ -33,7 +33,7 @@ fn a_definition_is_found_applied_and_takes_the_file() {
             entity: customer
             event_time: date  # when it happened
             created_time: created_at  # when it was known
-            ttl: 2d  # how long a row is an answer; the rows of one customer are usually 1d apart
+            ttl: 2d  # how long a row is an answer, counted from the event time; the rows of one customer are usually 1d apart
             naive_times: utc  # times without a zone are UTC; local ones need theirs
             from: {created_at: "Created At", customer_id: "Customer ID", date: "Date"}  # names in the data
             features:
@@ -137,7 +137,7 @@ fn a_label_is_no_feature_and_no_key() {
     };
     for arguments in [&[][..], &["--label", "target"]] {
         let why = infer(arguments).error().1;
-        assert!(why.contains("no column can be one") && why.contains("df[\"id\"] = df.index"), "{why}");
+        assert!(why.contains("is about; name the key") && why.contains("df[\"id\"] = df.index"), "{why}");
     }
     let why = infer(&["--label", "target", "--key", "target"]).error().1;
     assert!(why.contains("neither a key nor the time"), "{why}");

@@ -170,7 +170,13 @@ impl Catalog {
         let versions = self.versions_of_service(project, &wanted.name);
         let newest = versions.iter().rfind(|service| !self.is_removed(service)).ok_or_else(|| {
             let known = self.services().map(|service| (&service.project, &service.name));
-            not_found("service", project, wanted.name.as_str(), known)
+            let mut error = not_found("service", project, wanted.name.as_str(), known);
+            if let Error::NotFound { hint, .. } = &mut error
+                && self.view(project, wanted).is_ok()
+            {
+                hint.insert_str(0, "; it is a view, but lookups and training sets take a service");
+            }
+            error
         })?;
         let Some(version) = wanted.version else { return Ok(newest) };
         match versions.iter().find(|service| service.version == version) {

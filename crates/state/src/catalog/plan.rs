@@ -8,7 +8,7 @@ use std::{
 
 use lineate_types::{
     DataType, DurationUs, EntityDefinition, Feature, KeyColumn, KeyMapping, KeyType, Name, NodeKind,
-    ServiceDefinition, ServiceFeature, VersionedName, ViewDefinition, limits,
+    ServiceDefinition, ServiceFeature, TimestampUs, VersionedName, ViewDefinition, limits,
 };
 use minicbor::{Decode, Encode};
 
@@ -346,9 +346,10 @@ impl Planner<'_> {
         &mut self,
         kind: ChangeKind,
         view: ViewDefinition,
-        details: Vec<String>,
+        mut details: Vec<String>,
         breaks: Vec<String>,
     ) {
+        details.extend(early_expiry(&view));
         self.push_change(kind, "view", view.to_string(), details, breaks);
         self.catalog.insert_view(view.clone());
         self.resolved.views.push(view);
@@ -541,6 +542,17 @@ fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error>
 
 /// The name of a created time that follows from the event time.
 const KNOWN_AT: &str = "known_at";
+
+/// Warns if rows expire by the time they are known. It is no error, because mode `event` still finds them.
+fn early_expiry(view: &ViewDefinition) -> Option<String> {
+    let (ttl, after) = (view.ttl?, view.known_after()?);
+    let event_time = TimestampUs(0);
+    (after.created_time(event_time) >= event_time.saturating_add(ttl)).then(|| {
+        format!(
+            "warning: rows are known after {after}, but expire after {ttl}; ttl counts from the event time"
+        )
+    })
+}
 
 /// The column of the created time. If it follows from the event time, that becomes its source.
 fn created_time(

@@ -271,7 +271,8 @@ fn a_created_time_can_follow_from_the_event_time() {
     let later = catalog.plan(&read(one_view(&json!({"created_time": "seen + 2d"})))).expect("plans");
     assert_ne!(later.resolved.views.first().map(|later| later.history), Some(view.history));
     let change = later.changes.iter().find(|change| change.what == "view").expect("is named");
-    assert_eq!(change.details, ["created_time: seen + 1d -> seen + 2d"]);
+    let warning = "warning: rows are known after 2d, but expire after 3h; ttl counts from the event time";
+    assert_eq!(change.details, ["created_time: seen + 1d -> seen + 2d", warning]);
     let other = catalog.plan(&read(one_view(&json!({"created_time": "at + 1d"})))).expect_err("another time");
     assert!(other.to_string().contains("write `seen + 1d`"), "{other}");
 }

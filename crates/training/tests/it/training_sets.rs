@@ -133,6 +133,7 @@ async fn a_notice_about_a_view_without_rows_is_about_the_snapshot() {
     let node = open(directory.path()).await;
     node.apply(&tester(), &definitions(), false).await.expect("applies");
     let before = create(&node, SPINE, None, None).await.expect("joins");
+    assert!(before.notices.iter().any(|notice| notice.message.ends_with("with `lineate ingest`")));
     ingest(&node, "weather", WEATHER).await.expect("loads");
     let after = create(&node, SPINE, None, Some(before.draft.snapshot)).await.expect("joins");
     let said: Vec<&str> = after.notices.iter().map(|notice| notice.message.as_str()).collect();

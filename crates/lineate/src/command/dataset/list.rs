@@ -1,5 +1,7 @@
 //! `lineate dataset list`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use lineate_client::{
     Client,
@@ -52,12 +54,16 @@ impl Report for DatasetListing {
                 format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version),
                 number::count(dataset.rows),
                 dataset.service.clone(),
-                dataset.mode.clone(),
+                if dataset.mode.is_empty() { "default".to_owned() } else { dataset.mode.clone() },
                 number::time(dataset.commit_time_us),
                 number::short_hash(&dataset.record),
             ]);
         }
         page.table(&table);
+        let names: BTreeSet<_> = self.datasets.iter().map(|one| (&one.project, &one.name)).collect();
+        if names.len() == self.datasets.len() && self.datasets.iter().any(|one| one.version > 1) {
+            page.note("`--all` also lists earlier versions");
+        }
     }
 
     fn json(&self) -> Value {

@@ -128,6 +128,7 @@ async fn answer(statement: &str, client: &Client, output: &mut Output) -> Result
     page.note(&format!("{} · {}", number::counted(count, "row"), number::duration(started.elapsed())));
     if count == 0 {
         page.note("a view only shows rows within its time to live; `VIEW__history` has all of them");
+        page.note("the history also has rows that were corrected or loaded again");
     }
     output.text(page.as_str())
 }
