@@ -140,7 +140,13 @@ impl Blobs {
     /// # Errors
     /// Returns an error if the segment is missing or damaged.
     pub(crate) fn open_segment(&self, info: &SegmentInfo) -> Result<Arc<Segment>> {
-        self.segments.open(info)
+        let opened = self.segments.open(info);
+        if let Some(copies) = &self.copies
+            && opened.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            copies.check_lost(&info.segment)?;
+        }
+        opened
     }
 
     /// Like [`Self::open_segment`], but returns `None` if the segment is lost: neither this node nor any other has one of its files. If a

@@ -133,7 +133,11 @@ impl RemoteFile {
             }
         };
         let last = PeerId(self.source.load(Ordering::Relaxed));
-        let (source, block) = copies.ask_others(blob, Some(last), read)?;
+        let asked = copies.ask_others(blob, Some(last), read);
+        if matches!(asked, Err(StorageError::NotFound { .. })) {
+            copies.check_lost(blob)?;
+        }
+        let (source, block) = asked?;
         self.source.store(source.0, Ordering::Relaxed);
         copies.remote.blocks().insert((*blob, number), block.clone());
         Ok(block)

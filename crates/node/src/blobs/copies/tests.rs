@@ -57,6 +57,8 @@ struct Shared {
     reads: AtomicUsize,
     /// Blobs that commands of the leader are about to name.
     needed: Mutex<BTreeSet<Hash>>,
+    /// The nodes whose state names every blob. The others name none.
+    naming: Mutex<BTreeSet<PeerId>>,
 }
 
 /// No test waits so long.
@@ -137,8 +139,10 @@ impl Peers for Others {
 
     fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> Answer<FileUses> {
         let uses = self.blobs(of).map(|there| {
+            let names = self.shared.naming.lock().expect("locks").contains(&of);
+            let used = blobs.iter().copied().filter(|_| names).collect();
             let held = blobs.into_iter().filter(|blob| there.open(blob).is_ok()).collect();
-            FileUses { held, ..FileUses::default() }
+            FileUses { held, used, ..FileUses::default() }
         });
         Box::pin(future::ready(uses))
     }
@@ -320,6 +324,25 @@ fn a_file_is_read_elsewhere_until_it_is_here() {
     assert_eq!(node.copies.read_among(names.clone(), &node.collector), names, "it is still open");
     drop(file);
     assert_eq!(node.copies.read_among(names, &node.collector), BTreeSet::new());
+}
+
+#[test]
+fn a_file_that_the_others_have_replaced_is_not_called_lost() {
+    for (naming, expected) in [(&[2][..], ErrorKind::Unavailable), (&[2, 3], ErrorKind::NotFound)] {
+        let node = Node::among(5, &[2, 3, 4, 5]);
+        node.others.shared.naming.lock().expect("locks").extend(naming.iter().copied().map(peer));
+        let there = node.others.blobs(peer(4)).expect("answers");
+        let blob = there.put(b"rows").expect("is stored").hash;
+        let file = SharedBlobs(node.copies.clone()).open(&blob).expect("opens");
+        node.copies.forget(&blob);
+        there.delete(&blob).expect("removes");
+        assert_eq!(file.read_at(0, 4).expect_err("is gone").kind(), expected);
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let blobs = node.blobs_on(directory.path(), Arc::new(SystemDisk));
+        let opened = blobs.open_segment(&segment(BucketRange(0)));
+        assert_eq!(opened.err().map(|error| error.kind()), Some(expected));
+    }
 }
 
 #[test]

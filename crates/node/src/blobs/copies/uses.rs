@@ -8,15 +8,19 @@
 //! **A file that is not named any more** is removed when no node names it, reads it elsewhere, or has a reader that is about to. The
 //! backups of other nodes keep it, too, but not on a disk that is nearly full. A node that is asked doubts its promise to keep the file. A
 //! file that is in flight to another node stays, so that it arrives before that node is asked.
+//!
+//! **A node that was cut off** was not asked. So its readers can miss a file that was replaced meanwhile. That is no loss, and they begin
+//! again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::{MutexGuard, PoisonError},
     time::Duration,
 };
 
 use futures::future::join_all;
-use lineate_storage::blob::GarbageCollector;
+use lineate_storage::{Error as StorageError, Result as StorageResult, blob::GarbageCollector};
 use lineate_types::{Hash, PeerId};
 
 use super::{ASKED, Copies, block_on};
@@ -87,6 +91,22 @@ impl Copies {
             }
         }
         (used, have_answered)
+    }
+
+    /// Checks that a file which a reader needs, and which no node has, is really lost: a majority still names it.
+    ///
+    /// # Errors
+    /// It was probably replaced or removed while this node was cut off. A retry finds that out.
+    pub(in crate::blobs) fn check_lost(&self, blob: &Hash) -> StorageResult<()> {
+        let asked = self.others().into_iter().map(|peer| self.peers.file_uses(peer, vec![*blob]));
+        let answers = block_on(join_all(asked));
+        let naming = answers.iter().flatten().filter(|uses| uses.used.contains(blob)).count();
+        // This node counts as one of them.
+        if 2 * (naming + 1) > answers.len() + 1 {
+            return Ok(());
+        }
+        let why = io::Error::other("the other nodes have replaced or removed it meanwhile");
+        Err(StorageError::io("get", format!("blob {blob}"), why))
     }
 
     /// Of some files that this node need not hold, those that all of their holders say they hold.
