@@ -86,9 +86,9 @@ mod tests {
             (
                 vec![file(
                     "a.yaml",
-                    "project: p\nviews: [{name: v, entity: e, event_time: t, created_time: t + 1y, features: []}]\n",
+                    "project: p\nviews: [{name: v, entity: e, event_time: t, created_time: t + 1q, features: []}]\n",
                 )],
-                "`1y` is not a duration",
+                "`1q` is not a duration",
             ),
             (
                 vec![file("a.yaml", "project: p\nservices:\n  - {name: s, features: [weather]}\n")],
