@@ -1,6 +1,6 @@
 //! Lookups of clusters with more and more nodes.
 
-use std::{num::NonZero, sync::Arc, thread};
+use std::{fs, io, num::NonZero, sync::Arc, thread};
 
 use super::{Request, cluster::Cluster, target::Requests};
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
 
 /// Connections, which are spread evenly over 1, 3 and 5 nodes.
 const CONNECTIONS: usize = 15;
+const REQUESTS: [Request; 2] = [Request::Read, Request::OldRead];
 
 /// The lookups that so many nodes answer.
 pub(super) struct Lookups {
@@ -35,40 +36,50 @@ pub(super) fn share_percent(scale: &Scale) -> u64 {
     25 * processors / u64::from(most)
 }
 
+/// All clusters run at the same time and take turns, because the speed of a shared machine changes by more than they differ.
 pub(super) async fn run(bench: &Bench) -> Result<Vec<Lookups>> {
     let scale = &bench.scale;
-    let closed =
-        Closed { concurrency: scale.lookup_concurrency, warm_up: scale.warm_up, time: scale.lookup_time };
-    let mut lookups = Vec::new();
+    tell(&format!("clusters, lookups with {:?} nodes", scale.cluster_nodes));
+    let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
+    let (mut clusters, mut to_all, mut to_leader) = (Vec::new(), Vec::new(), Vec::new());
     for &nodes in &scale.cluster_nodes {
-        tell(&format!("clusters, lookups with {nodes} nodes"));
-        let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
-        let mut cluster = Cluster::lineate(bench, directory.path(), nodes).await?;
+        let place = directory.path().join(nodes.to_string());
+        fs::create_dir(&place).map_err(Error::file(&place))?;
+        let mut cluster = Cluster::lineate(bench, &place, nodes).await?;
         let numbers: Vec<usize> = cluster.numbers().collect();
         let leader = cluster.leader().await?;
-        let (mut ways, mut to_leader) = (Vec::new(), Vec::new());
-        for request in [Request::Read, Request::OldRead] {
+        for request in REQUESTS {
             let (name, process_ids) = (request.name(), cluster.process_ids());
             let target = Arc::new(cluster.requests(bench, request, &numbers, CONNECTIONS).await?);
-            ways.push(Way { name, process_ids: process_ids.clone(), target });
+            to_all.push(Way { name, process_ids: process_ids.clone(), target });
             let target = Arc::new(cluster.requests(bench, request, &[leader], 1).await?);
             to_leader.push(Way { name, process_ids, target });
         }
-        let measured = with_few_failures(look_up(&ways, closed, scale.runs).await?)?;
-        let one = Closed { concurrency: 1, ..closed };
-        let alone = with_few_failures(look_up(&to_leader, one, scale.runs).await?)?;
-        let limit = |process_id| CpuShare::limit(process_id, share_percent(scale));
-        let shares: std::io::Result<Vec<CpuShare>> = cluster.process_ids().into_iter().map(limit).collect();
-        let with_shares = match &shares {
-            Ok(_) => look_up(&ways, closed, scale.runs).await?,
-            Err(why) => {
-                tell(&format!("clusters, processors cannot be shared out: {why}"));
-                Vec::new()
-            }
-        };
-        lookups.push(Lookups { nodes, ways: measured, alone, with_shares });
+        clusters.push(cluster);
     }
-    Ok(lookups)
+    let closed =
+        Closed { concurrency: scale.lookup_concurrency, warm_up: scale.warm_up, time: scale.lookup_time };
+    let mut ways = with_few_failures(look_up(&to_all, closed, scale.runs).await?)?;
+    let one = Closed { concurrency: 1, ..closed };
+    let mut alone = with_few_failures(look_up(&to_leader, one, scale.runs).await?)?;
+    let limit = |process_id| CpuShare::limit(process_id, share_percent(scale));
+    let shares: io::Result<Vec<CpuShare>> =
+        clusters.iter_mut().flat_map(Cluster::process_ids).map(limit).collect();
+    let mut with_shares = match &shares {
+        Ok(_) => look_up(&to_all, closed, scale.runs).await?,
+        Err(why) => {
+            tell(&format!("clusters, processors cannot be shared out: {why}"));
+            Vec::new()
+        }
+    };
+    let next = |all: &mut Vec<Measured>| all.drain(..REQUESTS.len().min(all.len())).collect();
+    let of_cluster = |&nodes| Lookups {
+        nodes,
+        ways: next(&mut ways),
+        alone: next(&mut alone),
+        with_shares: next(&mut with_shares),
+    };
+    Ok(scale.cluster_nodes.iter().map(of_cluster).collect())
 }
 
 async fn look_up(ways: &[Way<Requests>], closed: Closed, runs: usize) -> Result<Vec<Measured>> {

@@ -8,15 +8,15 @@
 //!   queue that does not empty shows that there is too much to do.
 //! - Clients that wait for their answers before they send more can have a queue that does not empty either, and refusing their lookups does
 //!   not make them fewer. So none is refused as long as there are few on the connection, or on the server.
-//! - 64 long lookups keep two threads busy for 30 ms. So after an overload, long lookups are refused as soon as they would wait for a few
-//!   milliseconds. This ends by itself, because clients that wait for their answers look the same then.
+//! - 64 long lookups keep two threads busy for 30 ms. So after an overload, long lookups are refused if they have waited for a few
+//!   milliseconds when their turn comes. This ends by itself, because clients that wait for their answers look the same then.
 
 use std::{
     future::poll_fn,
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -69,10 +69,17 @@ pub(crate) struct LookupQueue {
     latency_us: AtomicU64,
     /// How long it used the thread.
     work_us: AtomicU64,
-    /// How long the last lookup that had its turn waited for it.
-    wait_us: AtomicU64,
-    /// Whether the last lookup that arrived was refused.
-    has_refused: AtomicBool,
+}
+
+/// What is decided about a lookup when it arrives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    /// It is answered, however long it waits.
+    Taken,
+    /// It is answered if its turn comes soon.
+    IfSoon,
+    /// It is not counted as in flight.
+    Refused,
 }
 
 /// A lookup in flight; counted until it is dropped.
@@ -80,8 +87,7 @@ pub(crate) struct LookupQueue {
 pub(crate) struct QueuedLookup {
     queue: Arc<LookupQueue>,
     arrived: Instant,
-    /// Then it is not counted.
-    is_refused: bool,
+    admission: Admission,
 }
 
 /// A running lookup; timed until it is dropped.
@@ -106,8 +112,6 @@ struct Load {
     of_connection: usize,
     /// How long they take.
     latency: Duration,
-    /// How long they wait for their turn.
-    wait: Duration,
     /// Whether they use their thread for long.
     is_long: bool,
 }
@@ -122,17 +126,25 @@ impl Load {
             && self.is_of_busy_connection()
     }
 
-    /// Whether the lookup is refused while queues are kept short.
-    fn is_too_late(self) -> bool {
-        self.is_long
-            && self.wait > Duration::from_micros(limits::LOOKUP_WAIT_US)
-            && self.of_connection > 1
-            && self.is_of_busy_connection()
+    /// Whether the lookup may only wait for a moment while queues are kept short.
+    fn is_dispensable(self) -> bool {
+        self.is_long && self.of_connection > 1 && self.is_of_busy_connection()
     }
 
     /// Whether the connection has at least as many as the others have on average.
     fn is_of_busy_connection(self) -> bool {
         self.of_connection * self.connections >= self.of_all
+    }
+}
+
+impl Admission {
+    /// Whether a lookup is answered whose turn has come.
+    fn allows(self, waited: Duration) -> bool {
+        match self {
+            Self::Taken => true,
+            Self::IfSoon => waited <= Duration::from_micros(limits::LOOKUP_WAIT_US),
+            Self::Refused => false,
+        }
     }
 }
 
@@ -178,19 +190,17 @@ impl LookupQueue {
             next_long: NEXT_LONG.with(Arc::clone),
             latency_us: AtomicU64::new(0),
             work_us: AtomicU64::new(0),
-            wait_us: AtomicU64::new(0),
-            has_refused: AtomicBool::new(false),
         })
     }
 
     /// Counts a lookup that has just arrived, unless there are too many.
     pub(crate) fn enter(self: &Arc<Self>) -> QueuedLookup {
         let arrived = Instant::now();
-        QueuedLookup { queue: self.clone(), arrived, is_refused: !self.takes(arrived) }
+        QueuedLookup { queue: self.clone(), arrived, admission: self.admit(arrived) }
     }
 
-    /// Counts a lookup that arrives now. Returns false if it is refused.
-    fn takes(&self, now: Instant) -> bool {
+    /// Counts a lookup that arrives now, unless it is refused.
+    fn admit(&self, now: Instant) -> Admission {
         let of_connection = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
         if of_connection == 1 {
             self.all.connections.fetch_add(1, Ordering::Relaxed);
@@ -203,21 +213,17 @@ impl LookupQueue {
             connections: self.all.connections.load(Ordering::Relaxed),
             of_connection,
             latency: Duration::from_micros(self.latency_us.load(Ordering::Relaxed)),
-            wait: Duration::from_micros(self.wait_us.load(Ordering::Relaxed)),
             is_long: self.is_next_long(),
         };
-        let is_refused = if load.is_too_much() {
+        if load.is_too_much() {
             self.all.keep_short(now);
-            true
-        } else {
-            // Some clients repeat a lookup at once. So that the server does not spend its time on refusals, it takes the next one.
-            load.is_too_late() && !self.has_refused.load(Ordering::Relaxed) && self.all.are_kept_short(now)
-        };
-        self.has_refused.store(is_refused, Ordering::Relaxed);
-        if is_refused {
             self.leave();
+            Admission::Refused
+        } else if load.is_dispensable() && self.all.are_kept_short(now) {
+            Admission::IfSoon
+        } else {
+            Admission::Taken
         }
-        !is_refused
     }
 
     /// Stops counting a lookup.
@@ -229,11 +235,6 @@ impl LookupQueue {
         if self.all.in_flight.fetch_sub(1, Ordering::Relaxed) < limits::LOOKUPS_IN_FLIGHT / 2 {
             self.all.many_since_us.store(NEVER, Ordering::Relaxed);
         }
-    }
-
-    /// Notes how long a lookup waited for its turn.
-    fn begin(&self, arrived: Instant, began: Instant) {
-        self.wait_us.store(micros(began.saturating_duration_since(arrived)), Ordering::Relaxed);
     }
 
     /// Notes how long a lookup took, and how long it used the thread.
@@ -264,9 +265,9 @@ impl QueuedLookup {
     /// to run at a time, and each of these yields once. Long ones also take turns with those of all connections of the thread.
     ///
     /// # Errors
-    /// There are constantly too many.
+    /// There are constantly too many, or it has waited too long after an overload.
     pub(crate) async fn turn(self) -> Result<RunningLookup> {
-        if self.is_refused {
+        if self.admission == Admission::Refused {
             return Err(Error::Overloaded);
         }
         let (queue, turns, is_long) = (&self.queue, self.queue.turns_of_next(), self.queue.is_next_long());
@@ -279,14 +280,16 @@ impl QueuedLookup {
             drop((turn, next_long));
         }
         let began = Instant::now();
-        queue.begin(self.arrived, began);
+        if !self.admission.allows(began.saturating_duration_since(self.arrived)) {
+            return Err(Error::Overloaded);
+        }
         Ok(RunningLookup { queued: self, began, work: Duration::ZERO })
     }
 }
 
 impl Drop for QueuedLookup {
     fn drop(&mut self) {
-        if !self.is_refused {
+        if self.admission != Admission::Refused {
             self.queue.leave();
         }
     }
@@ -332,8 +335,8 @@ mod tests {
     struct Thread {
         now: Instant,
         connections: Vec<Arc<LookupQueue>>,
-        /// When each lookup arrived, and its connection.
-        waiting: VecDeque<(Instant, Arc<LookupQueue>)>,
+        /// When each lookup arrived, what was decided then, and its connection.
+        waiting: VecDeque<(Instant, Admission, Arc<LookupQueue>)>,
         /// When the first one began.
         began: Option<Instant>,
         arrived: usize,
@@ -365,9 +368,9 @@ mod tests {
         fn arrive(&mut self) {
             let queue = self.connections[self.arrived % CONNECTIONS].clone();
             self.arrived += 1;
-            match queue.takes(self.now) {
-                true => self.waiting.push_back((self.now, queue)),
-                false => self.refused += 1,
+            match queue.admit(self.now) {
+                Admission::Refused => self.refused += 1,
+                admission => self.waiting.push_back((self.now, admission, queue)),
             }
         }
 
@@ -375,17 +378,22 @@ mod tests {
         fn step(&mut self) {
             self.now += STEP;
             if self.began.take_if(|began| *began + WORK <= self.now).is_some()
-                && let Some((arrived, queue)) = self.waiting.pop_front()
+                && let Some((arrived, _, queue)) = self.waiting.pop_front()
             {
                 queue.time(arrived, self.now, WORK);
                 queue.leave();
                 self.answered.push(self.now - arrived);
             }
-            if self.began.is_none()
-                && let Some((arrived, queue)) = self.waiting.front()
+            while self.began.is_none()
+                && let Some((arrived, admission, queue)) = self.waiting.front()
             {
-                queue.begin(*arrived, self.now);
-                self.began = Some(self.now);
+                if admission.allows(self.now - *arrived) {
+                    self.began = Some(self.now);
+                } else {
+                    queue.leave();
+                    self.waiting.pop_front();
+                    self.refused += 1;
+                }
             }
         }
 
@@ -440,15 +448,36 @@ mod tests {
         let mut thread = Thread::start();
         thread.work(Duration::from_secs(1), WORK * 10 / 12);
         let (queue, now) = (thread.connections[0].clone(), thread.now);
-        queue.begin(now, now + 2 * Duration::from_micros(limits::LOOKUP_WAIT_US));
-        let arrive = |now| [(); 8].map(|()| queue.takes(now));
-        let taken = arrive(now);
-        assert!(taken.contains(&false), "{taken:?}");
-        let has_one_of_two = taken.windows(2).all(|two| two.contains(&true));
-        assert!(has_one_of_two, "{taken:?}");
-        assert_eq!(arrive(now + AFTER_OVERLOAD), [true; 8]);
+        let arrive = |now| [(); 2].map(|()| queue.admit(now))[1];
+        assert_eq!(arrive(now), Admission::IfSoon);
+        assert_eq!(arrive(now + AFTER_OVERLOAD), Admission::Taken);
         queue.work_us.store(LONG_US, Ordering::Relaxed);
-        assert_eq!(arrive(now), [true; 8], "they are short");
+        assert_eq!(arrive(now), Admission::Taken, "they are short");
+    }
+
+    #[test]
+    fn a_pause_during_an_overload_does_not_delay_the_lookups_after_it() {
+        let mut thread = Thread::start();
+        let overload = WORK * 10 / 12;
+        thread.work(Duration::from_secs(1), overload);
+        // All that were sent during a pause of 40 ms arrive at once.
+        (0..100).for_each(|_| thread.arrive());
+        let settled = thread.answered.len();
+        thread.work(Duration::from_secs(1), overload);
+        let longest = thread.answered[settled..].iter().max().expect("some were answered");
+        assert!(*longest < WORK * 2 * CONNECTIONS as u32, "{longest:?}");
+    }
+
+    #[tokio::test]
+    async fn a_lookup_that_waited_too_long_after_an_overload_is_refused_and_no_longer_counted() {
+        let queue = LookupQueue::new(AllLookups::new());
+        queue.work_us.store(2 * LONG_US, Ordering::Relaxed);
+        queue.all.keep_short(Instant::now());
+        let [first, second] = [(); 2].map(|()| queue.enter());
+        tokio::time::sleep(2 * Duration::from_micros(limits::LOOKUP_WAIT_US)).await;
+        assert!(first.turn().await.is_ok(), "it was the only one of its connection");
+        assert!(matches!(second.turn().await, Err(Error::Overloaded)));
+        assert_eq!(queue.all.in_flight.load(Ordering::Relaxed), 0);
     }
 
     #[test]
@@ -475,13 +504,13 @@ mod tests {
             (1_000, 100, 10, true),
             (limits::LOOKUPS_IN_FLIGHT, 1, limits::LOOKUPS_IN_FLIGHT, false),
         ] {
-            let (many_for, latency, wait) = (long, long, long);
-            let load = Load { of_all, many_for, connections, of_connection, latency, wait, is_long: true };
+            let (many_for, latency) = (long, long);
+            let load = Load { of_all, many_for, connections, of_connection, latency, is_long: true };
             assert_eq!(load.is_too_much(), expected, "{load:?}");
             let short = Duration::ZERO;
             assert!(!Load { many_for: short, ..load }.is_too_much(), "it is a burst");
             assert!(!Load { latency: short, ..load }.is_too_much(), "all are answered soon");
-            assert!(!Load { of_connection: 1, ..load }.is_too_late(), "its client waits for each answer");
+            assert!(!Load { of_connection: 1, ..load }.is_dispensable(), "its client waits for each answer");
         }
     }
 
