@@ -147,8 +147,10 @@ impl PackedRow {
     pub(super) fn cells(&self) -> Cells<'_> {
         let start = HEADER + self.key_bytes();
         let end = start + u32::from_le_bytes(self.part(CELL_BYTES)) as usize;
-        let (cells, varying) = (self.0.get(start..end), self.0.get(end..));
-        Cells { cells: cells.unwrap_or_default(), varying: varying.unwrap_or_default() }
+        let parts = self.0.get(start..end).zip(self.0.get(end..));
+        let (cells, varying) =
+            parts.expect("invariant: `begin` writes all cells, and `received` checks their length");
+        Cells { cells, varying }
     }
 
     /// The size in memory.

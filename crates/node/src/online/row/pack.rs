@@ -85,7 +85,8 @@ fn write<'d>(cell: &Cell, column: &ArrayRef, drafts: impl Iterator<Item = &'d mu
             let elements = values_of(column.as_fixed_size_list().values())?;
             for draft in present {
                 let vector = elements.get(draft.row * bytes..(draft.row + 1) * bytes);
-                draft.set_varying(cell, vector.unwrap_or_default());
+                let vector = vector.ok_or_else(|| no_such_row(draft.row))?;
+                draft.set_varying(cell, vector);
             }
         }
         CellKind::Nested(packer) => {
@@ -93,11 +94,16 @@ fn write<'d>(cell: &Cell, column: &ArrayRef, drafts: impl Iterator<Item = &'d mu
             let packed = packer.pack(&column)?;
             let values: Vec<&[u8]> = packed.iter().collect();
             for draft in present {
-                draft.set_varying(cell, values.get(draft.row).copied().unwrap_or_default());
+                let value = values.get(draft.row).ok_or_else(|| no_such_row(draft.row))?;
+                draft.set_varying(cell, value);
             }
         }
     }
     Ok(())
+}
+
+fn no_such_row(row: usize) -> Error {
+    Error::Internal(format!("a column has no row {row} to pack"))
 }
 
 fn write_fixed<'d, const N: usize>(cell: &Cell, values: &[u8], drafts: impl Iterator<Item = &'d mut Draft>) {
