@@ -306,7 +306,26 @@ fn too_large(why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use super::*;
+
+    #[test]
+    fn large_pushes_take_turns_and_small_ones_do_not_wait() {
+        let limit = LargePushLimit::new();
+        let first = limit.acquire(SMALL_BYTES + 1).now_or_never().flatten().expect("the log is empty");
+        let mut largest = pin!(limit.acquire(limits::COMMAND_BYTES));
+        assert!(largest.as_mut().now_or_never().is_none(), "it must be in the log alone");
+        let mut later = pin!(limit.acquire(SMALL_BYTES + 1));
+        assert!(later.as_mut().now_or_never().is_none(), "it would fit, but came later");
+        assert!(limit.acquire(SMALL_BYTES).now_or_never().is_some(), "a small push does not wait");
+
+        drop(first);
+        let second = largest.now_or_never().flatten().expect("its turn has come");
+        assert!(later.as_mut().now_or_never().is_none());
+        drop(second);
+        assert!(later.now_or_never().flatten().is_some());
+    }
 
     #[test]
     fn busy_views_wait_for_sealing_before_the_others() {

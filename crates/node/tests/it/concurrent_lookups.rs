@@ -98,3 +98,31 @@ async fn lookups_see_all_acknowledged_rows() {
 async fn lookups_see_all_acknowledged_rows_despite_evictions() {
     check(4_096).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_push_that_is_applied_in_slices_becomes_visible_as_a_whole() {
+    const ROWS: usize = 5_000;
+    const LARGE_PUSHES: i64 = 8;
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), limits::CACHE_BYTES).await;
+    let id = |row: usize| format!("key-{row}");
+    let is_over = AtomicBool::new(false);
+    let write = async {
+        for value in 1..=LARGE_PUSHES {
+            let lines = (0..ROWS).map(|row| line(&id(row), value)).collect();
+            push(&node, &view(&node), lines).await;
+        }
+        is_over.store(true, Ordering::SeqCst);
+    };
+    let ends = [id(0), id(ROWS - 1)];
+    let read = async {
+        while !is_over.load(Ordering::SeqCst) {
+            let found = values(&look(&node, &ends).await);
+            assert_eq!(found[0], found[1], "the first and the last row of a push");
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(write, read);
+    assert_eq!(values(&look(&node, &ends).await), [Some(LARGE_PUSHES); 2]);
+    node.shutdown().await.expect("stops");
+}
