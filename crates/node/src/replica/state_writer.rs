@@ -1,4 +1,4 @@
-//! The write-behind thread that stores the state. It writes the changes to the key-value store in atomic batches, moves old ledger
+//! The thread that stores the state. It writes the changes to the key-value store in atomic batches, moves old ledger
 //! entries to files, and writes checkpoints and hashes of the whole state.
 //!
 //! The log is the authority, and reads only use the state in memory. So no request waits for this thread. The stored
