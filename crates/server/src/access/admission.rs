@@ -93,7 +93,7 @@ impl App {
         match self.admission() {
             Admission::Embedded(caller) => Ok(caller.clone()),
             Admission::Network { insecure } if callers.is_empty() => {
-                self.identify_before_grants(path, sender, *insecure)
+                identify_before_grants(path, sender, *insecure, self.anyone())
             }
             Admission::Network { .. } => self.identify_granted(token, sender, callers).await,
         }
@@ -132,22 +132,27 @@ impl App {
         }
         Ok(caller)
     }
+}
 
-    /// As long as nothing was granted, everyone who can connect may do everything.
-    fn identify_before_grants(&self, path: &str, sender: Sender, insecure: bool) -> Result<Arc<Caller>> {
-        match sender {
-            Sender { name: Some(name), .. } => Ok(Arc::new(Caller::with_all_roles(Principal(name)))),
-            Sender { is_local: true, .. } => Ok(self.anyone().clone()),
-            // The first caller that grants access owns the store.
-            _ if insecure && path == GRANT => Err(Error::Forbidden(
-                "the first access can only be granted on the machine of the server, or with a certificate"
-                    .to_owned(),
-            )),
-            _ if insecure => Ok(self.anyone().clone()),
-            _ => Err(Error::Unauthenticated(format!(
-                "only callers on the machine of the server have access yet: {HOW_TO_GET_IN}"
-            ))),
-        }
+/// As long as nothing was granted, every caller that is admitted may do everything. `anyone` is the caller without a name.
+fn identify_before_grants(
+    path: &str,
+    sender: Sender,
+    insecure: bool,
+    anyone: &Arc<Caller>,
+) -> Result<Arc<Caller>> {
+    match sender {
+        Sender { name: Some(name), .. } => Ok(Arc::new(Caller::with_all_roles(Principal(name)))),
+        Sender { is_local: true, .. } => Ok(anyone.clone()),
+        // The first caller that grants access owns the store.
+        _ if insecure && path == GRANT => Err(Error::Forbidden(
+            "the first access can only be granted on the machine of the server, or with a certificate"
+                .to_owned(),
+        )),
+        _ if insecure => Ok(anyone.clone()),
+        _ => Err(Error::Unauthenticated(format!(
+            "only callers on the machine of the server have access yet: {HOW_TO_GET_IN}"
+        ))),
     }
 }
 
@@ -173,6 +178,25 @@ fn token(headers: &HeaderMap) -> Result<Option<Hash>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_machines_need_a_certificate_unless_the_server_is_insecure() {
+        const PUSH: &str = "/lineate.v1.Store/Push";
+        let anyone = Arc::new(Caller::with_all_roles(Principal("anyone".into())));
+        let identify = |path: &str, sender: &Sender, insecure: bool| {
+            identify_before_grants(path, sender.clone(), insecure, &anyone)
+        };
+        let local = Sender { is_local: true, name: None };
+        let ann = Sender { is_local: false, name: Some("ann".into()) };
+        let stranger = Sender { is_local: false, name: None };
+        for path in [PUSH, GRANT] {
+            assert_eq!(identify(path, &local, false).expect("is admitted"), anyone);
+            assert_eq!(identify(path, &ann, false).expect("is admitted").principal.0, "ann");
+            assert!(matches!(identify(path, &stranger, false), Err(Error::Unauthenticated(_))), "{path}");
+        }
+        assert_eq!(identify(PUSH, &stranger, true).expect("is admitted"), anyone);
+        assert!(matches!(identify(GRANT, &stranger, true), Err(Error::Forbidden(_))));
+    }
 
     #[test]
     fn a_token_comes_from_a_program_or_a_browser() {
