@@ -95,3 +95,15 @@ impl Options {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ceilings_of_a_cluster_reach_as_far_as_the_shortest_election() {
+        assert_eq!(Options::default().in_cluster().ceiling, DurationUs(1_000_000));
+        let fast = Options { tick: Duration::from_millis(20), election_ticks_min: 5, ..Options::default() };
+        assert_eq!(fast.in_cluster().ceiling, DurationUs(100_000));
+    }
+}
