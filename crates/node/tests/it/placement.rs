@@ -8,7 +8,7 @@ use lineate_types::{Hash, PeerId};
 
 use crate::{
     cluster::{Cluster, PATIENCE, until},
-    store::{blob_path, line, look, values, view},
+    store::{blob_path, line, look, push_as, tester, values, view},
 };
 
 /// The value that wins for each key.
@@ -79,6 +79,35 @@ async fn files_are_spread_over_the_nodes_and_copied_again_when_one_is_gone() {
     check(&all).await;
 
     check(&cluster.take_out_a_follower().await).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_leaders_seal_and_compact() {
+    let cluster = Cluster::start(0).await;
+    let term = || cluster.nodes.iter().map(|node| node.log().term).max().expect("there are nodes");
+    let first_term = cluster.lead(async |node: Node| Ok(node.log().term)).await;
+    for value in 0..=LAST {
+        let push_and_seal = async |node: Node| {
+            let (counters, lines) = (view(&node), keys().iter().map(|key| line(key, value)).collect());
+            push_as(&node, &tester(), &counters, lines, None).await?;
+            node.snapshot(None, &[counters.history]).await.map(drop)
+        };
+        cluster.lead(push_and_seal).await;
+    }
+    while cluster.lead(compact).await {}
+    let all: Vec<&Node> = cluster.nodes.iter().collect();
+    all_have_looked(&all).await;
+
+    let statuses: Vec<_> = all.iter().map(|node| node.status()).collect();
+    let sealers = statuses.iter().filter(|status| status.new_segment_bytes > 0).count() as u64;
+    let compactors = statuses.iter().filter(|status| status.rewritten_segment_bytes > 0).count() as u64;
+    // A busy machine can cause elections.
+    let leaders = 1..=term() - first_term + 1;
+    assert!(
+        leaders.contains(&sealers) && leaders.contains(&compactors),
+        "{sealers} and {compactors} of {leaders:?}"
+    );
     cluster.stop().await;
 }
 
