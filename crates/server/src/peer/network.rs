@@ -75,6 +75,8 @@ pub(super) struct Shared {
     pub(super) member: Arc<watch::Sender<Member>>,
     /// The links to the other nodes, by their numbers.
     links: BTreeMap<u16, Link>,
+    /// A thread for each link, so that a large message to one node does not delay heartbeats to the others.
+    _link_threads: Vec<PeerRuntime>,
     /// Set when the node is open.
     pub(super) inbox: RwLock<Option<Inbox>>,
     pub(super) runtime: PeerRuntime,
@@ -92,10 +94,11 @@ impl Network {
     pub(crate) fn new(options: ClusterOptions, tls: Option<NodeTls>, data_dir: PathBuf) -> Result<Self> {
         options.check()?;
         let member = identify(&options, &data_dir)?;
-        let runtime =
-            PeerRuntime::start().map_err(|cause| Error::Invalid(format!("cannot start threads: {cause}")))?;
+        let no_threads = |cause: std::io::Error| Error::Invalid(format!("cannot start threads: {cause}"));
+        let runtime = PeerRuntime::start().map_err(no_threads)?;
         let _within = runtime.handle().enter();
         let mut links = BTreeMap::new();
+        let mut link_threads = Vec::new();
         let member = Arc::new(watch::Sender::new(member));
         for (node, address) in options.nodes.iter().filter(|(node, _)| **node != options.node) {
             let wrong =
@@ -104,7 +107,9 @@ impl Network {
             let (link, queue) = Link::new(address, of_node).map_err(wrong)?;
             links.insert(*node, link);
             let member = member.clone();
-            runtime.handle().spawn(queue.run(move |to| envelope(&member.borrow(), to)));
+            let thread = PeerRuntime::start_for_link().map_err(no_threads)?;
+            thread.handle().spawn(queue.run(move |to| envelope(&member.borrow(), to)));
+            link_threads.push(thread);
         }
         drop(_within);
         let shared = Shared {
@@ -113,6 +118,7 @@ impl Network {
             data_dir,
             member,
             links,
+            _link_threads: link_threads,
             inbox: RwLock::default(),
             runtime,
             refused: Counter::default(),
@@ -557,4 +563,47 @@ pub(super) async fn read(file: &Arc<dyn BlobFile>, offset: u64) -> std::result::
     let reading = tokio::task::spawn_blocking(move || file.read_at(offset, left.min(limits::CHUNK_BYTES)));
     let read = reading.await.map_err(|ended| Status::internal(ended.to_string()))?;
     read.map_err(|error| Status::data_loss(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{net::TcpListener, sync::mpsc::channel};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_link_sends_while_the_shared_threads_are_busy() {
+        let other = TcpListener::bind("127.0.0.1:0").expect("binds");
+        let address = other.local_addr().expect("is bound").to_string();
+        let options = ClusterOptions {
+            node: 1,
+            nodes: BTreeMap::from([(1, "127.0.0.1:1".to_owned()), (2, address)]),
+            listen: None,
+            copies: limits::FILE_COPIES_MIN,
+            remote_joins: false,
+            release: Release::THIS,
+        };
+        let directory = tempfile::tempdir().expect("a directory");
+        let network = Network::new(options, None, directory.path().join("node")).expect("starts");
+        let founding = Founding { store_id: Uuid::nil(), voters: Vec::new(), is_done: true };
+        network.shared.member.send_modify(|member| member.cluster = Some(founding));
+
+        // Each of these tasks blocks a thread until the test ends.
+        let shared = network.shared.runtime.handle();
+        let mut releases = Vec::new();
+        for _ in 0..shared.metrics().num_workers() {
+            let ((begin, begun), (release, released)) = (channel::<()>(), channel::<()>());
+            shared.spawn(async move {
+                begin.send(()).expect("the test waits");
+                released.recv().expect_err("nothing is sent");
+            });
+            begun.recv().expect("begins");
+            releases.push(release);
+        }
+
+        network.outbox().send(PeerId::new(2, 1).0, Bytes::from_static(b"a heartbeat"));
+        other.set_nonblocking(true).expect("is a socket");
+        let other = tokio::net::TcpListener::from_std(other).expect("is registered");
+        timeout(SILENCE, other.accept()).await.expect("the link connects").expect("accepts");
+    }
 }

@@ -4,16 +4,27 @@ use std::io;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// Enough for heartbeats while a large message is encoded.
+/// Enough to receive heartbeats while a large message is decoded.
 const THREADS: usize = 2;
 
 /// A runtime that can be dropped anywhere.
 pub(super) struct PeerRuntime(Option<Runtime>);
 
 impl PeerRuntime {
+    /// Starts the threads that all links share. They do everything but send messages of the Raft log.
     pub(super) fn start() -> io::Result<Self> {
+        Self::with_threads(THREADS, "peers")
+    }
+
+    /// Starts the thread that sends messages of the Raft log to one node. With several threads, the one that is woken for a message
+    /// would wake the next one to look for more work.
+    pub(super) fn start_for_link() -> io::Result<Self> {
+        Self::with_threads(1, "link")
+    }
+
+    fn with_threads(threads: usize, name: &str) -> io::Result<Self> {
         let runtime =
-            Builder::new_multi_thread().worker_threads(THREADS).thread_name("peers").enable_all().build()?;
+            Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
         Ok(Self(Some(runtime)))
     }
 
