@@ -90,25 +90,12 @@ pub(crate) async fn let_in(cluster: &mut Cluster, node: usize) -> Result<()> {
     let replaced = client(cluster).await?.replace_node(number(node)?, true).await;
     replaced.map_err(Error::asking("replacing a node"))?;
     wait_until_ready(cluster, node).await?;
-    wait_for_files(&client(cluster).await?, node).await
-}
-
-/// Waits until a node has the files that are named by now. Before that, another node can have the only copy of one.
-async fn wait_for_files(client: &Client, node: usize) -> Result<()> {
-    let (node, since, mut index) = (u32::from(number(node)?), Instant::now(), None);
-    loop {
-        let members = ask("asking for the files of a node", client.status()).await?.members;
-        let newest = members.iter().map(|member| member.applied_index).max().unwrap_or(0);
-        let index = *index.get_or_insert(newest);
-        let member = members.iter().find(|member| member.node == node);
-        if member.is_some_and(|member| member.copied_index >= index) {
-            return Ok(());
-        }
-        if since.elapsed() > PATIENCE {
-            return Err(Error::violation(format!("node {node} lacks files after {PATIENCE:?}: {member:?}")));
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
+    let (client, mut last) = (client(cluster).await?, None);
+    let waiting = client.wait_for_node(number(node)?, |member| last = Some(member.clone()));
+    let waited = tokio::time::timeout(PATIENCE, waiting).await;
+    let late =
+        |_| Error::violation(format!("node {node} lacks files or its vote after {PATIENCE:?}: {last:?}"));
+    waited.map_err(late)?.map_err(Error::asking("waiting for the files of a node"))
 }
 
 /// Waits until no change of the votes is under way, and exactly these nodes have no vote. The numbers are ascending.

@@ -48,6 +48,14 @@ pub enum Error {
         /// How long the client waited.
         waited: Duration,
     },
+    /// The other nodes of a cluster do not reach a node that the client waits for.
+    #[error("node {node} is in the cluster, but not reached: {problem}")]
+    NodeNotReached {
+        /// The node.
+        node: u16,
+        /// Why not.
+        problem: String,
+    },
     /// The server and the client do not agree on TLS, or one does not accept the certificate of the other.
     #[error("no connection to {address}: {why}")]
     Tls {
@@ -128,9 +136,11 @@ impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Refused(detail) => status::kind_of_detail(detail),
-            Self::Unreachable { .. } | Self::Silent { .. } | Self::Lost { .. } | Self::TimedOut { .. } => {
-                ErrorKind::Unavailable
-            }
+            Self::Unreachable { .. }
+            | Self::Silent { .. }
+            | Self::Lost { .. }
+            | Self::TimedOut { .. }
+            | Self::NodeNotReached { .. } => ErrorKind::Unavailable,
             Self::Address { .. }
             | Self::Foreign { .. }
             | Self::Token

@@ -27,6 +27,7 @@ mod ledger;
 mod lineage;
 mod live;
 mod models;
+mod new_node;
 mod online;
 mod project;
 mod push;
