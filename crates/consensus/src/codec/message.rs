@@ -136,6 +136,16 @@ pub(crate) fn encode(group: GroupId, message: &Message) -> Result<Bytes> {
     Ok(bytes.freeze())
 }
 
+/// Whether a frame from [`encode`] is an append, with or without entries.
+pub(crate) fn is_append(frame: &[u8]) -> bool {
+    TYPES.iter().any(|(byte, kind)| *kind == MessageType::MsgAppend && frame.get(1) == Some(byte))
+}
+
+/// Whether a frame from [`encode`] is an append without entries, which only carries the commit index.
+pub(crate) fn is_empty_append(frame: &[u8]) -> bool {
+    is_append(frame) && frame.len() == HEADER_BYTES + 8 + CHECKSUM_BYTES
+}
+
 fn decode(frame: Bytes) -> Result<PeerMessage> {
     if frame.len() > limits::PEER_MESSAGE_BYTES {
         return Err(Error::Malformed {

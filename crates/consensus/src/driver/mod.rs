@@ -10,6 +10,7 @@
 mod applier;
 mod budget;
 mod checkpointer;
+mod commit_delay;
 mod event;
 mod following;
 mod gate;

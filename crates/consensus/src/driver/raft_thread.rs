@@ -15,13 +15,14 @@ use lineate_storage::log::LogBatch;
 use super::{
     applier::Job,
     checkpointer::Task,
+    commit_delay::CommitDelay,
     event::Event,
     handle::Shared,
     replica::{Out, Replica, Round, Write},
 };
 use crate::{
     Error, Options, Outbox, Result,
-    core::{Install, PeerMessage},
+    core::{Install, PeerMessage, Question, ReadMessage},
 };
 
 /// The maximum number of events per round.
@@ -50,6 +51,7 @@ pub(super) struct State {
     wake: Option<Instant>,
     next_tick: Option<Instant>,
     out: Out,
+    commit_delay: CommitDelay,
     /// The numbers to report to the replica when the log writer is done.
     writing: Vec<Option<u64>>,
     /// When the log writer got what it is writing.
@@ -109,7 +111,8 @@ impl RaftThread {
 
     /// When the next round is due if there is no event.
     pub(super) fn wake(&self) -> Option<Instant> {
-        [self.state.wake, self.state.next_tick, self.state.stop_by].into_iter().flatten().min()
+        let State { wake, next_tick, stop_by, commit_delay, .. } = &self.state;
+        [*wake, *next_tick, *stop_by, commit_delay.due()].into_iter().flatten().min()
     }
 
     /// Takes an event and those that are queued behind it. Returns false if the thread must end immediately.
@@ -128,6 +131,9 @@ impl RaftThread {
 
     fn take(&mut self, event: Event) -> Result<()> {
         let (is_stopping, is_replacing) = (self.state.stop_by.is_some(), self.is_replacing());
+        if matches!(event, Event::Read(_) | Event::ChangeMembers { .. }) {
+            self.state.commit_delay.suspend(self.shared.clock.instant());
+        }
         match event {
             Event::Propose { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
             Event::ChangeMembers { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
@@ -184,6 +190,10 @@ impl RaftThread {
                 return Ok(());
             }
         };
+        let about_reads = self.replica.core().read_message(&message);
+        if matches!(about_reads, Some(ReadMessage::Question(Question { is_ahead: false, .. }))) {
+            self.state.commit_delay.suspend(self.shared.clock.instant());
+        }
         if self.replica.take_read_message(&message) {
             return Ok(());
         }
@@ -282,7 +292,12 @@ impl RaftThread {
     }
 
     fn hand_out(&mut self) {
-        for message in self.state.out.messages.drain(..) {
+        let instant = self.shared.clock.instant();
+        // In both cases this may be the last round that sends messages.
+        if self.state.stop_by.is_some() || matches!(self.state.replacing, Replacing::Due(_)) {
+            self.state.commit_delay.suspend(instant);
+        }
+        for message in self.state.commit_delay.pass(&mut self.state.out.messages, instant) {
             self.outbox.send(message.to, message.frame);
         }
         // These threads only end early if they failed, which also ends this one.

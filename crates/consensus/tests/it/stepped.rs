@@ -54,20 +54,55 @@ fn run(driver: &mut Driver) -> Vec<Outgoing> {
 fn run_together(drivers: &mut [Driver], elapsed: &mut Duration) {
     for _ in 0..400 {
         *elapsed += Options::default().tick / 4;
-        let mut frames = Vec::new();
-        for (from, driver) in (1_u64..).zip(drivers.iter_mut()) {
-            set_elapsed(driver, *elapsed);
-            frames.extend(run(driver).into_iter().map(|sent| (from, sent)));
-            if driver.begin_task() == Some(CheckpointTask::Finish) {
-                driver.finish_task();
-            }
-        }
-        for (from, Outgoing { to, frame }) in frames {
-            if let Some(driver) = drivers.get(to as usize - 1) {
-                driver.handle().deliver(from, frame);
-            }
+        exchange(drivers, *elapsed);
+    }
+}
+
+/// Runs the first peers of a group at one time, and then delivers their frames.
+fn exchange(drivers: &mut [Driver], elapsed: Duration) {
+    let mut frames = Vec::new();
+    for (from, driver) in (1_u64..).zip(drivers.iter_mut()) {
+        set_elapsed(driver, elapsed);
+        frames.extend(run(driver).into_iter().map(|sent| (from, sent)));
+        if driver.begin_task() == Some(CheckpointTask::Finish) {
+            driver.finish_task();
         }
     }
+    for (from, Outgoing { to, frame }) in frames {
+        if let Some(driver) = drivers.get(to as usize - 1) {
+            driver.handle().deliver(from, frame);
+        }
+    }
+}
+
+/// Exchanges more frames than a request needs, while the time stands still.
+fn settle(drivers: &mut [Driver], elapsed: Duration) {
+    (0..10).for_each(|_| exchange(drivers, elapsed));
+}
+
+/// Commits a command while the time stands still. Returns how many peers then know that it is committed.
+fn commit(drivers: &mut [Driver], elapsed: Duration) -> usize {
+    let leader = drivers.iter().find(|driver| driver.core().leads()).unwrap();
+    let mut submitted = leader.handle().submit(Bytes::from_static(b"one"), None).unwrap();
+    settle(drivers, elapsed);
+    assert!(matches!(poll(&mut submitted), Poll::Ready(Ok(_))));
+    up_to_date(drivers)
+}
+
+/// How many peers know the newest commit index.
+fn up_to_date(drivers: &[Driver]) -> usize {
+    let commits: Vec<u64> = drivers.iter().map(|driver| driver.core().status().commit).collect();
+    let newest = commits.iter().max();
+    commits.iter().filter(|commit| Some(*commit) == newest).count()
+}
+
+/// Three peers with a leader and no frames in flight, and their time.
+fn three_peers() -> ([Driver; 3], Duration) {
+    let mut drivers = [1, 2, 3].map(|peer| start_peer(peer, &[1, 2, 3]).0);
+    let mut elapsed = Duration::ZERO;
+    run_together(&mut drivers, &mut elapsed);
+    settle(&mut drivers, elapsed);
+    (drivers, elapsed)
 }
 
 fn poll<F: Future + Unpin>(future: &mut F) -> Poll<F::Output> {
@@ -161,4 +196,25 @@ fn a_change_of_members_that_are_out_of_date_is_refused() {
     assert!(matches!(add(2), Poll::Ready(Ok(()))));
     assert!(matches!(add(3), Poll::Ready(Err(Error::MembersChanged))));
     assert_eq!(handle.members(), Members::new([1], [2]));
+}
+
+#[test]
+fn the_commit_index_waits_a_moment_for_the_next_entry() {
+    let (mut drivers, elapsed) = three_peers();
+    assert_eq!(commit(&mut drivers, elapsed), 1);
+    let due = drivers.iter().find(|driver| driver.core().leads()).unwrap().next_round().unwrap();
+    assert_eq!(due, elapsed + Duration::from_millis(2));
+    settle(&mut drivers, due);
+    assert_eq!(up_to_date(&drivers), 3);
+}
+
+#[test]
+fn the_commit_index_does_not_wait_while_a_follower_reads() {
+    let (mut drivers, elapsed) = three_peers();
+    let follower = drivers.iter().find(|driver| !driver.core().leads()).unwrap().handle().clone();
+    let mut read = pin!(follower.read_within(Duration::ZERO, TimestampUs::MIN));
+    assert!(poll(&mut read).is_pending());
+    settle(&mut drivers, elapsed);
+    assert!(matches!(poll(&mut read), Poll::Ready(Ok(_))));
+    assert_eq!(commit(&mut drivers, elapsed), 3);
 }
