@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use arrow::array::RecordBatch;
 use lineate_segment::segment::ReadCounts;
-use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, HistoryId, TimestampUs, ViewDefinition};
 
 use super::Node;
 use crate::{Result, RowRange, ViewRows, WantedRows, read::count_rows, work::Caller};
@@ -28,6 +29,23 @@ impl Node {
     ) -> Result<ViewRows> {
         let replica = self.inner.replica.clone();
         tokio::task::spawn_blocking(move || ViewRows::open(&replica, view, up_to, wanted, &reads)).await?
+    }
+
+    /// Returns the row of a key that a lookup with the read point `up_to` finds, or no rows if it is absent, deleted or expired. Returns
+    /// `None` if the hot table of this node does not know it; then [`Node::open_rows`] does. `up_to` is obtained as for that method.
+    /// `columns` are one or more positions of keys, times and features in [`history_schema`](crate::history_schema). Locks the hot table
+    /// for a moment.
+    ///
+    /// # Errors
+    /// Returns an error if a column does not exist.
+    pub fn hot_row(
+        &self,
+        view: &ViewDefinition,
+        key: &EntityKey,
+        up_to: TimestampUs,
+        columns: &[usize],
+    ) -> Result<Option<RecordBatch>> {
+        self.inner.online.hot_row(view, key, up_to, columns)
     }
 
     /// Opens all versions of the rows that were committed within the time of a range. It must end as in [`Node::open_rows`].

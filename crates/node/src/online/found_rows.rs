@@ -6,7 +6,7 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
     datatypes::{
         DataType as ArrowType, Date32Type, Decimal128Type, FieldRef, Float32Type, Float64Type, Int32Type,
-        Int64Type, SchemaRef, TimestampMicrosecondType,
+        Int64Type, Schema, SchemaRef, TimestampMicrosecondType,
     },
 };
 use lineate_segment::{
@@ -266,6 +266,21 @@ impl<'a> FoundRow<'a> {
             }
         })
     }
+}
+
+/// Returns one value of a row as a column of the type of `field`.
+///
+/// # Errors
+/// Returns an error if the cell has another type. That would be a bug.
+pub(super) fn value_column(row: &PackedRow, cell: &Cell, field: &FieldRef) -> Result<ArrayRef> {
+    let found = FoundRow { cells: row.cells(), ..FoundRow::NONE };
+    let mut writer = BatchWriter::new(1, 1, cell.kind.reply_bytes());
+    write(&mut writer, cell, &[found], &mut [0])?;
+    let EncodedBatch { header, body } = writer.finish();
+    let schema = Arc::new(Schema::new(vec![field.clone()]));
+    let batch = IpcDecoder::with_schema(IpcLimits::FILE, schema).message(&header, body)?;
+    let column = batch.and_then(|batch| batch.columns().first().cloned());
+    column.ok_or_else(|| Error::Internal(format!("`{}` was unpacked without a value", field.name())))
 }
 
 /// A value of an on-demand feature; `None` if it is null.

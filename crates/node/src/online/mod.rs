@@ -18,6 +18,7 @@
 mod fill;
 mod forget;
 mod found_rows;
+mod hot_row;
 mod keys;
 mod moment;
 mod nodes;

@@ -1,5 +1,5 @@
 //! Statements that only select the rows of one key: `SELECT temp FROM weather WHERE origin = 'JFK'`. Planning would take longer than
-//! reading these rows, so they get their scan directly.
+//! reading these rows, so they are read directly.
 //!
 //! Nothing is refused here. Any other statement is planned, also if it only has an unknown column or a value of another type. So errors
 //! and conversions are always those of the query engine.
@@ -10,7 +10,6 @@ use arrow::datatypes::{Field, Schema};
 use datafusion::{
     common::{ScalarValue, TableReference},
     execution::SendableRecordBatchStream,
-    physical_plan::ExecutionPlan,
     sql::{
         parser::Statement,
         planner::{IdentNormalizer, object_name_to_table_reference},
@@ -20,14 +19,18 @@ use datafusion::{
 use lineate_node::sql::PlannedQuery;
 
 use crate::{
-    catalog::TableName, functions::project_of, scan::ScanExec, session::Session, statement::Parsed,
-    tables::ViewTable,
+    Result,
+    catalog::TableName,
+    functions::project_of,
+    session::Session,
+    statement::Parsed,
+    tables::{OneKey, ViewTable},
 };
 
-/// A statement that is answered by one scan.
+/// A statement that selects the rows of one key.
 pub(crate) struct ByKey {
     session: Arc<Session>,
-    scan: ScanExec,
+    selected: OneKey,
 }
 
 /// A statement of the form `SELECT a, b FROM table WHERE c = value AND d = value`.
@@ -50,8 +53,8 @@ impl ByKey {
         let project = project_of(session, &table).ok()?;
         let name: TableName = table.table().parse().ok()?;
         let view = ViewTable::open(session, &project, &name).ok()?;
-        let scan = view.scan_of_key(columns.as_deref(), &conditions)?;
-        Some(Self { session: session.clone(), scan })
+        let selected = OneKey::of(view, columns.as_deref(), &conditions)?;
+        Some(Self { session: session.clone(), selected })
     }
 
     pub(super) fn describe(&self) -> PlannedQuery {
@@ -60,11 +63,11 @@ impl ByKey {
         };
         let fields: Vec<Field> = self.session.parameters.iter().zip(1..).map(field).collect();
         let parameters = Arc::new(Schema::new(fields));
-        PlannedQuery { columns: self.scan.schema(), parameters, up_to: self.session.up_to }
+        PlannedQuery { columns: self.selected.schema(), parameters, up_to: self.session.up_to }
     }
 
-    pub(super) fn start(&self) -> SendableRecordBatchStream {
-        self.scan.rows(0)
+    pub(super) async fn start(self) -> Result<SendableRecordBatchStream> {
+        self.selected.rows().await
     }
 }
 

@@ -61,7 +61,7 @@ impl Prepared {
     /// Values for parameters are missing, or the disk cannot be examined.
     pub(crate) async fn start(self) -> Result<SendableRecordBatchStream> {
         match self {
-            Self::ByKey(by_key) => Ok(by_key.start()),
+            Self::ByKey(by_key) => by_key.start().await,
             Self::Planned(planned) => planned.start().await,
         }
     }

@@ -45,4 +45,4 @@ mod view;
 
 pub(crate) use dataset::DatasetTable;
 pub(crate) use joined_labels::JoinedLabels;
-pub(crate) use view::ViewTable;
+pub(crate) use view::{OneKey, ViewTable};

@@ -3,6 +3,7 @@
 #![allow(clippy::panic, reason = "a helper that fails its test says why")]
 
 mod files;
+mod hot_rows;
 mod joins;
 mod limits;
 mod on_demand;

@@ -349,7 +349,7 @@ impl HotRows {
     }
 
     /// Whether erased rows can still be in the table.
-    pub(super) fn has_erased(&self) -> bool {
+    pub(in crate::online) fn has_erased(&self) -> bool {
         self.coverage.has_erased()
     }
 

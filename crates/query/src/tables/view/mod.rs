@@ -1,6 +1,7 @@
 //! The rows of a view: those that lookups return, now or at another time, or all versions of them.
 
 mod filter;
+mod one_key;
 mod source;
 mod statistics;
 
@@ -9,14 +10,14 @@ use std::sync::Arc;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::{
     catalog::{Session as EngineSession, TableProvider},
-    common::ScalarValue,
     error::Result as EngineResult,
     logical_expr::{Expr, TableProviderFilterPushDown, TableType},
     physical_plan::ExecutionPlan,
 };
-use filter::{RowFilter, entity_key};
-use lineate_node::{Node, WantedRows, WantedVersions, history_schema};
+use filter::RowFilter;
+use lineate_node::{Node, WantedVersions, history_schema};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
+pub(crate) use one_key::OneKey;
 use source::ViewSource;
 use tokio::task::spawn_blocking;
 
@@ -91,24 +92,6 @@ impl ViewTable {
     pub(crate) fn latest_at(self, time: TimestampUs) -> Result<Self> {
         self.session.commit_time_at(time)?;
         Ok(Self { versions: WantedVersions::LatestAt(time), ..self })
-    }
-
-    /// A scan that returns exactly the rows of one key, with some columns or all. `None` if a column is unknown, or if `key` is not
-    /// one value for each key column.
-    pub(crate) fn scan_of_key(
-        &self,
-        columns: Option<&[String]>,
-        key: &[(String, ScalarValue)],
-    ) -> Option<ScanExec> {
-        let keys = Some(vec![entity_key(&self.view, key)?]);
-        let columns: Vec<usize> = match columns {
-            Some(names) => names.iter().map(|name| self.schema.index_of(name).ok()).collect::<Option<_>>()?,
-            None => (0..self.schema.fields().len()).collect(),
-        };
-        let schema = Arc::new(self.schema.project(&columns).ok()?);
-        let wanted = WantedRows { versions: self.versions, keys, ..WantedRows::EVERYTHING };
-        let source = ViewSource::new(&self.session, &self.view, self.up_to, wanted, columns, 1);
-        Some(ScanExec::new(Arc::new(source), schema, 1, None, None))
     }
 
     /// The same table at a time of day, with the rows up to a commit time.

@@ -1,0 +1,112 @@
+//! A selection by one key is answered from the hot table, with the same rows as from runs and segments.
+
+use std::time::Duration;
+
+use arrow::array::RecordBatch;
+use futures::TryStreamExt;
+use lineate_node::sql::Query;
+use lineate_types::{DurationUs, TimestampUs};
+use serde_json::{Value, json};
+
+use crate::store::{Store, query};
+
+const HOUR_US: i64 = 3_600_000_000;
+const CARD: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
+
+/// A view with values of many types, and a service that keeps its rows in the hot table.
+fn definitions(with_extra: bool) -> Value {
+    let types = [
+        ("amount", "int64"),
+        ("label", "string"),
+        ("flag", "bool"),
+        ("cost", "decimal(10,2)"),
+        ("card", "uuid"),
+        ("tags", "list<string>"),
+        ("point", "vector<float32,2>"),
+    ];
+    let types = types.into_iter().chain(with_extra.then_some(("extra", "int32")));
+    let features: Vec<Value> =
+        types.map(|(name, data_type)| json!({"name": name, "type": data_type})).collect();
+    json!({
+        "project": "shop",
+        "entities": [{"name": "item", "keys": [{"name": "shelf", "type": "string"}, {"name": "id", "type": "int64"}]}],
+        "views": [{
+            "name": "items", "entity": "item", "event_time": "happened", "created_time": "known", "ttl": "1d",
+            "features": features
+        }],
+        "services": [{"name": "amounts", "features": ["items.amount"]}]
+    })
+}
+
+/// Waits until the hot table has merged all rows.
+async fn filled(store: &Store) {
+    let merging = async {
+        while store.node.cache_stats().folding > 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), merging).await.expect("is filled in time");
+}
+
+async fn batches(store: &Store, statement: &str, up_to: Option<TimestampUs>) -> Vec<RecordBatch> {
+    let rows = store.engine.run(Query { up_to, ..query(statement) }).await.expect(statement);
+    rows.batches.try_collect().await.expect(statement)
+}
+
+/// Compares a selection with the same one that is planned. Returns the number of rows.
+async fn compare(store: &Store, select: &str, id: i64, up_to: Option<TimestampUs>) -> usize {
+    let condition = format!("id = {id} AND shelf = 'top'");
+    let direct = batches(store, &format!("SELECT {select} WHERE {condition}"), up_to).await;
+    let mut planned = batches(store, &format!("SELECT {select} WHERE ({condition})"), up_to).await;
+    planned.retain(|batch| batch.num_rows() > 0);
+    assert_eq!(direct, planned, "{select} of {id}");
+    direct.iter().map(RecordBatch::num_rows).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hot_table_returns_the_same_row_as_a_scan() {
+    let store = Store::open().await;
+    store.apply(definitions(false)).await.expect("applies");
+    filled(&store).await;
+    let before = store.now().await;
+    let ago = |hours: i64| before.saturating_sub(DurationUs(hours * HOUR_US)).to_string();
+    let row = |id: i64, hours: i64, known: Option<i64>| {
+        json!({
+            "shelf": "top", "id": id, "happened": ago(hours), "known": known.map(ago), "amount": hours,
+            "label": "tea", "flag": true, "cost": "1.50", "card": CARD, "tags": ["a", null], "point": [1.5, 2.0]
+        })
+    };
+    let rows = [
+        // Followed by a late row, and by one that is not known yet.
+        row(1, 2, Some(1)),
+        row(1, 3, Some(1)),
+        row(1, 1, Some(-1)),
+        json!({
+            "shelf": "top", "id": 2, "happened": ago(1), "known": null, "amount": null,
+            "label": null, "flag": null, "cost": null, "card": null, "tags": null, "point": null
+        }),
+        // Deleted, expired, and in the future.
+        row(3, 2, None),
+        json!({"shelf": "top", "id": 3, "happened": ago(1), "known": null, "__deleted": true}),
+        row(4, 25, None),
+        row(5, -1, None),
+    ];
+    store.push("shop", "items", &rows).await;
+    store.apply(definitions(true)).await.expect("adds a feature");
+    filled(&store).await;
+    for select in ["* FROM shop.items", "* FROM shop.items@v1", "extra, id, known, label FROM shop.items"] {
+        for (id, rows) in [(1, 1), (2, 1), (3, 0), (4, 0), (5, 0), (6, 0)] {
+            let hits = store.node.cache_stats().hits;
+            assert_eq!(compare(&store, select, id, None).await, rows, "{select} of {id}");
+            assert_eq!(store.node.cache_stats().hits, hits + 1, "{select} of {id}");
+        }
+    }
+    // A ticket of Flight SQL reads up to the commit time at which it was made.
+    let first = store.now().await;
+    let mut newer = row(1, 0, None);
+    newer["extra"] = json!(7);
+    store.push("shop", "items", &[newer]).await;
+    for (up_to, rows) in [(Some(before), 0), (Some(first), 1), (None, 1)] {
+        assert_eq!(compare(&store, "* FROM shop.items", 1, up_to).await, rows);
+    }
+}
