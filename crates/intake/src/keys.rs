@@ -66,7 +66,12 @@ fn converted<'n>(
                 code: missing,
             }
         })?;
-        let options = ConversionOptions { naive_times_are_utc, column: name.as_str(), notices: &notices };
+        let options = ConversionOptions {
+            naive_times_are_utc,
+            reports_naive_times: false,
+            column: name.as_str(),
+            notices: &notices,
+        };
         let values = convert_column(column, &data_type, options);
         columns.push(values.map_err(|error| error.of_column(name.as_str(), RowNumbers::From(0)))?);
         fields.push(Arc::new(arrow_field(name.as_str(), &data_type, true)));

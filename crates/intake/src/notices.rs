@@ -151,6 +151,8 @@ pub(crate) enum Conversion {
     Decimals,
     /// Dates for times.
     Dates,
+    /// Times without a zone for times in UTC.
+    NaiveTimes,
     /// Times for dates.
     Midnights,
     /// Text for times or dates.
@@ -166,6 +168,7 @@ impl fmt::Display for Conversion {
             Self::WholeFloats => f.write_str("floats without a fraction"),
             Self::Decimals => f.write_str("decimals"),
             Self::Dates => f.write_str("dates at 00:00 UTC"),
+            Self::NaiveTimes => f.write_str("times without a zone"),
             Self::Midnights => f.write_str("times at 00:00"),
             Self::Text => f.write_str("text"),
             Self::Epoch(unit) => write!(f, "{unit} since 1970"),

@@ -203,7 +203,12 @@ impl Intake {
 
     /// How the values of a column are read.
     pub(crate) fn options<'a>(&'a self, column: &'a str) -> ConversionOptions<'a> {
-        ConversionOptions { naive_times_are_utc: self.naive_times_are_utc, column, notices: &self.notices }
+        ConversionOptions {
+            naive_times_are_utc: self.naive_times_are_utc,
+            reports_naive_times: false,
+            column,
+            notices: &self.notices,
+        }
     }
 
     /// Converts the tombstone marks of a foreign table. A null or a missing column means false.

@@ -230,7 +230,12 @@ impl SpineIntake {
 
     /// How the values of a column are read.
     pub(crate) fn options<'a>(&'a self, column: &'a str) -> ConversionOptions<'a> {
-        ConversionOptions { naive_times_are_utc: self.naive_times_are_utc, column, notices: &self.notices }
+        ConversionOptions {
+            naive_times_are_utc: self.naive_times_are_utc,
+            reports_naive_times: true,
+            column,
+            notices: &self.notices,
+        }
     }
 
     /// Returns the names of the columns in the converted spine. If one that the join uses is missing, another column gets its name: the

@@ -29,6 +29,8 @@ use crate::{
 pub(crate) struct ConversionOptions<'a> {
     /// Whether timestamps without a zone are read as UTC. Otherwise they are rejected.
     pub(crate) naive_times_are_utc: bool,
+    /// Whether reading them as UTC causes a notice. A view declares that its own rows are UTC, but says nothing about labels.
+    pub(crate) reports_naive_times: bool,
     /// The column, for notices.
     pub(crate) column: &'a str,
     /// Where conversions are noted.
@@ -39,6 +41,13 @@ impl ConversionOptions<'_> {
     /// Notes a conversion.
     fn converted(self, conversion: Conversion, wanted: &DataType) {
         self.notices.converted(self.column, conversion, wanted);
+    }
+
+    /// Notes that times without a zone were read as UTC.
+    fn read_naive_times(self) {
+        if self.reports_naive_times {
+            self.notices.converted(self.column, Conversion::NaiveTimes, "UTC");
+        }
     }
 }
 

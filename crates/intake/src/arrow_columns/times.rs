@@ -34,7 +34,10 @@ pub(super) fn timestamps(
             "timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they \
              are UTC, set `naive_times: utc` in the view",
         )),
-        ArrowType::Timestamp(unit, _) => {
+        ArrowType::Timestamp(unit, zone) => {
+            if zone.is_none() {
+                options.read_naive_times();
+            }
             // Arrow changes the value of times that get a zone, so cast between times without one.
             in_utc(&cast(array, &ArrowType::Timestamp(*unit, None))?)
         }
@@ -56,6 +59,9 @@ pub(super) fn timestamps(
             for (row, text) in texts.as_string::<i32>().iter().enumerate() {
                 let time = text.map(|text| zones.timestamp_or_day(text, options.naive_times_are_utc));
                 times.append_option(time.transpose().map_err(|why| ConversionError::value(row, why))?);
+            }
+            if zones.are_missing() {
+                options.read_naive_times();
             }
             Ok(Arc::new(times.finish()))
         }

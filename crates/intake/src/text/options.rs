@@ -13,6 +13,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(super) struct TextOptions {
     naive_times_are_utc: bool,
+    reports_naive_times: bool,
     column: Arc<str>,
     notices: Notices,
     /// The conversion that was noted last.
@@ -26,6 +27,7 @@ impl From<ConversionOptions<'_>> for TextOptions {
     fn from(options: ConversionOptions<'_>) -> Self {
         Self {
             naive_times_are_utc: options.naive_times_are_utc,
+            reports_naive_times: options.reports_naive_times,
             column: options.column.into(),
             notices: options.notices.clone(),
             noted: None,
@@ -63,7 +65,11 @@ impl TextOptions {
             }
             return Ok(time);
         }
-        self.zones.timestamp(text, self.naive_times_are_utc)
+        let time = self.zones.timestamp(text, self.naive_times_are_utc)?;
+        if self.reports_naive_times && self.zones.are_missing() {
+            self.converted(Conversion::NaiveTimes, "UTC");
+        }
+        Ok(time)
     }
 
     fn converted(&mut self, conversion: Conversion, wanted: &str) {

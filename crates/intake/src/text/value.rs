@@ -117,6 +117,11 @@ impl Zones {
         }
     }
 
+    /// Whether there were times, and they had no zone.
+    pub(crate) fn are_missing(self) -> bool {
+        self.0 == Some(false)
+    }
+
     /// Checks that all times of a column have a zone, or none.
     fn see(&mut self, text: &str, has_zone: bool) -> Parsed<()> {
         if *self.0.get_or_insert(has_zone) == has_zone {

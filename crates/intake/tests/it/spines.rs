@@ -204,3 +204,30 @@ fn types_of_ndjson_spines_are_inferred_from_all_rows() {
             .expect_err("missing"),
     );
 }
+
+#[test]
+fn labels_without_a_zone_are_read_as_utc_with_a_notice() {
+    let notices = |read: &dyn Fn(&SpineIntake)| {
+        let intake = SpineIntake::new("at", Vec::new(), true).expect("has no keys");
+        read(&intake);
+        intake.notices().of_file("").into_iter().map(|notice| notice.message).collect::<Vec<_>>()
+    };
+    let of_column = |column: ArrayRef| {
+        let labels = table(vec![("at", column)]);
+        notices(&|intake| drop(intake.convert(&labels, 0).expect("converts")))
+    };
+    let of_text = |text: &'static str| {
+        let file = ForeignFile::from_bytes("labels", Bytes::from(text));
+        notices(&|intake| assert!(intake.open(&file).expect("opens").all(|batch| batch.is_ok())))
+    };
+    let notice = "times without a zone read as UTC";
+    assert_eq!(of_column(Arc::new(TimestampMillisecondArray::from(vec![0]))), [notice]);
+    assert_eq!(
+        of_column(Arc::new(StringArray::from(vec!["2013-06-01T12:00:00"]))),
+        ["text read as timestamp", notice]
+    );
+    assert_eq!(of_text("at,late\n2013-06-01T12:00:00,1\n"), [notice]);
+    assert_eq!(of_text(r#"{"at":"2013-06-01T12:00:00"}"#), [notice]);
+    assert!(of_text("at,late\n2013-06-01T12:00:00Z,1\n").is_empty());
+    assert!(of_column(times(vec![Some(NOON_US)])).is_empty());
+}
