@@ -322,8 +322,8 @@ class Store:
         training set.
 
         `labels` is a table or one file, as for `ingest`, with the keys of the service, and a time in the column `time`
-        (default `event_timestamp`). The order, the duplicates and all columns of the labels stay. Without a name, the
-        set is called like the service.
+        (default `event_timestamp`, or else the one with the name of a view's event time). The order, the duplicates and
+        all columns of the labels stay. Without a name, the set is called like the service.
         """
         check_texts(time=time, mode=mode)
         labels_source, *others = _sources(labels, "labels", are_labels=True)

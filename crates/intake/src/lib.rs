@@ -43,5 +43,5 @@ pub use lineate_segment::{Error, Result};
 pub use names::Reading;
 pub use notices::{Notice, NoticeKind, Notices};
 pub use rows::Intake;
-pub use spine::SpineIntake;
+pub use spine::{SpineIntake, columns_among};
 pub use unpacked::unpacked_bytes;

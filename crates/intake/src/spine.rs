@@ -313,6 +313,25 @@ impl SpineIntake {
     }
 }
 
+/// Returns those of the `wanted` columns that a file of labels has, by the names in `wanted`. As in a spine, the names in the file can
+/// differ in case and punctuation. Reads only the schema, the header or the first object.
+///
+/// # Errors
+/// The file is truncated or damaged, or its format is unknown.
+pub fn columns_among<'a>(file: &ForeignFile, wanted: &BTreeSet<&'a str>) -> Result<Vec<&'a str>> {
+    let names: Vec<String> = file.naming(|| {
+        let format = file.format()?;
+        match open_typed(file, format)? {
+            Some(typed) => Ok(typed.schema.fields().iter().map(|field| field.name().clone()).collect()),
+            None => SpineIntake::first_names(file, format),
+        }
+    })?;
+    let is_exact = |name: &str| names.iter().any(|present| present == name);
+    let missing = wanted.iter().copied().filter(|name| !is_exact(name));
+    let renamed = similar(missing, names.iter().map(String::as_str).filter(|name| !wanted.contains(*name)));
+    Ok(wanted.iter().copied().filter(|name| is_exact(name) || renamed.contains_key(*name)).collect())
+}
+
 /// Says how to select the time of the labels. `near` suggests a column with a similar name, or is empty.
 fn time_hint(column: &str, near: &str, times: &[&str]) -> String {
     let mut named = times.iter().filter(|name| !is_row_index(name));

@@ -27,6 +27,7 @@ use crate::{
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
     missing_values::missing_values,
     spine::{NewSpine, WindowSize, store_spine},
+    time_column,
 };
 
 /// The training set to create.
@@ -42,7 +43,7 @@ pub struct DatasetRequest {
     pub spine: u64,
     /// The name of the spine, as given by the caller.
     pub spine_path: String,
-    /// The spine's time column.
+    /// The spine's time column. If it is empty: `event_timestamp`, or else the column with the name of a view's event time.
     pub time_column: String,
     /// The mode; `None` means the default of each view.
     pub mode: Option<MatchMode>,
@@ -103,14 +104,21 @@ fn report(node: &Node, versioned: Versioned, costs: Vec<ViewCost>) -> Result<Dat
 async fn make(
     node: &Node,
     requester: &Requester,
-    request: DatasetRequest,
+    mut request: DatasetRequest,
     progress: OnProgress,
     caller: Caller,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
     let plan = node.service_plan(request.project.as_ref(), &request.service)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.run(run)).transpose()?;
-    let inputs = Inputs { plan, run, upload: node.uploads().take(request.spine)? };
+    let mut inputs = Inputs { plan, run, upload: node.uploads().take(request.spine)?, chosen_time: None };
+    if request.time_column.is_empty() {
+        let (plan, upload, name) = (inputs.plan.clone(), inputs.upload.clone(), request.spine_path.clone());
+        let choosing = tokio::task::spawn_blocking(move || {
+            time_column::choose(&plan, &ForeignFile::open_as(upload.path(), &name)?)
+        });
+        (request.time_column, inputs.chosen_time) = choosing.await??;
+    }
     loop {
         let (request, inputs) = (request.clone(), inputs.clone());
         match make_of(node, requester, request, inputs, progress.clone(), caller.clone()).await {
@@ -127,6 +135,8 @@ struct Inputs {
     plan: Arc<ServicePlan>,
     run: Option<Hash>,
     upload: Arc<Upload>,
+    /// Says which time column was chosen, unless the caller named it or it is the usual one.
+    chosen_time: Option<Notice>,
 }
 
 async fn make_of(
@@ -137,7 +147,7 @@ async fn make_of(
     progress: OnProgress,
     caller: Caller,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let Inputs { plan, run, upload } = inputs;
+    let Inputs { plan, run, upload, chosen_time } = inputs;
     let intake = spine_intake(&plan, &request.time_column)?;
     let (notices, spine_path) = (intake.notices().clone(), request.spine_path.clone());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
@@ -168,6 +178,7 @@ async fn make_of(
     } = draft;
     let (hashes, of_source) = (hashes.encode(), ContentHashes::new([source.physical]).encode());
     let mut noticed = notices.of_file(&spine_path);
+    noticed.extend(chosen_time);
     noticed.extend(notice_of_erased(&spine_path, left_out));
     noticed.extend(removed_rows(&worker.node.rows().read(), &worker.plan, earliest));
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);

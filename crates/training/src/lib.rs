@@ -24,6 +24,7 @@ mod rows;
 mod spine;
 mod stored_file;
 mod threads;
+mod time_column;
 mod verify;
 
 pub use compare::{LabelChanges, compare_labels};

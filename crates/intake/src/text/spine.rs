@@ -53,6 +53,23 @@ impl SpineIntake {
         Ok(IntakeBatches::new(file, schema, TextSpine { intake: self.clone(), table, foreign }))
     }
 
+    /// Returns the names in the header of a CSV file, or in the first object of an NDJSON file.
+    pub(crate) fn first_names(file: &ForeignFile, format: FileFormat) -> Result<Vec<String>> {
+        if matches!(format, FileFormat::Csv) {
+            return Ok(CsvTable::open(Box::new(file.reader(0)))?.header().to_vec());
+        }
+        let (mut lines, mut names) = (Lines::new(Box::new(file.reader(0))), Vec::new());
+        while let Some((line, number)) = lines.next()? {
+            let text = utf8(line, number)?.trim_ascii();
+            if !text.is_empty() {
+                visit_object(text, |name, _| names.push(name.to_owned()))
+                    .map_err(|cause| not_an_object(number, text, &cause))?;
+                break;
+            }
+        }
+        Ok(names)
+    }
+
     /// Infers the types of CSV columns, in file order.
     fn infer_csv(&self, file: &ForeignFile) -> Result<Vec<(String, DataType)>> {
         let mut table = CsvTable::open(Box::new(file.reader(0)))?;

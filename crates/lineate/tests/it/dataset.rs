@@ -186,3 +186,35 @@ fn a_spine_without_its_time_column_is_told_how_to_name_another() {
     assert!(run.stderr.contains("`event_timestamp`") && run.stderr.contains("`--time`"), "{}", run.stderr);
     place.embedded(&[&create[..], &["--time", "at"]].concat()).text();
 }
+
+#[test]
+fn the_time_of_labels_defaults_to_the_event_time_of_a_view() {
+    let place = Place::new();
+    let views = "\
+project: shop
+entities: [{name: item, keys: [{name: sku, type: string}]}]
+views:
+  - {name: sales, entity: item, event_time: sold_at, features: [{name: sold, type: int64}]}
+  - {name: stock, entity: item, event_time: day, features: [{name: units, type: int64}]}
+services: [{name: shelf, features: [sales.sold, stock.units]}]
+";
+    place.write("shop.yaml", views);
+    place.json("apply shop.yaml");
+    let create = "dataset create d --spine labels.txt --service shelf";
+    for (labels, expected) in [
+        ("sku,day\na,1us\n", "day"),
+        ("sku,Sold At\na,1us\n", "sold_at"),
+        (r#"{"sku":"a","day":"1us"}"#, "day"),
+        ("sku,day,event_timestamp\na,1us,2us\n", "event_timestamp"),
+    ] {
+        place.write("labels.txt", labels);
+        let made = place.json(create);
+        assert_eq!(made["time_column"], expected);
+        let is_reported = made["notices"].to_string().contains("taken as the time of each label");
+        assert_eq!(is_reported, expected != "event_timestamp", "{made}");
+    }
+    place.write("labels.txt", "sku,day,sold_at\na,1us,2us\n");
+    let refused = place.embedded(&create.split(' ').collect::<Vec<_>>());
+    assert!(refused.code == Some(1) && refused.stderr.contains("`day`, `sold_at`"), "{}", refused.stderr);
+    assert_eq!(place.json(&format!("{create} --time day"))["time_column"], "day");
+}

@@ -32,8 +32,6 @@ use crate::{Error, Result, app::App, read_ahead::read_ahead, reader, service::se
 
 /// The default name of a spine.
 const SPINE: &str = "the spine";
-/// The default time column of a spine.
-const TIME_COLUMN: &str = "event_timestamp";
 /// In a training set with fewer labels, two columns can be equal by chance.
 const LABELS_TO_COMPARE: u64 = 10;
 /// How many equal columns a warning names.
@@ -188,14 +186,13 @@ fn wanted(app: &App, request: CreateDatasetRequest) -> Result<DatasetRequest> {
         // If only one of them names a project, it applies to both.
         (project, of_service) => project.or(of_service),
     };
-    let or = |text: String, default: &str| if text.is_empty() { default.to_owned() } else { text };
     Ok(DatasetRequest {
         project: app.project(project)?,
         name,
         service: service.name,
         spine: upload_id(&request.spine_upload_id)?,
-        spine_path: or(request.spine_name, SPINE),
-        time_column: or(request.time_column, TIME_COLUMN),
+        spine_path: if request.spine_name.is_empty() { SPINE.to_owned() } else { request.spine_name },
+        time_column: request.time_column,
         mode: match_mode("mode", &request.mode)?,
         snapshot: reader::time(request.snapshot_us)
             .map(|time| app.node().clock_corrections().commit_time_at(time)),

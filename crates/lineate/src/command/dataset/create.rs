@@ -46,9 +46,9 @@ pub(crate) struct Arguments {
     /// The service: [project/]name[@vN]; a training set is in its project
     #[arg(long, value_name = "SERVICE")]
     service: String,
-    /// The column with the times of the labels
-    #[arg(long, value_name = "COLUMN", default_value = "event_timestamp")]
-    time: String,
+    /// The column with the times of the labels [default: `event_timestamp`, or else the event time of a view]
+    #[arg(long, value_name = "COLUMN")]
+    time: Option<String>,
     /// Which rows count as known, see below [default: depends on the view]
     #[arg(long, value_name = "MODE")]
     mode: Option<Mode>,
@@ -105,7 +105,7 @@ pub(crate) async fn run(
         name: arguments.name,
         spine: spine.source.clone(),
         service: arguments.service,
-        time_column: arguments.time,
+        time_column: arguments.time.unwrap_or_default(),
         mode: mode.to_owned(),
         snapshot: arguments.snapshot,
         run: arguments.run,

@@ -1,0 +1,45 @@
+//! Chooses the time column of labels if the caller names none.
+
+use std::collections::BTreeSet;
+
+use lineate_intake::{ForeignFile, columns_among};
+use lineate_node::{
+    ServicePlan,
+    api::{Notice, NoticeKind},
+};
+
+use crate::{Error, Result};
+
+/// The column that is chosen if the labels have it.
+const USUAL: &str = "event_timestamp";
+
+/// Returns [`USUAL`], unless the labels lack it and have a column with the name of a view's event time. That one comes with a notice.
+///
+/// # Errors
+/// The file cannot be read, or it has several such columns.
+pub(crate) fn choose(plan: &ServicePlan, labels: &ForeignFile) -> Result<(String, Option<Notice>)> {
+    let event_times = plan.views.iter().map(|view| view.view.event_time.as_str());
+    let wanted: BTreeSet<&str> = event_times.chain([USUAL]).collect();
+    let found = if wanted.len() > 1 { columns_among(labels, &wanted)? } else { Vec::new() };
+    if found.is_empty() || found.contains(&USUAL) {
+        return Ok((USUAL.to_owned(), None));
+    }
+    let [only] = found[..] else {
+        return Err(Error::Invalid(format!(
+            "the labels have no `{USUAL}`, and several columns are named like the event time of a view: `{}`; select \
+             the time of each label with `--time`",
+            found.join("`, `")
+        )));
+    };
+    let notice = Notice {
+        kind: NoticeKind::Renamed,
+        file: String::new(),
+        column: only.to_owned(),
+        message:
+            "named like the event time of a view, and taken as the time of each label; `--time` selects \
+                  another column"
+                .to_owned(),
+        rows: 0,
+    };
+    Ok((only.to_owned(), Some(notice)))
+}
