@@ -49,6 +49,10 @@ const LABELS: [&str; 15] = [
     "reason",
 ];
 
+/// Symbols that say what a column holds, and the words that stand for them in its name.
+const SYMBOLS: [(char, &str); 5] =
+    [('%', " pct "), ('#', " number "), ('$', " dollars "), ('€', " euros "), ('£', " pounds ")];
+
 /// The words of a name: `userId`, `user_id` and `User ID` have the same.
 fn words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
@@ -113,11 +117,13 @@ pub(super) fn is_label(name: &str) -> bool {
     words.iter().any(|word| LABELS.contains(&word.as_str())) && words.last().is_none_or(|word| word != "id")
 }
 
-/// Returns a unique name for each column: its own name in lower case, with `_` instead of all other characters.
+/// Returns a unique name for each column: its own name in lower case, with words for [`SYMBOLS`], and `_` instead of all other characters.
 pub(super) fn of_columns<'a>(columns: impl Iterator<Item = &'a str>) -> Vec<Name> {
     let mut taken: BTreeSet<Name> = BTreeSet::new();
     let mut name = |(position, column): (usize, &str)| {
-        let stem = stem(column).unwrap_or_else(|| format!("column_{}", position + 1));
+        let spelled =
+            SYMBOLS.iter().fold(column.to_owned(), |text, (symbol, word)| text.replace(*symbol, word));
+        let stem = stem(&spelled).unwrap_or_else(|| format!("column_{}", position + 1));
         let numbered = (2_u32..).map(|number| format!("{stem}_{number}"));
         let name = std::iter::once(stem.clone())
             .chain(numbered)
@@ -161,6 +167,9 @@ mod tests {
             "",
             "a__b",
             "HTTPStatus",
+            "Return %",
+            "# of rooms",
+            "Price ($)",
         ];
         let names: Vec<String> = of_columns(columns.into_iter()).iter().map(Name::to_string).collect();
         let expected = [
@@ -174,6 +183,9 @@ mod tests {
             "column_8",
             "a_b",
             "httpstatus",
+            "return_pct",
+            "number_of_rooms",
+            "price_dollars",
         ];
         assert_eq!(names, expected);
         assert!(Name::new(stem(&"x".repeat(100)).expect("a name") + "_12345").is_ok());
