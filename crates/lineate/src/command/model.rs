@@ -156,7 +156,21 @@ async fn register(arguments: Register, client: &Client, format: Format) -> Resul
         foreign,
         ..RegisterModelRequest::default()
     };
-    Ok(client.register_model(request, files).await?)
+    let model = client.register_model(request, files).await?;
+    drop(bar);
+    repeat_warnings(client, &model, format).await;
+    Ok(model)
+}
+
+/// Prints the warnings of the training sets of a model. Another person may have created them.
+async fn repeat_warnings(client: &Client, model: &Model, format: Format) {
+    for name in &model.datasets {
+        // The model is registered, so a failure here must not fail the command.
+        let Ok(dataset) = client.show_dataset(name).await else { continue };
+        for warning in &dataset.warnings {
+            failure::warn(&format!("training set {name}: {warning}"), format);
+        }
+    }
 }
 
 /// The revision of the code, which can be missing. Warns if it is empty, as `$(git rev-parse HEAD)` is outside of a repository.

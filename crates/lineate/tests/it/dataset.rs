@@ -218,3 +218,14 @@ services: [{name: shelf, features: [sales.sold, stock.units]}]
     assert!(refused.code == Some(1) && refused.stderr.contains("`day`, `sold_at`"), "{}", refused.stderr);
     assert_eq!(place.json(&format!("{create} --time day"))["time_column"], "day");
 }
+
+#[test]
+fn registering_a_model_repeats_the_warnings_of_its_training_set() {
+    let place = Place::new();
+    place.write("weather.yaml", UNDATED);
+    place.json("apply weather.yaml");
+    place.json("dataset create d --spine labels.csv --service delay_model --mode known");
+    let run = place.embedded(&["model", "register", "m", "--dataset", "d"]);
+    let warning = "training set flights/d@v1: view `weather` has no created time";
+    assert!(run.code == Some(0) && run.stderr.contains(warning), "{}", run.stderr);
+}
