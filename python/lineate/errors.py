@@ -171,6 +171,7 @@ _IN_PYTHON = [
     (re.compile(r"`lineate apply FILE`"), "`store.apply`"),
     (re.compile(r"`lineate (fill|remove) ([^` ]+)`"), r'`store.\1("\2")`'),
     (re.compile(r"`lineate fill ([^` ]+) --from ([^` ]+)`"), r'`store.fill("\1", from_view="\2")`'),
+    (re.compile(r"`lineate (ingest|push)`"), r"`store.\1`"),
     (re.compile(r"`--from VIEW`"), "`from_view`"),
     (re.compile(r"`--mode (\w+)`"), r'`mode="\1"`'),
     (re.compile(r"`--again`"), "`again=True`"),

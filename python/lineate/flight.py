@@ -106,7 +106,8 @@ class Query(Stream):
         views = [one.view for one in listing.definitions if one.view.project == project and one.view.HasField("ttl_us")]
         for name in (view.name for view in views if re.search(rf"\b{view.name}\b", self._statement)):
             if self._has_no_row(name) and not self._has_no_row(f"{name}__history"):
-                yield f"`{name}` has no rows within its time to live; `{name}__history` has all of them"
+                advice = f'`store.history("{name}")` or the table `{name}__history` has all of them'
+                yield f"`{name}` has no rows within its time to live; {advice}"
 
     def _has_no_row(self, table: str) -> bool:
         first = Query(self._client, f"SELECT 1 FROM {table} LIMIT 1")

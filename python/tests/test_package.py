@@ -349,13 +349,20 @@ def test_a_training_set_says_how_many_labels_lack_features(store):
     assert repr(store.training_set(labels[1:4], SERVICE)).endswith("2 features of spend_model@v1>")
 
 
+def test_advice_about_an_empty_view_names_the_call_in_python(store):
+    service = lineate.Service("bare", ["bare.*"])
+    store.apply(lineate.View("bare", USER, SPEND.features), service, quiet=True)
+    with pytest.warns(lineate.DataWarning, match="load some with `store.ingest`"):
+        store.training_set(FRAME[["user_id", "event_timestamp"]], service)
+
+
 def test_a_query_says_when_it_runs_and_why_it_finds_nothing(store):
     assert repr(store.sql("DROP TABLE spend")) == "<Query 'DROP TABLE spend': `to_pandas()` runs it>"
     store.apply(lineate.View("old", USER, SPEND.features, ttl="1d"), quiet=True)
     assert store.sql("SELECT * FROM old").to_pandas().empty
     store.ingest("old", FRAME)
     assert store.sql("SELECT * FROM old__history WHERE user_id = 7").to_pandas().empty
-    with pytest.warns(lineate.DataWarning, match="`old__history` has all of them") as warned:
+    with pytest.warns(lineate.DataWarning, match=r'`store.history\("old"\)` or the table `old__history`') as warned:
         assert store.sql("SELECT * FROM old").to_pandas().empty
     assert [warning.filename for warning in warned] == [__file__]
 

@@ -37,7 +37,7 @@ A file:
       entity: airport
       event_time: event_timestamp
       created_time: created_timestamp    # optional: when it became known, or event_timestamp + 1d
-      ttl: 3h                            # optional: how long a row can be served
+      ttl: 3h                            # optional: lookups and labels ignore rows that are older
       retention: 400d                    # optional: how long rows are kept; older ones are removed
       naive_times: utc                   # optional: read times without a zone as UTC
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
