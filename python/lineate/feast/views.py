@@ -147,10 +147,15 @@ def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
     # `feast apply` has no question that could be answered.
     plan = store.apply(*views, *services, yes=True, quiet=True)
-    changed = {change.name for change in plan.changes if change.kind == "changed"}
+    lacking = {change.name for change in plan.changes if _lacks_rows(change.consequences)}
     for view in views:
-        if any(one.startswith(f"view {view.name}@") for one in changed):
+        if any(one.startswith(f"view {view.name}@") for one in lacking):
             _fill(store, view)
+
+
+def _lacks_rows(consequences: list[str]) -> bool:
+    """Whether a new version lacks rows of the previous one. After a change of the time to live, it has them all."""
+    return any(" starts empty: " in one or "only later versions have" in one for one in consequences)
 
 
 def define_services(store: Store, registry: Any, project: str) -> None:

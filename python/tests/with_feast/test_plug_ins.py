@@ -343,13 +343,14 @@ def test_a_source_that_is_materialized_to_its_end_is_stored_once(repository):
     assert found["watts"].tolist() == [40] and [one for one in store.views() if "lamps" in one] == ["shop/lamps@v1"]
 
 
-def test_historical_features_follow_a_changed_feature_view(repository):
+def test_historical_features_follow_a_changed_feature_view(repository, caplog):
     view = parquet(repository, "signs", width=(2, Int64))
     asked = entities(street=["7"])
     assert repository.get_historical_features(asked, ["signs:width"]).to_df()["width"].tolist() == [2]
     view.ttl = datetime.timedelta(minutes=1)
     repository.apply([view])
     assert repository.get_historical_features(asked, ["signs:width"]).to_df()["width"].isna().all()
+    assert "cannot be filled" not in caplog.text
 
 
 def test_a_source_without_times_is_refused(repository):
