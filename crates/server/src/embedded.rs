@@ -37,7 +37,7 @@ pub struct Opened {
 impl Embedded {
     /// Opens the store in a directory, with keys that sign the checkpoints of its ledger, an engine for queries in SQL and on-demand features,
     /// and an object store for old files. With `create`, it is created if it does not exist. Without an engine, these queries and features are
-    /// refused. `on_progress` is told how many entries of the log were replayed, and gets an empty progress when that is done.
+    /// refused. `on_progress` is told how many entries were restored or replayed, and gets an empty progress when that is done.
     ///
     /// # Errors
     /// The store does not exist, is in use, damaged, or from a newer release; or a key cannot be used.

@@ -15,7 +15,10 @@ use lineate_storage::{
     log::{FileLog, LogOptions},
 };
 use lineate_types::{ErrorKind, GroupId, HasKind, Hash, PeerId, limits};
-use tokio::{sync::Notify, task::JoinHandle};
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinHandle,
+};
 use uuid::Uuid;
 
 use super::{Inner, Node};
@@ -61,14 +64,30 @@ impl Node {
         Self::open_with_progress(options, |_| ()).await
     }
 
-    /// Like [`Self::open`]. Reports how many entries of the log were replayed, and an empty progress when that is done.
+    /// Like [`Self::open`]. Reports how many entries of the ledger were restored and of the log replayed, and then an empty progress.
     ///
     /// # Errors
     /// Those of [`Self::open`].
-    pub async fn open_with_progress(options: Options, on_progress: impl FnMut(Progress)) -> Result<Self> {
+    pub async fn open_with_progress(options: Options, mut on_progress: impl FnMut(Progress)) -> Result<Self> {
         let signing_key = options.signing_key;
-        let inner = tokio::task::spawn_blocking(move || Inner::open(options, None)).await??;
-        let node = Self { inner: Arc::new(inner) };
+        let (sender, mut reports) = watch::channel((0_u64, 0_u64));
+        let opening = tokio::task::spawn_blocking(move || {
+            Inner::open(options, None, &|done, total| {
+                sender.send_replace((done, total));
+            })
+        });
+        // The sender is dropped when the state is restored.
+        while reports.changed().await.is_ok() {
+            let (done, total) = *reports.borrow_and_update();
+            on_progress(Progress {
+                phase: "restoring the ledger",
+                done,
+                total: Some(total),
+                unit: "entries",
+                rows: 0,
+            });
+        }
+        let node = Self { inner: Arc::new(opening.await??) };
         node.replay(on_progress).await?;
         node.inner.replica.commands.store_clock_setting().await;
         let replica = &node.inner.replica;
@@ -91,7 +110,8 @@ impl Node {
     /// As [`Node::open`], or the directory does not belong to a member of a cluster.
     pub async fn open_member(options: Options, peers: Arc<dyn Peers>) -> Result<Self> {
         let (others, signing_key) = (peers.clone(), options.signing_key);
-        let inner = tokio::task::spawn_blocking(move || Inner::open(options, Some(others))).await??;
+        let inner =
+            tokio::task::spawn_blocking(move || Inner::open(options, Some(others), &|_, _| ())).await??;
         let node = Self { inner: Arc::new(inner) };
         let Inner { replica, background, work, named_at_start, .. } = node.inner.as_ref();
         replica.commands.store_clock_setting().await;
@@ -179,7 +199,8 @@ impl Node {
 
 impl Inner {
     /// Reads the store back and starts its log. `peers` are the other nodes, if it is a cluster.
-    fn open(options: Options, peers: Option<Arc<dyn Peers>>) -> Result<Self> {
+    /// `on_progress` is that of [`Meta::restored_with_progress`].
+    fn open(options: Options, peers: Option<Arc<dyn Peers>>, on_progress: &dyn Fn(u64, u64)) -> Result<Self> {
         let membership = Membership::read(&options.data_dir, peers.is_some())?;
         let mode = match membership.founding() {
             // A member is only made from a directory that never had a log.
@@ -218,7 +239,12 @@ impl Inner {
         let survey = rebuild_if_needed(log.as_ref(), kv.as_ref(), store.as_ref())?;
 
         let release = peers.as_ref().map_or(Release::THIS, |peers| peers.release());
-        let meta = Meta::default().supporting(release.supported).restored(kv.as_ref(), TREE, &store)?;
+        let meta = Meta::default().supporting(release.supported).restored_with_progress(
+            kv.as_ref(),
+            TREE,
+            &store,
+            on_progress,
+        )?;
         let rows = Rows::restore(kv.as_ref(), TREE, meta.catalog())?;
         let clock = Arc::new(StoreClock::new(options.clock, dir.clock_file()));
         clock.follow(meta.clock_corrections());

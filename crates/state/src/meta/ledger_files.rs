@@ -249,7 +249,13 @@ impl LedgerState {
     }
 
     /// Restores the entries that are in files. A second thread reads and hashes the next index meanwhile.
-    pub(super) fn restore_files(&mut self, files: &[LedgerFile], blobs: &Arc<dyn BlobStore>) -> Result<()> {
+    pub(super) fn restore_files(
+        &mut self,
+        files: &[LedgerFile],
+        blobs: &Arc<dyn BlobStore>,
+        on_progress: &dyn Fn(u64, u64),
+    ) -> Result<()> {
+        let (mut done, total) = (0, files.iter().map(LedgerFile::entries).sum::<u64>());
         let read = |file: &LedgerFile| file.read_index(blobs.as_ref());
         thread::scope(|scope| {
             // The reader ends when the receiver is dropped.
@@ -260,7 +266,11 @@ impl LedgerState {
                 thread::Builder::new().name("ledger-files".to_owned()).spawn_scoped(scope, read_ahead);
             let indexes =
                 files.iter().map(move |file| (*file, receiver.recv().unwrap_or_else(|_| read(file))));
-            self.restore_indexes(indexes, blobs)
+            let counted = indexes.inspect(|(file, _)| {
+                on_progress(done, total);
+                done += file.entries();
+            });
+            self.restore_indexes(counted, blobs)
         })
     }
 

@@ -27,12 +27,27 @@ impl Meta {
     /// # Errors
     /// Those of [`Self::restore`].
     pub fn restored(self, kv: &dyn OrderedKv, tree: &str, blobs: &Arc<dyn BlobStore>) -> Result<Self> {
+        self.restored_with_progress(kv, tree, blobs, &|_, _| ())
+    }
+
+    /// Like [`Self::restored`]. Before each ledger file, calls `on_progress` with the number of entries that were restored from files,
+    /// and the number in all files.
+    ///
+    /// # Errors
+    /// Those of [`Self::restore`].
+    pub fn restored_with_progress(
+        self,
+        kv: &dyn OrderedKv,
+        tree: &str,
+        blobs: &Arc<dyn BlobStore>,
+        on_progress: &dyn Fn(u64, u64),
+    ) -> Result<Self> {
         let mut meta = self;
         // First: a later release may have written everything else in a way that this one cannot read.
         scan_kind(kv, tree, layout::LEVEL, |_, value| meta.restore_level(codec::decode("level", value)?))?;
         meta.restore_catalog(kv, tree)?;
         meta.restore_clock_corrections(kv, tree)?;
-        meta.restore_texts_and_files(kv, tree, blobs)?;
+        meta.restore_texts_and_files(kv, tree, blobs, on_progress)?;
         meta.restore_ledger(kv, tree)?;
         scan_kind(kv, tree, layout::LOAD, |key, value| {
             meta.insert_load(LoadId(layout::read_number(key)?), codec::decode("load", value)?);
@@ -100,6 +115,7 @@ impl Meta {
         kv: &dyn OrderedKv,
         tree: &str,
         blobs: &Arc<dyn BlobStore>,
+        on_progress: &dyn Fn(u64, u64),
     ) -> Result<()> {
         let restore_texts = || Texts::restore(kv, tree, blobs.as_ref());
         let files = stored_files(kv, tree)?;
@@ -110,7 +126,7 @@ impl Meta {
         let ledger = &mut self.ledger;
         let texts = thread::scope(|scope| -> Result<Texts> {
             let spawned = thread::Builder::new().name("texts".to_owned()).spawn_scoped(scope, restore_texts);
-            ledger.restore_files(&files, blobs)?;
+            ledger.restore_files(&files, blobs, on_progress)?;
             match spawned {
                 Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
                 Err(_) => restore_texts(),

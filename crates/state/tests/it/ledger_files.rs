@@ -1,5 +1,7 @@
 //! Ledger files: the state is the same, whether its records are in files or not.
 
+use std::cell::RefCell;
+
 use lineate_ledger::{
     Record,
     graph::{Direction, WalkOptions},
@@ -209,4 +211,15 @@ fn a_new_log_has_the_records_of_files() {
     assert_eq!(host.store.meta.ledger().files().count(), 0);
     assert!(host.store.meta.ledger().records().all(|record| record.is_ok()));
     assert!(write_file(&mut host), "they move to new files");
+}
+
+#[test]
+fn restoring_counts_the_entries_of_files() {
+    let mut host = host();
+    assert!(write_file(&mut host) && write_file(&mut host));
+    let steps = RefCell::new(Vec::new());
+    let note = |done: u64, total: u64| steps.borrow_mut().push((done, total));
+    Meta::default().restored_with_progress(&host.kv, TREE, &blobs(&host.files), &note).expect("restores");
+    let of_file = 1_u64 << LEVEL;
+    assert_eq!(steps.take(), [(0, 2 * of_file), (of_file, 2 * of_file)]);
 }
