@@ -2,10 +2,10 @@
 
 use lineate_proto::v1::{
     ApplyRequest, CatalogListing, DefaultProject, Definition, DefinitionFile, DescribeRequest,
-    ListCatalogRequest, Plan, SetDefaultProjectRequest,
+    ListCatalogRequest, Plan, Progress, SetDefaultProjectRequest,
 };
 
-use crate::{Client, Result, change::Change, connect::service};
+use crate::{Client, Result, change::Change, connect::service, work::follow_again_if_known};
 
 impl Client {
     /// Compares definitions with the store, without applying them.
@@ -21,6 +21,27 @@ impl Client {
                 async move { catalog.apply(request).await }
             })
             .await
+    }
+
+    /// Like [`Self::plan`], with progress if the server reports it.
+    ///
+    /// # Errors
+    /// Those of [`Self::plan`].
+    pub async fn plan_with_progress(
+        &self,
+        files: Vec<DefinitionFile>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Plan> {
+        let call = || {
+            let mut catalog = service!(self, catalog_client::CatalogClient);
+            let request = ApplyRequest { files: files.clone(), plan_only: true, ..ApplyRequest::default() };
+            async move { catalog.plan_with_progress(request).await }
+        };
+        let planned = follow_again_if_known(&self.retry(), call, on_progress).await?;
+        match planned {
+            Some(plan) => Ok(plan),
+            None => self.plan(files).await,
+        }
     }
 
     /// Applies definitions as one change and returns what changed.

@@ -10,7 +10,7 @@ use crate::{
     Client, Result,
     change::Change,
     connect::service,
-    work::{follow, follow_again, follow_if_known},
+    work::{follow, follow_again, follow_again_if_known, follow_if_known},
 };
 
 impl Client {
@@ -184,18 +184,16 @@ impl Client {
         &self,
         node: &str,
         since_us: Option<i64>,
-        mut on_progress: impl FnMut(Progress),
+        on_progress: impl FnMut(Progress),
     ) -> Result<RecallReply> {
         let request = RecallRequest { node: self.node(node), since_us };
         let retry = self.retry();
-        let mut failures = retry.begin();
-        loop {
-            let mut lineage = service!(self, lineage_client::LineageClient);
-            match follow_if_known(lineage.recall_with_progress(request.clone()), &mut on_progress).await {
-                Ok(Some(reply)) => return Ok(reply),
-                Ok(None) => break,
-                Err(error) => retry.pause_or_fail(&mut failures, error).await?,
-            }
+        let call = || {
+            let (mut lineage, request) = (service!(self, lineage_client::LineageClient), request.clone());
+            async move { lineage.recall_with_progress(request).await }
+        };
+        if let Some(reply) = follow_again_if_known(&retry, call, on_progress).await? {
+            return Ok(reply);
         }
         retry
             .read(|attempt| {
@@ -218,6 +216,27 @@ impl Client {
                 async move { lineage.diff(request).await }
             })
             .await
+    }
+
+    /// Like [`Self::diff`], with progress if the server reports it.
+    ///
+    /// # Errors
+    /// Those of [`Self::diff`].
+    pub async fn diff_with_progress(
+        &self,
+        left: &str,
+        right: &str,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<DiffReply> {
+        let call = || {
+            let mut lineage = service!(self, lineage_client::LineageClient);
+            let request = DiffRequest { left: self.node(left), right: self.node(right) };
+            async move { lineage.diff_with_progress(request).await }
+        };
+        match follow_again_if_known(&self.retry(), call, on_progress).await? {
+            Some(reply) => Ok(reply),
+            None => self.diff(left, right).await,
+        }
     }
 }
 

@@ -40,6 +40,8 @@ work_event!(VerifyEvent, verify_event, Report, VerifyReport);
 work_event!(EraseRowsEvent, erase_rows_event, Report, RowErasure);
 work_event!(RemoveEvent, remove_event, Report, Removal);
 work_event!(RecallEvent, recall_event, Report, RecallReply);
+work_event!(PlanEvent, plan_event, Report, Plan);
+work_event!(DiffEvent, diff_event, Report, DiffReply);
 
 /// Sends a request that can be repeated, and reads the stream up to its result. If the server goes away meanwhile, the next
 /// one starts again.
@@ -56,6 +58,26 @@ where
     let mut failures = retry.begin();
     loop {
         match follow(call(), &mut on_progress).await {
+            Ok(output) => return Ok(output),
+            Err(error) => retry.pause_or_fail(&mut failures, error).await?,
+        }
+    }
+}
+
+/// Like [`follow_again`], but returns `None` if the server is too old to know the method.
+pub(crate) async fn follow_again_if_known<E, Call, Calling>(
+    retry: &Retry,
+    call: Call,
+    mut on_progress: impl FnMut(Progress),
+) -> Result<Option<E::Output>>
+where
+    E: WorkEvent,
+    Call: Fn() -> Calling,
+    Calling: Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
+{
+    let mut failures = retry.begin();
+    loop {
+        match follow_if_known(call(), &mut on_progress).await {
             Ok(output) => return Ok(output),
             Err(error) => retry.pause_or_fail(&mut failures, error).await?,
         }

@@ -16,11 +16,17 @@ pub struct LabelChanges {
 }
 
 /// Counts the labels that only one of two stored spines has. Equal labels count as often as they occur. Returns `None` if the columns
-/// differ or have a type that cannot be compared. Needs 16 bytes of memory per label.
+/// differ or have a type that cannot be compared. Needs 16 bytes of memory per label. Calls `on_read` with the number of labels of
+/// each batch.
 ///
 /// # Errors
 /// A spine is missing or damaged.
-pub fn compare_labels(node: &Node, left: &Hash, right: &Hash) -> Result<Option<LabelChanges>> {
+pub fn compare_labels(
+    node: &Node,
+    left: &Hash,
+    right: &Hash,
+    mut on_read: impl FnMut(usize),
+) -> Result<Option<LabelChanges>> {
     let blobs = node.blobs().as_ref();
     let (left, right) = (StoredSpine::open(blobs, left)?, StoredSpine::open(blobs, right)?);
     let columns = |spine: &StoredSpine| -> Vec<_> {
@@ -30,11 +36,12 @@ pub fn compare_labels(node: &Node, left: &Hash, right: &Hash) -> Result<Option<L
     if columns(&left) != columns(&right) {
         return Ok(None);
     }
-    Ok(digests(&left)?.zip(digests(&right)?).map(|(left, right)| only_in_one(&left, &right)))
+    let (left, right) = (digests(&left, &mut on_read)?, digests(&right, &mut on_read)?);
+    Ok(left.zip(right).map(|(left, right)| only_in_one(&left, &right)))
 }
 
 /// The hash prefixes of all labels, in ascending order.
-fn digests(spine: &StoredSpine) -> Result<Option<Vec<u128>>> {
+fn digests(spine: &StoredSpine, on_read: &mut impl FnMut(usize)) -> Result<Option<Vec<u128>>> {
     let fields = spine.schema().fields().iter();
     let fields: Vec<SortField> = fields.map(|field| SortField::new(field.data_type().clone())).collect();
     if !RowConverter::supports_fields(&fields) {
@@ -48,6 +55,7 @@ fn digests(spine: &StoredSpine) -> Result<Option<Vec<u128>>> {
         for batch in spine.read(&window, &columns)? {
             let rows = converter.convert_columns(batch?.columns()).map_err(failed)?;
             digests.extend(rows.iter().map(|row| digest(row.as_ref())));
+            on_read(rows.num_rows());
         }
     }
     digests.sort_unstable();

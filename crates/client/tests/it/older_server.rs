@@ -1,4 +1,4 @@
-//! A server of an earlier release, which answers recalls and removals only without progress.
+//! A server of an earlier release, which answers recalls, comparisons and removals only without progress.
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ impl Lineage for FakeStore {
     type VerifyStream = Events<v1::VerifyEvent>;
     type EraseRowsStream = Events<v1::EraseRowsEvent>;
     type RemoveWithProgressStream = Events<v1::RemoveEvent>;
+    type DiffWithProgressStream = Events<v1::DiffEvent>;
     type RecallWithProgressStream = Events<v1::RecallEvent>;
 
     async fn remove(&self, request: Request<v1::RemoveRequest>) -> Answer<v1::Removal> {
@@ -67,6 +68,10 @@ impl Lineage for FakeStore {
     }
 
     async fn diff(&self, _: Request<v1::DiffRequest>) -> Answer<v1::DiffReply> {
+        Ok(Response::new(v1::DiffReply::default()))
+    }
+
+    async fn diff_with_progress(&self, _: Request<v1::DiffRequest>) -> Answer<Self::DiffWithProgressStream> {
         Err(Status::unimplemented(""))
     }
 
@@ -93,6 +98,7 @@ async fn an_older_server_is_asked_again_without_progress() {
     let client = FakeStore::default().client();
     let recalled = client.recall("view:v", None, |_| ()).await.expect("compares");
     assert_eq!(recalled.view, "view:v");
+    client.diff_with_progress("view:v", "view:w", |_| ()).await.expect("compares");
     let request = v1::RemoveRequest { node: "view:v".into(), ..Default::default() };
     let removal = client.remove_with_progress(request, |_| ()).await.expect("removes");
     assert_eq!(removal.removed, ["view:v"]);

@@ -147,6 +147,11 @@ impl Differ {
         Ok(false)
     }
 
+    /// The number of nodes that were found so far. `None` once all were found.
+    pub fn found(&self) -> Option<usize> {
+        (!self.is_marked).then_some(self.marks.sides.len())
+    }
+
     /// Takes the newest remaining node, and collects it if it is on one side only or is where the sides meet. Returns
     /// false if there is none.
     fn read_newest(&mut self, graph: &Graph) -> bool {

@@ -101,13 +101,13 @@ pub(crate) async fn run(
 ) -> Result<Outcome, Error> {
     let Arguments { definitions, plan: plan_only, yes, .. } = arguments;
     if plan_only {
-        output.report(&progress::patiently(PLANNING, client.plan(definitions)).await?)?;
+        output.report(&make_plan(client, definitions).await?)?;
         return Ok(Outcome::Done);
     }
     if output.format() == Format::Json {
         let applied = match yes {
             true => {
-                let planned = progress::patiently(PLANNING, client.plan(definitions.clone())).await?;
+                let planned = make_plan(client, definitions.clone()).await?;
                 let applied =
                     progress::patiently(COMMITTING, client.apply_confirmed(definitions, &planned)).await?;
                 Plan { old_rows: planned.old_rows, ..applied }
@@ -118,7 +118,7 @@ pub(crate) async fn run(
         return Ok(Outcome::Done);
     }
     // The plan is printed even if applying it is refused.
-    let planned = progress::patiently(PLANNING, client.plan(definitions.clone())).await?;
+    let planned = make_plan(client, definitions.clone()).await?;
     let mut page = Page::default();
     changes(&mut page, &planned);
     output.text(page.as_str())?;
@@ -147,6 +147,10 @@ pub(crate) async fn run(
     page.line(&summary(&applied));
     output.text(page.as_str())?;
     Ok(Outcome::Done)
+}
+
+async fn make_plan(client: &Client, definitions: Vec<DefinitionFile>) -> Result<Plan, Error> {
+    Ok(progress::patiently(PLANNING, client.plan_with_progress(definitions, progress::advance)).await?)
 }
 
 /// What has to be confirmed before a plan is applied, if anything.

@@ -39,7 +39,8 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let compared = progress::patiently("comparing", client.diff(&arguments.left, &arguments.right)).await?;
+    let comparing = client.diff_with_progress(&arguments.left, &arguments.right, progress::advance);
+    let compared = progress::patiently("comparing", comparing).await?;
     output.report(&compared)?;
     Ok(Outcome::Done)
 }

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    api::{DefinitionChanges, OldRows},
+    api::{DefinitionChanges, OldRows, OnProgress},
     expressions,
     replica::Replica,
 };
@@ -50,13 +50,15 @@ pub(crate) async fn apply(
     requester: &Requester,
     file: &authored::Definitions,
     intent: Intent,
+    progress: OnProgress,
 ) -> Result<DefinitionChanges> {
     let mut attempt = 1;
     let file = Arc::new(file.clone());
     loop {
         // Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
-        let (planning, definitions) = (replica.clone(), file.clone());
-        let planned = tokio::task::spawn_blocking(move || planned(&planning, &definitions, intent)).await?;
+        let (planning, definitions, progress) = (replica.clone(), file.clone(), progress.clone());
+        let planned =
+            tokio::task::spawn_blocking(move || planned(&planning, &definitions, intent, &progress)).await?;
         // Asked after planning: if a copy of this request was applied in between, there is nothing left to change.
         if intent != Intent::Plan
             && replica.answer_if_repeated(requester, |reply| *reply == Reply::Done).await?.is_some()
@@ -157,7 +159,12 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
     has_rows(*from_history).then_some(running).into_iter().chain(also.iter().map(of_version)).collect()
 }
 
-fn planned(replica: &Replica, file: &authored::Definitions, intent: Intent) -> Result<Planned> {
+fn planned(
+    replica: &Replica,
+    file: &authored::Definitions,
+    intent: Intent,
+    progress: &OnProgress,
+) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
     let check =
@@ -178,7 +185,8 @@ fn planned(replica: &Replica, file: &authored::Definitions, intent: Intent) -> R
     add_to_plan(&mut plan.changes, &updates);
     let mut old_rows = Vec::new();
     if !matches!(intent, Intent::ApplyConfirmed(_)) {
-        let counted = plan.shorter_retentions.iter().map(|shorter| old_rows::count(replica, shorter));
+        let counted =
+            plan.shorter_retentions.iter().map(|shorter| old_rows::count(replica, shorter, progress));
         old_rows = counted.collect::<Result<_>>()?;
         old_rows.retain(|old| old.rows > 0);
     }

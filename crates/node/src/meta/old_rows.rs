@@ -6,14 +6,18 @@ use lineate_segment::{
 };
 use lineate_state::catalog::ShorterRetention;
 
-use crate::{Result, api::OldRows, replica::Replica};
+use crate::{
+    Result,
+    api::{OldRows, OnProgress, Progress},
+    replica::Replica,
+};
 
 /// Counts the rows of a history that are older than the new retention of its view. Reads the times of a segment only if some of its rows
 /// are old, and others are not.
 ///
 /// # Errors
 /// Returns an error if a segment is missing or damaged.
-pub(super) fn count(replica: &Replica, shorter: &ShorterRetention) -> Result<OldRows> {
+pub(super) fn count(replica: &Replica, shorter: &ShorterRetention, progress: &OnProgress) -> Result<OldRows> {
     let ShorterRetention { view, history, kept_for } = shorter;
     let before = replica.commands.now().saturating_sub(*kept_for);
     let _opening = replica.blobs.pin();
@@ -32,15 +36,22 @@ pub(super) fn count(replica: &Replica, shorter: &ShorterRetention) -> Result<Old
         old += run.rows_before(before) as u64;
         all += run.rows() as u64;
     }
+    let mut mixed = Vec::new();
     for info in segments {
         all += info.rows;
         if info.event_times.max < before {
             old += info.rows;
         } else if info.event_times.min < before {
-            // A lost segment stays until all of its rows are old.
-            let Some(segment) = replica.blobs.open_unless_lost(&info)? else { continue };
-            old += segment.keys()?.times().event.iter().filter(|time| **time < before.0).count() as u64;
+            mixed.push(info);
         }
+    }
+    let (mut done, total) = (0, mixed.iter().map(|info| info.rows).sum::<u64>());
+    for info in mixed {
+        progress(Progress { phase: "counting old rows", done, total: Some(total), unit: "rows", rows: 0 });
+        done += info.rows;
+        // A lost segment stays until all of its rows are old.
+        let Some(segment) = replica.blobs.open_unless_lost(&info)? else { continue };
+        old += segment.keys()?.times().event.iter().filter(|time| **time < before.0).count() as u64;
     }
     Ok(OldRows { view: view.clone(), kept_for: *kept_for, rows: old, all })
 }

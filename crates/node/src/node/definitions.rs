@@ -25,7 +25,20 @@ impl Node {
         plan_only: bool,
     ) -> Result<DefinitionChanges> {
         let intent = if plan_only { Intent::Plan } else { Intent::Apply };
-        self.apply_as(requester.into(), file.clone(), intent).await
+        self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
+    }
+
+    /// Plans a definition file. Reports the rows that it reads to count those that a shorter retention removes.
+    ///
+    /// # Errors
+    /// A definition is wrong or changes what never changes in place.
+    pub async fn plan_with_progress(
+        &self,
+        requester: Requester,
+        file: authored::Definitions,
+        progress: OnProgress,
+    ) -> Result<DefinitionChanges> {
+        self.apply_as(requester, file, Intent::Plan, progress).await
     }
 
     /// Applies the plan of a definition file that was made at a version of the catalog and confirmed, whatever it changes.
@@ -38,7 +51,8 @@ impl Node {
         file: &authored::Definitions,
         catalog_version: u64,
     ) -> Result<DefinitionChanges> {
-        self.apply_as(requester.into(), file.clone(), Intent::ApplyConfirmed(catalog_version)).await
+        let intent = Intent::ApplyConfirmed(catalog_version);
+        self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
     }
 
     async fn apply_as(
@@ -46,9 +60,12 @@ impl Node {
         requester: Requester,
         file: authored::Definitions,
         intent: Intent,
+        progress: OnProgress,
     ) -> Result<DefinitionChanges> {
-        self.change(|node| async move { meta::apply(&node.inner.replica, &requester, &file, intent).await })
-            .await
+        self.change(|node| async move {
+            meta::apply(&node.inner.replica, &requester, &file, intent, progress).await
+        })
+        .await
     }
 
     /// Sets the project of names that are given without one.

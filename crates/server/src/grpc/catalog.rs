@@ -1,12 +1,14 @@
 //! Definitions.
 
 use lineate_ledger::graph::At;
+use lineate_node::api::DefinitionChanges;
 use lineate_proto::v1::{
     Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, DescribeRequest, Entity,
-    ListCatalogRequest, Plan, Service as ServiceMessage, SetDefaultProjectRequest, View,
+    ListCatalogRequest, Plan, PlanEvent, Service as ServiceMessage, SetDefaultProjectRequest, View,
     catalog_server::Catalog,
     definition,
     plan::{self, Change, Kind},
+    plan_event::Event,
     service::Feature,
 };
 use lineate_state::catalog::{Catalog as Definitions, ChangeKind, ChangedAnswers};
@@ -14,12 +16,18 @@ use lineate_types::{
     EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition,
 };
 
-use super::{Service, blocking};
+use super::{
+    Service, blocking,
+    work::{self, Events},
+};
 use crate::{Error, Result, app::App, definitions, reader, service::service};
 
 service! {
     impl Catalog for Service, |Service(app), request| {
+        type PlanWithProgressStream = Events<PlanEvent>;
+
         fn apply(ApplyRequest) -> Plan = apply(app, request.into_inner()).await?;
+        fn plan_with_progress(ApplyRequest) -> Events<PlanEvent> = planning(app, request.into_inner()).await?;
         fn list(ListCatalogRequest) -> CatalogListing = {
             let (app, wanted) = (app.clone(), request.into_inner().project);
             blocking(move || list(&app, &wanted)).await?
@@ -42,6 +50,26 @@ async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
         Some(version) => app.node().apply_confirmed(requester, &definitions, version).await?,
         None => app.node().apply(requester, &definitions, plan_only).await?,
     };
+    Ok(plan_message(applied))
+}
+
+/// Plans definitions. Streams progress, then the plan.
+async fn planning(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
+    let requester = reader::requester(app.principal(), None)?;
+    let definitions = blocking(move || definitions::read(&request.files)).await?;
+    app.check_project(&definitions.project)?;
+    let node = app.node().clone();
+    Ok(work::stream(
+        None,
+        |progress| async move {
+            Ok(plan_message(node.plan_with_progress(requester, definitions, progress).await?))
+        },
+        |progress| PlanEvent { event: Some(Event::Progress(progress)) },
+        |report| PlanEvent { event: Some(Event::Report(report)) },
+    ))
+}
+
+fn plan_message(applied: DefinitionChanges) -> Plan {
     let changed_answers = applied
         .changed_answers
         .into_iter()
@@ -64,14 +92,14 @@ async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
         details: change.details,
         consequences: change.breaks,
     });
-    Ok(Plan {
+    Plan {
         changes: changes.collect(),
         applied: applied.applied,
         repeated: applied.repeated,
         catalog_version: applied.catalog_version,
         changed_answers: changed_answers.collect(),
         old_rows: old_rows.collect(),
-    })
+    }
 }
 
 async fn set_default_project(app: &App, request: SetDefaultProjectRequest) -> Result<DefaultProject> {

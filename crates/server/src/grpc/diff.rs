@@ -8,16 +8,20 @@ use lineate_ledger::{
     graph::{At, Differ, Direction, Graph, Node},
     record::{Input, Kind, Role},
 };
-use lineate_node::OpenedText;
+use lineate_node::{OpenedText, api::Progress};
 use lineate_proto::v1::{
-    DiffReply, DiffRequest,
+    DiffEvent, DiffReply, DiffRequest,
+    diff_event::Event,
     diff_reply::{Changed, Difference},
 };
 use lineate_state::meta::DatasetState;
 use lineate_training::{LabelChanges, compare_labels};
 use lineate_types::{Hash, ServiceDefinition, VersionedName, ViewDefinition, limits};
 
-use super::lineage;
+use super::{
+    blocking, lineage,
+    work::{self, Events},
+};
 use crate::{Result, app::App, reader};
 
 /// Differences of one pair of versions that are named.
@@ -26,11 +30,22 @@ const NAMED: usize = 1_000;
 /// The properties of a version, keyed by kind and name, such as `("parameter", "trees")` or `("code", "")`.
 type Facts = BTreeMap<(&'static str, String), String>;
 
+/// Like [`nodes`], but streams progress first.
+pub(super) fn with_progress(app: &App, request: DiffRequest) -> Events<DiffEvent> {
+    let app = app.clone();
+    work::stream(
+        None,
+        |progress| blocking(move || nodes(&app, &request, &*progress)),
+        |progress| DiffEvent { event: Some(Event::Progress(progress)) },
+        |report| DiffEvent { event: Some(Event::Report(report)) },
+    )
+}
+
 /// Compares two nodes.
 ///
 /// # Errors
 /// One of them does not exist, or their ancestries are too large.
-pub(super) fn nodes(app: &App, request: &DiffRequest) -> Result<DiffReply> {
+pub(super) fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> Result<DiffReply> {
     let own = |node: &str| app.own_node(&reader::node(node)?);
     let (left, right) = (own(&request.left)?, own(&request.right)?);
     let (mut differ, checkpoint) = {
@@ -39,7 +54,13 @@ pub(super) fn nodes(app: &App, request: &DiffRequest) -> Result<DiffReply> {
         let (left, right) = (meta.resolve(&left)?.id, meta.resolve(&right)?.id);
         (Differ::begin(graph, left, right)?, lineage::newest(meta.ledger()))
     };
-    lineage::in_slices(app, |graph, most| Ok(differ.advance(graph, most)?))?;
+    lineage::in_slices(app, |graph, most| {
+        if let Some(found) = differ.found() {
+            let done = found as u64;
+            progress(Progress { phase: "finding records", done, total: None, unit: "entries", rows: 0 });
+        }
+        Ok(differ.advance(graph, most)?)
+    })?;
     let diff = differ.finish();
     let named = |node: &Node| lineage::message(node, lineage::note(app, node.id));
     // The differences of a run are reported with its model, so do not report them twice.
@@ -61,7 +82,7 @@ pub(super) fn nodes(app: &App, request: &DiffRequest) -> Result<DiffReply> {
         };
         if is_readable
             && left.kind == Some(Kind::Dataset)
-            && let Some(labels) = labels(app, [left.id, right.id], &mut most_labels)
+            && let Some(labels) = labels(app, [left.id, right.id], &mut most_labels, progress)
         {
             differences.insert(0, labels);
         }
@@ -174,7 +195,7 @@ fn run_facts(app: &App, at: Hash) -> Facts {
 
 /// The labels that only one of two versions of a training set has. Says nothing if their columns differ. `most` is the number of labels
 /// that may still be read.
-fn labels(app: &App, versions: [Hash; 2], most: &mut u64) -> Option<Difference> {
+fn labels(app: &App, versions: [Hash; 2], most: &mut u64, progress: &dyn Fn(Progress)) -> Option<Difference> {
     let spine = |id: Hash| {
         let meta = app.node().meta().read();
         meta.datasets().find(|state| state.record == id).map(|state| state.draft.spine.clone())
@@ -189,13 +210,18 @@ fn labels(app: &App, versions: [Hash; 2], most: &mut u64) -> Option<Difference> 
         left,
         right,
     };
-    let Some(rest) = most.checked_sub(left.rows.saturating_add(right.rows)) else {
+    let (mut done, total) = (0, left.rows.saturating_add(right.rows));
+    let Some(rest) = most.checked_sub(total) else {
         return Some(difference(["too many to count".to_owned(), "too many to count".to_owned()]));
     };
     *most = rest;
+    let on_read = |labels: usize| {
+        done += labels as u64;
+        progress(Progress { phase: "comparing labels", done, total: Some(total), unit: "rows", rows: 0 });
+    };
     // If one is missing or damaged, `verify` says so.
     let LabelChanges { only_left, only_right } =
-        compare_labels(app.node(), &left.physical, &right.physical).ok()??;
+        compare_labels(app.node(), &left.physical, &right.physical, on_read).ok()??;
     Some(difference([only_left.to_string(), only_right.to_string()]))
 }
 

@@ -12,10 +12,10 @@ use lineate_node::{
     api::{self, OnProgress, StoreCheck},
 };
 use lineate_proto::v1::{
-    Approval, ApproveRequest, Checkpoint, DiffReply, DiffRequest, Direction, Drawing, Edge, EraseRequest,
-    EraseRowsEvent, EraseRowsRequest, Erasure, Link, LinkRequest, Node, NodeDetail, RecallEvent, RecallReply,
-    RecallRequest, Removal, RemoveEvent, RemoveRequest, ShowNodeRequest, TraceReply, TraceRequest, Unsealed,
-    VerifyEvent, VerifyReport, VerifyRequest,
+    Approval, ApproveRequest, Checkpoint, DiffEvent, DiffReply, DiffRequest, Direction, Drawing, Edge,
+    EraseRequest, EraseRowsEvent, EraseRowsRequest, Erasure, Link, LinkRequest, Node, NodeDetail,
+    RecallEvent, RecallReply, RecallRequest, Removal, RemoveEvent, RemoveRequest, ShowNodeRequest,
+    TraceReply, TraceRequest, Unsealed, VerifyEvent, VerifyReport, VerifyRequest,
     lineage_server::Lineage,
     verify_event::Event,
     verify_report::{Check, Finding},
@@ -52,6 +52,7 @@ service! {
         type VerifyStream = Events<VerifyEvent>;
         type EraseRowsStream = Events<EraseRowsEvent>;
         type RemoveWithProgressStream = Events<RemoveEvent>;
+        type DiffWithProgressStream = Events<DiffEvent>;
         type RecallWithProgressStream = Events<RecallEvent>;
 
         fn trace(TraceRequest) -> TraceReply = {
@@ -73,8 +74,9 @@ service! {
         fn link(LinkRequest) -> Link = link(app, request.into_inner()).await?;
         fn diff(DiffRequest) -> DiffReply = {
             let (app, request) = (app.clone(), request.into_inner());
-            blocking(move || diff::nodes(&app, &request)).await?
+            blocking(move || diff::nodes(&app, &request, &|_| ())).await?
         };
+        fn diff_with_progress(DiffRequest) -> Events<DiffEvent> = diff::with_progress(app, request.into_inner());
         fn recall(RecallRequest) -> RecallReply = recall::datasets(app, request.into_inner()).await?;
         fn recall_with_progress(RecallRequest) -> Events<RecallEvent> =
             recall::with_progress(app, request.into_inner())?;

@@ -5,7 +5,7 @@ use std::{pin::Pin, sync::Arc};
 use futures::{Stream, StreamExt};
 use lineate_node::api::{OnProgress, Progress};
 use lineate_proto::v1::{self, progress::Unit};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument;
@@ -32,7 +32,22 @@ where
     Work: FnOnce(OnProgress) -> Working,
     Working: Future<Output = Result<Output>> + Send + 'static,
 {
-    let permit = app.heavy()?;
+    Ok(stream(Some(app.heavy()?), work, on_progress, on_end))
+}
+
+/// Like [`run`], with the permit of the work if it needs one.
+pub(super) fn stream<Event, Output, Work, Working>(
+    permit: Option<OwnedSemaphorePermit>,
+    work: Work,
+    on_progress: fn(v1::Progress) -> Event,
+    on_end: fn(Output) -> Event,
+) -> Events<Event>
+where
+    Event: Send + 'static,
+    Output: Send + 'static,
+    Work: FnOnce(OnProgress) -> Working,
+    Working: Future<Output = Result<Output>> + Send + 'static,
+{
     let (sender, receiver) = mpsc::channel(WAITING);
     let progress: OnProgress = {
         let sender = sender.clone();
@@ -53,7 +68,7 @@ where
         let _ = sender.send(ended.map(on_end).map_err(Status::from)).await;
     };
     tokio::spawn(task.in_current_span());
-    Ok(ReceiverStream::new(receiver).boxed())
+    ReceiverStream::new(receiver).boxed()
 }
 
 /// Converts progress to its message.

@@ -51,12 +51,13 @@ const STORED: [&str; 4] = [
     "/lineate.v1.Datasets/Verify",
 ];
 /// Reads of definitions and records. Their answers may be old if the request says so.
-const RECORDS: [&str; 9] = [
+const RECORDS: [&str; 10] = [
     "/lineate.v1.Catalog/Describe",
     "/lineate.v1.Catalog/List",
     "/lineate.v1.Datasets/List",
     "/lineate.v1.Datasets/Show",
     "/lineate.v1.Lineage/Diff",
+    "/lineate.v1.Lineage/DiffWithProgress",
     "/lineate.v1.Lineage/Show",
     "/lineate.v1.Lineage/Trace",
     "/lineate.v1.Models/List",

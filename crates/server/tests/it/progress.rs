@@ -1,4 +1,4 @@
-//! Recalls, evidence, removals and opening report their progress. Clients of earlier releases get the answers that they know.
+//! Long requests and opening report their progress. Clients of earlier releases get the answers that they know.
 
 use std::sync::Mutex;
 
@@ -6,8 +6,8 @@ use futures::TryStreamExt;
 use lineate_client::{Client, UploadSource};
 use lineate_evidence::SigningOptions;
 use lineate_proto::v1::{
-    CollectRequest, CreateDatasetRequest, EvidencePart, Progress, RecallRequest, RemoveRequest,
-    ledger_client::LedgerClient, lineage_client::LineageClient,
+    CollectRequest, CreateDatasetRequest, DefinitionFile, EvidencePart, IngestFile, IngestRequest, Progress,
+    RecallRequest, RemoveRequest, ledger_client::LedgerClient, lineage_client::LineageClient,
 };
 use lineate_server::{Bounds, Embedded};
 
@@ -20,14 +20,19 @@ async fn shop() -> (Served, Client) {
     let served = Served::start(Bounds::default()).await;
     let client = Client::connect(&served.address).await.expect("connects");
     load(&served, 1).await;
+    create_dataset(&served, &client, "s1").await;
+    load(&served, 2).await;
+    (served, client)
+}
+
+/// Creates a version of the training set, with one label.
+async fn create_dataset(served: &Served, client: &Client, sku: &str) {
     let path = served.directory.path().join("labels.csv");
-    std::fs::write(&path, "sku,event_timestamp\ns1,2014-01-01T00:00:00Z\n").expect("writes");
+    std::fs::write(&path, format!("sku,event_timestamp\n{sku},2014-01-01T00:00:00Z\n")).expect("writes");
     let spine = client.upload(UploadSource::File(path), |_| ()).await.expect("uploads");
     let request =
         CreateDatasetRequest { name: "labels".into(), service: "shelf".into(), ..Default::default() };
     client.create_dataset(request, spine, |_| ()).await.expect("joins");
-    load(&served, 2).await;
-    (served, client)
 }
 
 async fn load(served: &Served, rows: usize) {
@@ -84,6 +89,45 @@ async fn a_removal_counts_its_files() {
     assert_eq!(removal.removed, ["dataset:shop/labels@v1"]);
     assert_eq!(phases(&steps), ["waiting for compaction", "marking files", "recording", "deleting files"]);
     assert!(steps.last().is_some_and(|step| step.total > Some(0)), "{steps:?}");
+    drop(client);
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_diff_counts_records_and_labels() {
+    let (served, client) = shop().await;
+    create_dataset(&served, &client, "s2").await;
+    let (mut steps, other) = (Vec::new(), "dataset:labels@v2");
+    let diff = client.diff_with_progress(DATASET, other, |step| steps.push(step)).await.expect("compares");
+    assert_eq!(phases(&steps), ["finding records", "comparing labels"]);
+    assert_eq!(steps.last().map(|step| (step.done, step.total)), Some((2, Some(2))));
+    assert_eq!(diff.changed, client.diff(DATASET, other).await.expect("compares").changed);
+    drop(client);
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_counts_the_rows_that_it_reads() {
+    let served = Served::start(Bounds::default()).await;
+    let client = Client::connect(&served.address).await.expect("connects");
+    let definitions = |retention: &str| {
+        let view = "name: visits, entity: item, event_time: at, ttl: 1d, features: [{name: n, type: int64}]";
+        let yaml = format!("project: shop\nviews: [{{{view}, retention: {retention}}}]\n");
+        vec![DefinitionFile { name: "visits.yaml".into(), yaml }]
+    };
+    client.apply(definitions("36500d")).await.expect("applies");
+    // One segment, with a row that will be too old and one that will not.
+    let upload_id = served.upload(b"sku,at,n\ns,2013-06-01T00:00:00Z,1\ns,2200-01-01T00:00:00Z,2\n").await;
+    let file = IngestFile { upload_id, name: "visits.csv".into(), ..IngestFile::default() };
+    let request = IngestRequest { view: "visits".into(), files: vec![file], ..IngestRequest::default() };
+    let events = served.store().ingest(request).await.expect("begins").into_inner();
+    events.try_collect::<Vec<_>>().await.expect("loads");
+
+    let (mut steps, files) = (Vec::new(), definitions("30d"));
+    let plan = client.plan_with_progress(files.clone(), |step| steps.push(step)).await.expect("plans");
+    assert_eq!(phases(&steps), ["counting old rows"]);
+    assert_eq!((steps[0].total, plan.old_rows[0].rows), (Some(2), 1));
+    assert_eq!(plan, client.plan(files).await.expect("plans"));
     drop(client);
     served.stop().await;
 }
