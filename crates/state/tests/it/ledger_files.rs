@@ -216,10 +216,11 @@ fn a_new_log_has_the_records_of_files() {
 #[test]
 fn restoring_counts_the_entries_of_files() {
     let mut host = host();
-    assert!(write_file(&mut host) && write_file(&mut host));
+    let files = host.store.meta.ledger().size() >> LEVEL;
+    assert!(files > 0 && (0..files).all(|_| write_file(&mut host)));
     let steps = RefCell::new(Vec::new());
     let note = |done: u64, total: u64| steps.borrow_mut().push((done, total));
     Meta::default().restored_with_progress(&host.kv, TREE, &blobs(&host.files), &note).expect("restores");
-    let of_file = 1_u64 << LEVEL;
-    assert_eq!(steps.take(), [(0, 2 * of_file), (of_file, 2 * of_file)]);
+    let expected: Vec<(u64, u64)> = (0..files).map(|file| (file << LEVEL, files << LEVEL)).collect();
+    assert_eq!(steps.take(), expected);
 }
