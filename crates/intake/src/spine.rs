@@ -230,7 +230,12 @@ impl SpineIntake {
 
     /// How the values of a column are read.
     pub(crate) fn options<'a>(&'a self, column: &'a str) -> ConversionOptions<'a> {
-        ConversionOptions { naive_times_are_utc: self.naive_times_are_utc, column, notices: &self.notices }
+        ConversionOptions {
+            naive_times_are_utc: self.naive_times_are_utc,
+            reports_naive_times: true,
+            column,
+            notices: &self.notices,
+        }
     }
 
     /// Returns the names of the columns in the converted spine. If one that the join uses is missing, another column gets its name: the
@@ -306,6 +311,25 @@ impl SpineIntake {
             None => Ok(()),
         }
     }
+}
+
+/// Returns those of the `wanted` columns that a file of labels has, by the names in `wanted`. As in a spine, the names in the file can
+/// differ in case and punctuation. Reads only the schema, the header or the first object.
+///
+/// # Errors
+/// The file is truncated or damaged, or its format is unknown.
+pub fn columns_among<'a>(file: &ForeignFile, wanted: &BTreeSet<&'a str>) -> Result<Vec<&'a str>> {
+    let names: Vec<String> = file.naming(|| {
+        let format = file.format()?;
+        match open_typed(file, format)? {
+            Some(typed) => Ok(typed.schema.fields().iter().map(|field| field.name().clone()).collect()),
+            None => SpineIntake::first_names(file, format),
+        }
+    })?;
+    let is_exact = |name: &str| names.iter().any(|present| present == name);
+    let missing = wanted.iter().copied().filter(|name| !is_exact(name));
+    let renamed = similar(missing, names.iter().map(String::as_str).filter(|name| !wanted.contains(*name)));
+    Ok(wanted.iter().copied().filter(|name| is_exact(name) || renamed.contains_key(*name)).collect())
 }
 
 /// Says how to select the time of the labels. `near` suggests a column with a similar name, or is empty.

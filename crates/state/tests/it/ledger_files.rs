@@ -1,5 +1,7 @@
 //! Ledger files: the state is the same, whether its records are in files or not.
 
+use std::cell::RefCell;
+
 use lineate_ledger::{
     Record,
     graph::{Direction, WalkOptions},
@@ -209,4 +211,16 @@ fn a_new_log_has_the_records_of_files() {
     assert_eq!(host.store.meta.ledger().files().count(), 0);
     assert!(host.store.meta.ledger().records().all(|record| record.is_ok()));
     assert!(write_file(&mut host), "they move to new files");
+}
+
+#[test]
+fn restoring_counts_the_entries_of_files() {
+    let mut host = host();
+    let files = host.store.meta.ledger().size() >> LEVEL;
+    assert!(files > 0 && (0..files).all(|_| write_file(&mut host)));
+    let steps = RefCell::new(Vec::new());
+    let note = |done: u64, total: u64| steps.borrow_mut().push((done, total));
+    Meta::default().restored_with_progress(&host.kv, TREE, &blobs(&host.files), &note).expect("restores");
+    let expected: Vec<(u64, u64)> = (0..files).map(|file| (file << LEVEL, files << LEVEL)).collect();
+    assert_eq!(steps.take(), expected);
 }
