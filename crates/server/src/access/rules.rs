@@ -34,9 +34,11 @@ const RULES: &[(&str, Rule)] = &[
     ("/api/v1/namespaces/", READ),
     ("/api/v1/search", READ),
     ("/arrow.flight.protocol.FlightService/DoAction", READ),
+    // For the historical features of Feast, which are a new training set, the handler asks for the role to write.
     ("/arrow.flight.protocol.FlightService/DoExchange", READ),
     ("/arrow.flight.protocol.FlightService/DoGet", READ),
-    // The parameters of a query need no more than reading. For rows and labels, handlers ask for the role to write.
+    // The parameters of a query and checking a source of Feast need no more than reading. For rows, labels and the saved data sets of Feast,
+    // handlers ask for the role to write.
     ("/arrow.flight.protocol.FlightService/DoPut", READ),
     ("/arrow.flight.protocol.FlightService/GetFlightInfo", READ),
     ("/arrow.flight.protocol.FlightService/GetSchema", READ),

@@ -6,7 +6,7 @@
 //! The `app_metadata` of each batch contains the `GetFeaturesReply` without its features: the time for which the
 //! answer is valid, the statuses and the event times.
 //!
-//! Clients of Feast send the same method for training sets, which only the leader of a cluster makes.
+//! Clients of Feast send the same method for all their reads. The leader of a cluster answers them, because only it makes training sets.
 
 use arrow::ipc::writer::IpcWriteOptions;
 use arrow_flight::{FlightData, FlightDescriptor, SchemaAsIpc};

@@ -113,6 +113,15 @@ impl Incoming {
         Ok(None)
     }
 
+    /// Reads to the end of the stream, and drops its messages.
+    ///
+    /// # Errors
+    /// Those of [`Self::message`].
+    pub(super) async fn skip_rest(&mut self) -> Result<()> {
+        while self.message().await?.is_some() {}
+        Ok(())
+    }
+
     async fn any_message(&mut self) -> Result<Option<FlightData>> {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));

@@ -1,5 +1,5 @@
 //! `DoPut`. Each message with rows of a view is one batch, answered with a `PushAck`. A stream of labels is one upload,
-//! answered with an `UploadReply`. What drivers send is answered as in Flight SQL.
+//! answered with an `UploadReply`. What drivers send is answered as in Flight SQL, and commands of Feast as by its server.
 
 use arrow_flight::{FlightData, PutResult, sql::Command};
 use futures::{StreamExt, stream};
@@ -26,6 +26,7 @@ enum Put {
     Rows(Pusher),
     Labels,
     Sql(Command),
+    Feast(feast::Command),
 }
 
 /// Answers a `DoPut`. The stream ends with the first batch that is rejected.
@@ -42,6 +43,9 @@ pub(super) fn acks(app: App, request: Request<Streaming<FlightData>>) -> Events<
                     async move { sql::put(&app, command, project, incoming).await.map_err(Status::from) };
                 stream::once(put).boxed()
             }
+            Ok((Put::Feast(command), incoming)) => {
+                stream::once(async move { command.put(&app, incoming).await.map_err(Status::from) }).boxed()
+            }
             Err(error) => stream::once(async { Err(Status::from(error)) }).boxed(),
         }
     });
@@ -54,7 +58,7 @@ async fn open(app: &App, messages: Streaming<FlightData>) -> Result<(Put, Incomi
         return Ok((Put::Sql(command), incoming));
     }
     if let Some(command) = feast::Command::of(&descriptor)? {
-        return Err(command.refusal());
+        return Ok((Put::Feast(command), incoming));
     }
     let app = &app.for_writing()?;
     if descriptor.path == ["spine"] {

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch, StringArray, TimestampMicrosecondArray},
+    array::{
+        ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray,
+    },
     datatypes::Int64Type,
 };
 use arrow_flight::{
-    FlightData, FlightDescriptor, decode::FlightRecordBatchStream,
+    FlightData, FlightDescriptor, PutResult, decode::FlightRecordBatchStream,
     flight_service_client::FlightServiceClient, utils::batches_to_flight_data,
 };
 use futures::{TryStreamExt, stream};
@@ -15,7 +17,7 @@ use lineate_server::Bounds;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use crate::served::{Served, send};
+use crate::served::{Served, batch, send};
 
 /// The status and the body of an answer.
 async fn post(served: &Served, path: &str, body: &Value) -> (u16, Value) {
@@ -109,17 +111,28 @@ async fn a_refusal_says_what_is_wrong_in_the_form_that_feast_reads() {
     served.stop().await;
 }
 
+/// A command, and the rows that follow it.
+fn messages(command: &Value, rows: &RecordBatch) -> Vec<FlightData> {
+    let mut messages = batches_to_flight_data(&rows.schema(), vec![rows.clone()]).expect("encodes");
+    let descriptor = FlightDescriptor::new_cmd(command.to_string());
+    messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
+    messages
+}
+
+/// Sends a command that returns no rows.
+async fn put(served: &Served, command: &Value, rows: &RecordBatch) -> Result<Vec<PutResult>, Status> {
+    let mut client = FlightServiceClient::new(served.channel.clone());
+    client.do_put(stream::iter(messages(command, rows))).await?.into_inner().try_collect().await
+}
+
 /// What a client gets for a command and an entity data frame.
 async fn exchange(
     served: &Served,
     command: &Value,
     entities: &RecordBatch,
 ) -> Result<Vec<RecordBatch>, Status> {
-    let mut messages = batches_to_flight_data(&entities.schema(), vec![entities.clone()]).expect("encodes");
-    let descriptor = FlightDescriptor::new_cmd(command.to_string());
-    messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     let mut client = FlightServiceClient::new(served.channel.clone());
-    let answers = client.do_exchange(stream::iter(messages)).await?.into_inner();
+    let answers = client.do_exchange(stream::iter(messages(command, entities))).await?.into_inner();
     let answers: Vec<FlightData> = answers.try_collect().await?;
     let batches = FlightRecordBatchStream::new_from_flight_data(stream::iter(answers.into_iter().map(Ok)));
     Ok(batches.try_collect().await.expect("reads"))
@@ -150,9 +163,65 @@ async fn historical_features_are_a_training_set_with_the_names_of_feast() {
         let sold: Vec<Option<i64>> = found.column(3).as_primitive::<Int64Type>().iter().collect();
         assert_eq!(sold, [None, None, Some(3)]);
     }
-    let refused = exchange(&served, &command("pull_latest_from_table_or_query"), &entities).await;
+    let refused = exchange(&served, &command("pull_nothing"), &entities).await;
     let why = refused.expect_err("is refused").message().to_owned();
-    assert!(why.contains("`pull_latest_from_table_or_query` of Feast is not answered"), "{why}");
+    assert!(why.contains("`pull_nothing` of Feast is not answered"), "{why}");
     served.until("no upload is left", |served| served.waiting_files().is_empty()).await;
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pulled_rows_are_those_that_a_lookup_would_choose() {
+    let served = Served::start(Bounds::default()).await;
+    let seconds = [1, 2, 2, 9, 1, 3, 0].map(|second: i64| second * 1_000_000);
+    let columns: [(&str, ArrayRef); 5] = [
+        ("sku", Arc::new(StringArray::from(vec!["a", "a", "a", "a", "b", "b", "c"]))),
+        ("at", Arc::new(TimestampMicrosecondArray::from(seconds.to_vec()).with_timezone("UTC"))),
+        ("sold", Arc::new(Int64Array::from_iter_values(1..=7))),
+        ("note", Arc::new(StringArray::from(vec!["x"; 7]))),
+        ("__deleted", Arc::new(BooleanArray::from(vec![false, false, false, false, false, true, false]))),
+    ];
+    let rows = RecordBatch::try_from_iter(columns).expect("a batch");
+    let write = json!({"api": "offline_write_batch", "feature_view_names": ["Sales"], "progress": null});
+    put(&served, &write, &rows).await.expect("writes");
+
+    let all = vec![("a", Some(1)), ("a", Some(3)), ("b", None), ("b", Some(5))];
+    let latest = vec![("a", Some(3)), ("b", None)];
+    for (api, expected) in
+        [("pull_all_from_table_or_query", all), ("pull_latest_from_table_or_query", latest)]
+    {
+        let command = json!({
+            "api": api, "data_source_name": "sales", "join_key_columns": ["SKU"], "feature_name_columns": ["sold"],
+            "timestamp_field": "at", "created_timestamp_column": null,
+            "start_date": "1970-01-01T00:00:01+00:00", "end_date": "1970-01-01T00:00:03",
+        });
+        let batches = exchange(&served, &command, &rows).await.expect("answers");
+        let mut found: Vec<(&str, Option<i64>)> = Vec::new();
+        for pulled in &batches {
+            let keys = pulled.column_by_name("SKU").expect("the key").as_string::<i32>().iter().flatten();
+            found.extend(keys.zip(pulled.column(1).as_primitive::<Int64Type>().iter()));
+        }
+        found.sort_unstable();
+        assert_eq!(found, expected, "{api}");
+    }
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_server_lacks_for_a_command_of_feast_is_named() {
+    let served = with_rows().await;
+    let rows = batch(1);
+    let source = |name: &str| json!({"name": name}).to_string();
+    let valid = json!({"api": "validate_data_source", "data_source_proto": source("sales")});
+    put(&served, &valid, &rows).await.expect("is valid");
+    for (command, why) in [
+        (json!({"api": "validate_data_source", "data_source_proto": source("s3")}), "`feast_source: s3`"),
+        (json!({"api": "write_logged_features", "feature_service_name": "shelf"}), "no view `shelf_log`"),
+        (json!({"api": "persist", "retrieve_func": "pull_all"}), "not the result of `pull_all`"),
+        (json!({"api": "get_historical_features"}), "not answered with DoPut"),
+    ] {
+        let refused = put(&served, &command, &rows).await.expect_err("is refused");
+        assert!(refused.message().contains(why), "{refused}");
+    }
     served.stop().await;
 }

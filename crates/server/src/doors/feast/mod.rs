@@ -1,4 +1,4 @@
-//! What clients of Feast call: the routes of its feature server. `flight::feast` makes training sets for them.
+//! What clients of Feast call: the routes of its feature server. `flight::feast` is their offline store.
 //!
 //! - Names are mapped as the Feast plug-ins map them (`python/lineate/feast`), so a repository that uses them gets the same answers here.
 //! - The routes are about the default project; below `/feast/PROJECT`, about that one.

@@ -26,8 +26,18 @@ pub(super) async fn rows(
     mut incoming: Incoming,
 ) -> Result<PutResult> {
     let pusher = pusher(app, command, project)?;
+    let written = write_all(app, &pusher, &mut incoming).await?;
+    let result = DoPutUpdateResult { record_count: i64::try_from(written).unwrap_or(i64::MAX) };
+    Ok(PutResult { app_metadata: result.encode_to_vec().into() })
+}
+
+/// Writes all rows of a stream, and returns their number.
+///
+/// # Errors
+/// A row does not fit. Rows before it stay, and the error says how many.
+pub(in crate::flight) async fn write_all(app: &App, pusher: &Pusher, incoming: &mut Incoming) -> Result<u64> {
     let mut written = 0;
-    let writing = write(app, &pusher, &mut incoming, &mut written).await;
+    let writing = write(app, pusher, incoming, &mut written).await;
     writing.map_err(|error| match written {
         0 => error,
         _ => {
@@ -35,8 +45,7 @@ pub(super) async fn rows(
             lineate_node::Error::Query { kind: error.kind(), why }.into()
         }
     })?;
-    let result = DoPutUpdateResult { record_count: i64::try_from(written).unwrap_or(i64::MAX) };
-    Ok(PutResult { app_metadata: result.encode_to_vec().into() })
+    Ok(written)
 }
 
 fn pusher(app: &App, command: CommandStatementIngest, project: String) -> Result<Pusher> {

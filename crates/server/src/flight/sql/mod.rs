@@ -3,7 +3,7 @@
 //! Nothing is kept between two requests. Tickets and handles contain the statement, and what the caller may read is checked each time.
 
 pub(super) mod actions;
-mod ingest;
+pub(super) mod ingest;
 mod metadata;
 mod progress;
 mod statement;
@@ -17,6 +17,7 @@ use arrow_flight::{
 use futures::stream;
 use lineate_node::sql::ScannedRows;
 use lineate_proto::{QUERY_PROGRESS, v1::SqlTicket};
+use lineate_types::Name;
 use prost::Message;
 use tonic::metadata::MetadataMap;
 
@@ -87,6 +88,15 @@ pub(super) async fn rows(app: &App, command: Command, headers: &MetadataMap) -> 
     let scanned = Arc::new(ScannedRows::default());
     let data = statement::rows(app, statement::ticket(&handle)?, scanned.clone()).await?;
     Ok(if headers.contains_key(QUERY_PROGRESS) { progress::between(data, scanned) } else { data })
+}
+
+/// Streams the result of a statement that the server wrote for the caller.
+///
+/// # Errors
+/// The statement is invalid, or the caller may not read its tables.
+pub(super) async fn answer(app: &App, project: &Name, text: String) -> Result<Events<FlightData>> {
+    let ticket = SqlTicket { statement: text, project: project.to_string(), ..SqlTicket::default() };
+    statement::rows(app, ticket, Arc::default()).await
 }
 
 /// Takes the parameters of a prepared statement, or the rows of a table.
