@@ -5,8 +5,9 @@ Mistakes that are made often have classes of their own, below that of their kind
 
 from __future__ import annotations
 
+import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import grpc
@@ -70,6 +71,12 @@ class MissingRequestDataError(MissingColumnError):
 
 class UnsupportedError(InvalidError, NotImplementedError):
     """Parts of a Feast repository have no counterpart in Lineate. `details` has what to do about each of them."""
+
+
+class MissingLibraryError(LineateError, ImportError):
+    """A library that this package does not install is needed. The message says how to install it."""
+
+    kind = "invalid"
 
 
 class NotFoundError(LineateError, LookupError):
@@ -235,6 +242,20 @@ def check_texts(**arguments: object) -> None:
     for name, value in arguments.items():
         if value is not None and not isinstance(value, str):
             raise unexpected(value, f"text for `{name}`")
+
+
+@contextlib.contextmanager
+def needing(library: str, purpose: str) -> Iterator[None]:
+    """Says what to install if an import in the block fails. A library that is installed but broken keeps its error."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        if error.name != library:
+            raise
+        message = f"{purpose} needs `{library}`, which is not installed: pip install {library}"
+        missing = MissingLibraryError(message, details={"library": library})
+        missing.name = library
+        raise missing from None
 
 
 def closed() -> InvalidError:

@@ -16,7 +16,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from . import _parquet
-from .errors import InvalidError, LineateError, unexpected
+from .errors import InvalidError, LineateError, needing, unexpected
 
 if TYPE_CHECKING:
     import datasets
@@ -50,7 +50,8 @@ class Rows(ABC):
 
     def to_polars(self, *, columns: Sequence[str] | None = None) -> polars.DataFrame:
         """All rows as a Polars data frame."""
-        import polars
+        with needing("polars", "`to_polars`"):
+            import polars
 
         frame = polars.from_arrow(without_extensions(self.to_arrow(columns=columns)))
         assert isinstance(frame, polars.DataFrame)
@@ -58,7 +59,8 @@ class Rows(ABC):
 
     def to_huggingface(self, *, columns: Sequence[str] | None = None) -> datasets.Dataset:
         """A Hugging Face `Dataset` that maps a temporary file into memory. The file is removed with this process."""
-        import datasets
+        with needing("datasets", "`to_huggingface`"):
+            import datasets
 
         directory = tempfile.mkdtemp(prefix="lineate-")
         # Data sets that are derived from this one open the file again, so it stays as long as the library is loaded.
@@ -100,7 +102,8 @@ def writing(path: str | os.PathLike[str]) -> Iterator[None]:
 
 def to_pandas(table: pa.Table) -> pandas.DataFrame:
     """A data frame in which a null turns no integer into a float."""
-    import pandas
+    with needing("pandas", "`to_pandas`"):
+        import pandas
 
     nullable = {
         pa.int32(): pandas.Int32Dtype(),

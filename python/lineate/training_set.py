@@ -19,7 +19,7 @@ from ._client import Client
 from ._connection import Retry
 from ._progress import shown
 from ._times import Time, from_us
-from .errors import LineateError, lost_connection
+from .errors import LineateError, lost_connection, needing
 from .report import VerifyReport
 from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas, writing
 
@@ -182,7 +182,8 @@ class TrainingSet(TrainingSetFacts, Rows):
         return _parquet.read(self.path, checked_columns(self.schema, columns))
 
     def to_pandas(self, *, columns: Sequence[str] | None = None) -> pandas.DataFrame:
-        import pandas
+        with needing("pandas", "`to_pandas`"):
+            import pandas
 
         schema = self.schema
         chosen = checked_columns(schema, columns)
@@ -214,7 +215,8 @@ class TrainingSet(TrainingSetFacts, Rows):
         Without one, it yields dictionaries of tensors. Nulls are NaN. `shuffle` mixes rows that are near each other, in
         another order of their groups each time.
         """
-        from . import _torch
+        with needing("torch", "`to_torch`"), needing("numpy", "`to_torch`"):
+            from . import _torch
 
         if columns is None:
             schema = self.schema

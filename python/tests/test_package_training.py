@@ -38,6 +38,19 @@ def made(shared) -> lineate.TrainingSet:
     return shared.training_set({"k": np.arange(ROWS) % 2, "row": range(ROWS), "event_timestamp": times}, "s")
 
 
+@pytest.mark.parametrize(
+    ("method", "library"),
+    [("to_torch", "torch"), ("to_huggingface", "datasets"), ("to_polars", "polars"), ("to_pandas", "pandas")],
+)
+def test_a_missing_library_is_named_with_how_to_install_it(made, monkeypatch, method, library):
+    monkeypatch.setitem(sys.modules, library, None)
+    monkeypatch.delitem(sys.modules, "lineate._torch", raising=False)
+    monkeypatch.delattr(lineate, "_torch", raising=False)
+    with pytest.raises(lineate.MissingLibraryError, match=f"`{method}` needs .*: pip install {library}$") as raised:
+        getattr(made, method)()
+    assert isinstance(raised.value, ImportError) and raised.value.name == library
+
+
 @pytest.mark.parametrize("workers", [0, 2])
 def test_a_data_loader_yields_every_row_once(made, workers):
     needs("torch")
