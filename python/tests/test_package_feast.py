@@ -1,13 +1,16 @@
 """Feast: its repositories on a store, and as definitions."""
 
+import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import feast_packages
 import pyarrow as pa
+import pyarrow.flight as flight
 import pyarrow.parquet as pq
 import pytest
+from program import serving
 
 import lineate
 import lineate.feast
@@ -26,6 +29,37 @@ def test_feast_repositories_work_on_a_store_and_become_definitions():
 def test_a_directory_without_a_repository_is_refused(tmp_path):
     with pytest.raises(lineate.NotFoundError, match="feature_store.yaml"):
         lineate.feast.read(tmp_path)
+
+
+def test_commands_of_feast_need_a_role_in_the_one_project_that_has_their_view(place):
+    place.json("init")
+    admin = place.json("access", "grant", "admin", "--role", "operate")["token"]
+    rows = pa.table({"k": [1], "event_timestamp": pa.array([0], pa.timestamp("us", "UTC")), "x": [2]})
+    view = lineate.View("v", lineate.Entity("e", {"k": "int64"}), {"x": "int64"})
+    command = {"feature_view_names": ["v"], "data_source_proto": '{"name": "v"}', "project": "shop"}
+    command |= {"feature_refs": ["v:x"], "retrieve_func": "get_historical_features", "data_source_name": "saved"}
+    with serving(place.directory) as server, flight.connect(f"grpc://{server.address}") as client:
+        for project in ("shop", "depot"):
+            with lineate.connect(server.address, project=project, token=admin) as store:
+                store.apply(view, quiet=True)
+        grant = ("access", "grant", "--project", "shop", "--token", admin)
+        reader, writer = (server.client.json(*grant, role, "--role", role)["token"] for role in ("read", "write"))
+
+        def put(api: str, token: str) -> None:
+            descriptor = flight.FlightDescriptor.for_command(json.dumps({"api": api, **command}))
+            options = flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {token}".encode())])
+            stream, _ = client.do_put(descriptor, rows.schema, options)
+            stream.write_table(rows)
+            stream.close()
+
+        put("validate_data_source", reader)
+        for api in ("offline_write_batch", "write_logged_features", "persist"):
+            with pytest.raises(flight.FlightUnauthorizedError):
+                put(api, reader)
+        put("offline_write_batch", writer)
+        put("persist", writer)
+        with pytest.raises(pa.ArrowInvalid, match="the projects `depot` and `shop` both have `v`"):
+            put("offline_write_batch", admin)
 
 
 def test_a_lookup_does_not_wait_for_an_upload(tmp_path, monkeypatch):
