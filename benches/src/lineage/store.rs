@@ -10,7 +10,7 @@ use lineate_state::{
     catalog::authored::Definitions,
     codec,
     command::{Command, Define, Reply, Request, RunEventDraft, StartRun, TextBlob},
-    meta::LedgerFileWriter,
+    meta::{LedgerFileWriter, Meta},
 };
 use lineate_storage::{
     blob::{BlobStore, DirBlobs},
@@ -23,7 +23,9 @@ use super::{failed, jobs};
 use crate::{Error, Result, workload::tell};
 
 /// The tree of the key-value store that has everything.
-pub(super) const TREE: &str = "store";
+const TREE: &str = "store";
+/// As in a node.
+const KV_OPTIONS: SledOptions = SledOptions { cache_bytes: 64 << 20 };
 /// A ledger file has two to the power of this many entries, as in a node.
 const LEVEL: u8 = 16;
 /// Names of jobs.
@@ -35,15 +37,22 @@ const TEXTS_PER_RUN: u32 = 2 + PARAMETERS.len() as u32;
 /// Runs that start at the same time, and so share a blob of texts.
 const RUNS_PER_BLOB: u64 = 16;
 
-/// Opens the files of a ledger.
+/// Opens a ledger with the steps of a node's start that read all of it.
 ///
 /// # Errors
-/// The disk fails.
-pub(super) fn open(directory: &Path) -> Result<(SledKv, Arc<dyn BlobStore>)> {
-    fs::create_dir_all(directory).map_err(Error::file(directory))?;
-    let kv = SledKv::open(&directory.join("kv"), &SledOptions { cache_bytes: 64 << 20 }).map_err(failed)?;
+/// The disk fails, or the ledger is damaged.
+pub(super) fn open(directory: &Path) -> Result<(SledKv, Meta)> {
+    let blobs = open_blobs(directory)?;
+    let opened =
+        SledKv::open_and_read(&directory.join("kv"), &KV_OPTIONS, |kv| Meta::restore(kv, TREE, &blobs));
+    let (kv, report, meta) = opened.map_err(failed)?;
+    let meta = meta.ok_or_else(|| Error::program("the ledger", report.reason.unwrap_or_default()))?;
+    Ok((kv, meta.map_err(failed)?))
+}
+
+fn open_blobs(directory: &Path) -> Result<Arc<dyn BlobStore>> {
     let blobs = DirBlobs::open(&directory.join("blobs"), &directory.join("tmp")).map_err(failed)?;
-    Ok((kv, Arc::new(blobs)))
+    Ok(Arc::new(blobs))
 }
 
 /// A state machine, and the changes that are not stored yet.
@@ -90,7 +99,9 @@ impl Applied {
 /// # Errors
 /// The disk fails.
 pub(super) fn make(directory: &Path, edges: u64) -> Result<()> {
-    let (kv, blobs) = open(directory)?;
+    fs::create_dir_all(directory).map_err(Error::file(directory))?;
+    let kv = SledKv::open(&directory.join("kv"), &KV_OPTIONS).map_err(failed)?;
+    let blobs = open_blobs(directory)?;
     let mut applied = Applied::default();
     applied.apply(Command::CreateGenesis { identity: [1; 16], signing_key: None }, None)?;
     let definitions = json!({

@@ -11,7 +11,6 @@ use lineate_ledger::{
     graph::{At, Graph, WalkOptions, Walker},
     record::Kind,
 };
-use lineate_state::meta::Meta;
 use lineate_types::Hash;
 use serde::{Deserialize, Serialize};
 
@@ -89,10 +88,8 @@ pub(super) fn measure(ledger: &Path) -> Result<Opened> {
 pub(super) fn open(directory: &Path) -> Result<()> {
     let memory = PeakMemory::watch(std::process::id());
     let began = Instant::now();
-    // The steps of a node's start that read the whole ledger.
-    let (kv, blobs) = store::open(directory)?;
-    kv.verify().map_err(failed)?;
-    let meta = Meta::restore(&kv, store::TREE, &blobs).map_err(failed)?;
+    // The key-value store stays open, as in a node. Its cache counts as memory.
+    let (_kv, meta) = store::open(directory)?;
     let ledger = meta.ledger();
     let (seconds, megabytes) = (began.elapsed().as_secs_f64(), memory.megabytes()?);
 

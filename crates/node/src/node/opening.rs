@@ -30,7 +30,7 @@ use crate::{
     replica::{
         Commands, CurrentCallers, LedgerFiles, LogSpace, LongReads, Machine, Membership, Removal, Replica,
         Rewriting, Shared, State, StateWriter, StoreClock, StoredFiles, WrittenSegments,
-        checkpoint::{TREE, rebuild_if_needed},
+        checkpoint::{TREE, rebuild_if_needed, survey_if_usable},
         fetch_ledger_files,
     },
     work::Work,
@@ -196,7 +196,6 @@ impl Inner {
         // Opened first: nothing may be changed before the log is known to belong to this store.
         let log = Arc::new(open_log(&dir, log_bytes)?);
         dir.empty_tmp()?;
-        let kv = open_kv(&dir)?;
         let local: Arc<dyn BlobStore> = Arc::new(DirBlobs::open(&dir.blobs_dir(), &dir.tmp_dir())?);
         let (reserve, work) = (DiskReserve::new(dir.path().to_owned(), options.disk), Work::default());
         let copies = peers.as_ref().map(|peers| {
@@ -213,12 +212,21 @@ impl Inner {
         );
         let store: Arc<dyn BlobStore> = Arc::new(all.clone());
         let objects = all.objects().clone();
+        let release = peers.as_ref().map_or(Release::THIS, |peers| peers.release());
+        let restore =
+            |kv: &dyn OrderedKv| Meta::default().supporting(release.supported).restored(kv, TREE, &store);
+        // Usually the stored state is intact and fits the log. So its largest part is restored while it is verified.
+        let (kv, restored) =
+            open_kv(&dir, |kv| survey_if_usable(log.as_ref(), kv).map(|survey| (survey, restore(kv))))?;
         // Before the state is rebuilt: if this node restarts from the checkpoint of another one, that lacks what was dropped since.
         let mut named_at_start = peers.as_ref().map_or_else(BTreeSet::new, |_| stored_names(kv.as_ref()));
-        let survey = rebuild_if_needed(log.as_ref(), kv.as_ref(), store.as_ref())?;
-
-        let release = peers.as_ref().map_or(Release::THIS, |peers| peers.release());
-        let meta = Meta::default().supporting(release.supported).restored(kv.as_ref(), TREE, &store)?;
+        let (survey, meta) = match restored.flatten() {
+            Some((survey, meta)) => (Some(survey), meta?),
+            None => {
+                let survey = rebuild_if_needed(log.as_ref(), kv.as_ref(), store.as_ref())?;
+                (survey, restore(kv.as_ref())?)
+            }
+        };
         let rows = Rows::restore(kv.as_ref(), TREE, meta.catalog())?;
         let clock = Arc::new(StoreClock::new(options.clock, dir.clock_file()));
         clock.follow(meta.clock_corrections());
@@ -355,14 +363,18 @@ fn stored_names(kv: &dyn OrderedKv) -> BTreeSet<Hash> {
     }
 }
 
-fn open_kv(dir: &DataDir) -> Result<Arc<RewritableKv>> {
+/// Opens and verifies the stored state, and calls `read` meanwhile. Returns its result only if the state is intact.
+fn open_kv<T>(
+    dir: &DataDir,
+    read: impl FnOnce(&dyn OrderedKv) -> T,
+) -> Result<(Arc<RewritableKv>, Option<T>)> {
     let options = SledOptions { cache_bytes: KV_CACHE_BYTES };
-    let (kv, report) = SledKv::open_or_quarantine(&dir.kv_dir(), &options)?;
+    let (kv, report, result) = SledKv::open_and_read(&dir.kv_dir(), &options, read)?;
     if report.quarantined.is_some() {
         tracing::warn!(
             ?report,
             "the stored state was damaged and is quarantined; it will be rebuilt from its checkpoint and the log"
         );
     }
-    Ok(Arc::new(RewritableKv::new(kv, dir.kv_dir(), options)))
+    Ok((Arc::new(RewritableKv::new(kv, dir.kv_dir(), options)), result))
 }

@@ -301,7 +301,24 @@ fn store_with_a_missing_stale_or_extra_pair_is_quarantined() {
         tamper(&tree, &stale);
         tree.flush().expect("flushes");
         drop(tree);
-        let reason = reopen().reason.unwrap_or_default();
+        // A reader can get a stale value, fail, or panic. None of this may be seen.
+        let read = |kv: &dyn OrderedKv| kv.get("group", b"a").expect("reads").expect("is there");
+        let (kv, report, value) = SledKv::open_and_read(&path, &small_options(), read).expect("opens");
+        let reason = report.reason.unwrap_or_default();
         assert!(reason.contains("does not match") && reason.contains("its checksum"), "{what}: {reason}");
+        assert_eq!((value, applied(&kv)), (None, 0), "{what}");
     }
+}
+
+#[test]
+fn what_is_read_while_an_intact_store_is_verified_is_returned() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let kv = SledKv::open(directory.path(), &small_options()).expect("opens");
+    (1..=40).for_each(|number| kv.apply("group", batch(number)).expect("applies"));
+    kv.sync().expect("syncs");
+    drop(kv);
+    let (kv, report, read) =
+        SledKv::open_and_read(directory.path(), &small_options(), applied).expect("opens");
+    assert_eq!((report.quarantined, read), (None, Some(40)));
+    kv.apply("group", batch(41)).expect("applies");
 }

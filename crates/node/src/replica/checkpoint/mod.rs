@@ -26,6 +26,7 @@ use crate::Result;
 
 pub use reading::read_checkpoint;
 pub use rebuild::rebuild_if_needed;
+pub(crate) use rebuild::survey_if_usable;
 pub use stored_state::StoredState;
 
 /// The tree of the key-value store that contains the state.

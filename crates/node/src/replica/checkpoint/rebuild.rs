@@ -15,6 +15,15 @@ use super::{
 };
 use crate::{Error, Result};
 
+/// Returns the survey of the log if the stored state can be used as it is. Changes nothing. If this returns `None`,
+/// [`rebuild_if_needed`] rebuilds the state or says what is wrong.
+pub(crate) fn survey_if_usable(log: &dyn RaftLog, kv: &dyn OrderedKv) -> Option<Survey> {
+    match standing(log, GroupId::STORE, stored_position(kv).ok()?).ok()? {
+        Standing::Fits(survey) => Some(survey),
+        Standing::Behind { .. } | Standing::Foreign => None,
+    }
+}
+
 /// Checks that the stored state belongs to the log, and rebuilds it from the checkpoint of the log if it does not. That
 /// happens if the state is missing, was quarantined, is older than the first log entry, or was produced by other
 /// entries. Returns the survey of the log for the resulting state, or `None` if the log is still empty.

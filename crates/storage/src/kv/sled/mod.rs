@@ -25,8 +25,10 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     ops::Bound,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::Path,
     sync::{Mutex, MutexGuard, PoisonError, RwLock},
+    thread,
 };
 
 use self::{
@@ -128,31 +130,67 @@ impl SledKv {
     /// # Errors
     /// [`Error::Version`] if the store has another format version. Any other error if no empty store can be created.
     pub fn open_or_quarantine(directory: &Path, options: &SledOptions) -> Result<(Self, KvReport)> {
+        let (store, report, _) = Self::open_and_read(directory, options, |_| ())?;
+        Ok((store, report))
+    }
+
+    /// Like [`Self::open_or_quarantine`], but calls `read` while another thread verifies the data. Returns its result, or `None` if the
+    /// store was quarantined.
+    ///
+    /// Each value that `read` gets is intact, but pairs may be missing or stale. So it must not write, or have other lasting effects.
+    /// If verification fails, its result or its panic is discarded.
+    ///
+    /// # Errors
+    /// Those of [`Self::open_or_quarantine`].
+    pub fn open_and_read<T>(
+        directory: &Path,
+        options: &SledOptions,
+        read: impl FnOnce(&dyn OrderedKv) -> T,
+    ) -> Result<(Self, KvReport, Option<T>)> {
         let open = || {
             let store = Self::open(directory, options)?;
-            match store.verify() {
-                Ok(()) => Ok(store),
+            match store.verify_during(read) {
+                Ok(result) => Ok((store, Some(result))),
                 Err(error) => {
                     close(store);
                     Err(error)
                 }
             }
         };
-        open_or_quarantine(directory, open, || Self::open(directory, options))
+        let create = || Ok((Self::open(directory, options)?, None));
+        let ((store, result), report) = open_or_quarantine(directory, open, create)?;
+        Ok((store, report, result))
     }
 
-    /// Verifies every value, and that no pair is missing, stale or unexpected.
+    /// Verifies a store that was just opened, and calls `read` meanwhile.
+    fn verify_during<T>(&self, read: impl FnOnce(&dyn OrderedKv) -> T) -> Result<T> {
+        // A copy, because reads need the lock. There are no batches yet. If `read` poisons the store, this still finds the cause.
+        let trees = self.lock_trees().clone();
+        let verify = || trees.iter().try_for_each(|(name, known)| self.verify_tree(name, known));
+        let (verified, result) = thread::scope(|scope| {
+            let spawned = thread::Builder::new().name("verify-kv".to_owned()).spawn_scoped(scope, verify);
+            let result = catch_unwind(AssertUnwindSafe(|| read(self)));
+            let verified = match spawned {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                Err(_) => verify(),
+            };
+            (verified, result)
+        });
+        verified?;
+        Ok(result.unwrap_or_else(|panic| resume_unwind(panic)))
+    }
+
+    /// Verifies every value, and that no pair is missing, stale or unexpected. Batches have to wait meanwhile.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if a check fails.
     pub fn verify(&self) -> Result<()> {
-        self.trees()?.iter().try_for_each(|name| self.verify_tree(name))
+        self.guard.check_alive()?;
+        self.lock_trees().iter().try_for_each(|(name, known)| self.verify_tree(name, known))
     }
 
-    /// Verifies the values of a tree and compares its pairs with its stored state, in one pass. Batches have to wait meanwhile.
-    fn verify_tree(&self, name: &str) -> Result<()> {
-        let trees = self.lock_trees();
-        let Some(known) = trees.get(name) else { return Ok(()) };
+    /// Verifies the values of a tree and compares its pairs with its stored state, in one pass. The caller holds off batches.
+    fn verify_tree(&self, name: &str, known: &Tree) -> Result<()> {
         let mut found = TreeState { batches: known.state.batches, ..TreeState::default() };
         let mut scan = Scan { tree: &known.tree, pairs: known.tree.iter(), bytes: 0 };
         // Reported after the checksum of the tree. Otherwise a damaged value could look like one of another format version.
