@@ -3,6 +3,7 @@
 What an intruder changes as a whole, such as by putting back an older copy, is found with a head of the ledger from before.
 """
 
+import base64
 import json
 import shutil
 from collections.abc import Callable, Iterator
@@ -13,7 +14,8 @@ from pathlib import Path
 import pytest
 import stock
 from blake3 import blake3
-from program import Lineate, copied, serving
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+from program import Lineate, copied, environment, serving
 from scitt_cose import verify_consistency
 
 LABELS = "sku,site,event_timestamp\nsku0,7,2013-06-02T00:00:00Z\n"
@@ -393,3 +395,94 @@ def test_the_manifests_of_backups(backups):
 def test_the_file_that_says_whose_backups_they_are(backups):
     for tamper in (*TAMPERING, replacing(backups.parent / "other-backups/STORE")):
         check_backups(backups, backups / "STORE", tamper)
+
+
+def back_up(store: Lineate, directory: str, key: str) -> dict:
+    """Makes a backup, which this key signs."""
+    return store.run("backup", directory, "--format", "json", env=environment(LINEATE_SIGNING_KEY=key)).document()
+
+
+@pytest.fixture
+def signed(tmp_path) -> tuple[Lineate, Path, str]:
+    """A store with a key, the manifest of its backup in `backups`, and the verifier."""
+    store = Lineate(tmp_path)
+    store.json("ledger", "new-key", "key.pem")
+    store.json("init", "--signing-key", "key.pem")
+    stock.prepare(store)
+    store.json("erase", "--entity", "item=sku2:7", "--order", "request 4711", "--yes")
+    backup = back_up(store, "backups", "key.pem")
+    return store, tmp_path / "backups/backups" / backup["backup"], backup["verifier"]
+
+
+def rewrite(manifest: Path, change: Callable[[str], str]) -> None:
+    """Changes the lines of a manifest, and gives it the hash that fits."""
+    text = "".join(map(change, manifest.read_text().splitlines(keepends=True)[:-1]))
+    write(manifest, f"{text}hash b3:{blake3(text.encode()).hexdigest()}\n".encode())
+
+
+def without(name: str) -> Callable[[str], str]:
+    return lambda line: "" if line.startswith(f"{name} ") else line
+
+
+def test_an_outside_tool_checks_the_signature_of_a_backup(signed):
+    store, manifest, verifier = signed
+    _, _, *lines, signature, _ = manifest.read_text().splitlines(keepends=True)
+    name, _, key = verifier.split("+", 2)
+    message = b"lineate 2026 backup v1\0" + blake3("".join(lines).encode()).digest() + name.encode()
+    Ed25519PublicKey.from_public_bytes(base64.b64decode(key)[1:]).verify(bytes.fromhex(signature.split()[2]), message)
+
+    head = store.run("ledger", "checkpoint", "--format", "json", env=environment(LINEATE_SIGNING_KEY="key.pem"))
+    assert head.document()["verifier"] == verifier
+    assert store.json("backup", "verify", "backups", "--verifier", verifier)["verifiers"] == [verifier]
+    new = Lineate(store.directory, ("--data-dir", "new"))
+    assert new.json("restore", "backups", "--no-later-erasures", "--verifier", verifier)["verifier"] == verifier
+
+
+def test_a_backup_that_was_rewritten_with_its_hashes(signed):
+    store, manifest, verifier = signed
+    new = Lineate(store.directory, ("--data-dir", "new"))
+
+    def check(why: str, *options: str) -> None:
+        run = store.run("backup", "verify", "backups", *options, "--format", "json")
+        (problem,) = json.loads(run.stdout)["problems"]
+        assert run.code == 1 and why in problem["problem"] and problem["backups"] == [manifest.name], run
+        assert why in new.refused("restore", "backups", "--no-later-erasures", *options, kind="corrupt")
+
+    rewrite(manifest, without("erased_key"))
+    check("its signature is wrong")
+    rewrite(manifest, without("signature"))
+    check("it is not signed", "--verifier", verifier)
+    # Without the key, this looks like a backup of an earlier release.
+    assert store.json("backup", "verify", "backups")["unsigned"] == [manifest.name]
+    restored = new.run("restore", "backups", "--no-later-erasures")
+    assert restored.code == 0 and "there is no signature" in restored.stdout, restored
+
+
+def test_the_backup_of_a_fork_with_another_key(signed):
+    store, _, verifier = signed
+    store.json("ledger", "new-key", "other.pem")
+    both = environment(LINEATE_SIGNING_KEY="other.pem,key.pem")
+    store.run("ledger", "replace-key", "--format", "json", env=both).document()
+    other = back_up(store, "forked", "other.pem")["verifier"]
+    run = store.run("backup", "verify", "forked", "--verifier", verifier)
+    assert run.code == 1 and "another key" in run.stdout, run
+    assert store.json("backup", "verify", "forked", "--verifier", verifier, "--verifier", other)["verified"]
+
+
+def test_a_new_backup_takes_no_log_from_a_forged_one(signed):
+    store, manifest, _ = signed
+    forged = b"not a part of the log"
+    name = blake3(forged).hexdigest()
+    blob = store.directory / "backups/blobs" / name[:2] / name
+    blob.parent.mkdir(exist_ok=True)
+    blob.write_bytes(forged)
+    rewrite(manifest, lambda line: f"{line}log b3:{name} {len(forged)}\n" if line.startswith("log_record ") else line)
+    rewrite(manifest, lambda line: line * 2 if name in line else line)
+    rewrite(manifest, without("signature"))
+    assert name not in manifest.with_name(back_up(store, "backups", "key.pem")["backup"]).read_text()
+
+
+def test_a_backup_is_made_although_the_key_is_missing(signed):
+    store, _, _ = signed
+    run = store.run("backup", "backups", "--format", "json")
+    assert run.document()["verifier"] is None and "the backup is not signed" in run.stderr, run

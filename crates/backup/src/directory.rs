@@ -20,7 +20,7 @@ use lineate_storage::{
 use lineate_types::{Hash, TimestampUs};
 use uuid::Uuid;
 
-use crate::{Error, Manifest, Result};
+use crate::{Error, Manifest, Result, Trust};
 
 const STORE: &str = "STORE";
 const LOCK: &str = "LOCK";
@@ -160,6 +160,14 @@ impl BackupDirectory {
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(found)
+    }
+
+    /// Like [`Self::list`], but a backup counts as damaged if its manifest is not trusted.
+    ///
+    /// # Errors
+    /// Those of [`Self::list`].
+    pub fn list_checked(path: &Path, trust: &dyn Trust) -> Result<Vec<Found>> {
+        Ok(Self::list(path)?.into_iter().map(|found| found.checked(trust)).collect())
     }
 
     /// Checks that the last backup in a directory can be read, of those that [`Self::list`] found there. Only this one lists everything that
@@ -345,6 +353,15 @@ mod tests {
     use super::*;
     use crate::manifest::tests::manifest;
 
+    /// Trusts every manifest.
+    struct Any;
+
+    impl Trust for Any {
+        fn objection(&self, _: &Manifest) -> Option<String> {
+            None
+        }
+    }
+
     /// Adds a backup of some files.
     fn add(directory: &BackupDirectory, until: i64, files: &[&str]) -> String {
         let put = |file: &&str| directory.blobs().put(file.as_bytes()).expect("writes");
@@ -388,7 +405,7 @@ mod tests {
         let [older, last] = [1_000_000, 2_000_000].map(|until| add(&directory, until, &["shared"]));
         drop(directory);
         let damaged = || -> Vec<String> {
-            let problems = crate::verify(path, drop).expect("checks").problems;
+            let problems = crate::verify(path, &Any, drop).expect("checks").problems;
             problems.into_iter().flat_map(|problem| problem.backups).collect()
         };
         assert!(damaged().is_empty());

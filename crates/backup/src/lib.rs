@@ -4,6 +4,7 @@
 //! Its manifest lists them by their hashes. `docs/formats/backup.md` specifies the directory. Invariants:
 //! - a backup exists when its manifest does, which is written last. Everything that it lists is durable then;
 //! - files are named by their hashes and checked while they are copied. Backups share them;
+//! - nothing in a manifest is restored, or taken over into a new one, before [`Trust`] has accepted it;
 //! - a restored store has a new id, and its ledger names the one before it. What was erased later is erased again before the store
 //!   appears in its directory.
 //!
@@ -16,6 +17,7 @@ mod error;
 mod manifest;
 mod new_backup;
 mod restore;
+mod signature;
 mod verify;
 
 pub use directory::{BackupDirectory, Found, Pruned};
@@ -25,4 +27,5 @@ pub use lineate_node::api::{OnProgress, Progress};
 pub use manifest::Manifest;
 pub use new_backup::{NewBackup, Source, Start, Wanted, back_up};
 pub use restore::{Restore, Restored, restore};
+pub use signature::{Signature, Trust};
 pub use verify::{Problem, Verified, verify};

@@ -12,11 +12,11 @@ use lineate_storage::{blob::BlobInfo, log::Cut};
 use lineate_types::{Hash, TimestampUs};
 use uuid::Uuid;
 
-use crate::{Erased, Error, Result};
+use crate::{Erased, Error, Result, Signature};
 
 const MAGIC: &str = "lineate backup";
-/// The latest supported version. Without missing files, version 1 is written, which earlier releases read, too.
-const VERSION: u32 = 2;
+/// The latest supported version. A manifest is written in the earliest one that has all its lines, which earlier releases may read, too.
+const VERSION: u32 = 3;
 
 /// What a backup consists of.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +47,8 @@ pub struct Manifest {
     pub missing: BTreeSet<Hash>,
     /// What had ever been erased.
     pub erased: Erased,
+    /// The signature of everything else, if the store had a key.
+    pub signature: Option<Signature>,
 }
 
 impl Manifest {
@@ -74,9 +76,28 @@ impl Manifest {
         Ok(LogBeginning::decode(self.cut, self.log_record.clone())?)
     }
 
+    /// The hash that is signed. It covers every field but the signature.
+    pub fn signed_hash(&self) -> Hash {
+        Hash::of(self.signed_lines().as_bytes())
+    }
+
     pub(crate) fn encode(&self) -> String {
-        let version = if self.missing.is_empty() { 1 } else { VERSION };
-        let mut text = format!("{MAGIC}\nformat {version}\n");
+        let version = match &self.signature {
+            Some(_) => VERSION,
+            None if self.missing.is_empty() => 1,
+            None => 2,
+        };
+        let mut text = format!("{MAGIC}\nformat {version}\n{}", self.signed_lines());
+        if let Some(Signature { verifier, bytes }) = &self.signature {
+            text.push_str(&format!("signature {verifier} {}\n", hex(bytes)));
+        }
+        let hash = Hash::of(text.as_bytes());
+        text.push_str(&format!("hash {hash}\n"));
+        text
+    }
+
+    fn signed_lines(&self) -> String {
+        let mut text = String::new();
         let mut line = |name: &str, value: &dyn std::fmt::Display| {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{name} {value}");
@@ -95,8 +116,6 @@ impl Manifest {
         self.missing.iter().for_each(|file| line("missing", file));
         self.erased.texts.iter().for_each(|text| line("erased", text));
         self.erased.keys.iter().for_each(|(tag, time)| line("erased_key", &format!("{tag} {}", time.0)));
-        let hash = Hash::of(text.as_bytes());
-        text.push_str(&format!("hash {hash}\n"));
         text
     }
 
@@ -143,6 +162,7 @@ impl Manifest {
             files: BTreeMap::new(),
             missing: BTreeSet::new(),
             erased: Erased::default(),
+            signature: None,
         };
         for line in lines {
             let (name, value) = line.split_once(' ')?;
@@ -161,6 +181,11 @@ impl Manifest {
                 "erased_key" => {
                     let (tag, time) = value.split_once(' ')?;
                     manifest.erased.keys.insert(tag.parse().ok()?, TimestampUs(time.parse().ok()?));
+                }
+                "signature" => {
+                    let (verifier, bytes) = value.split_once(' ')?;
+                    manifest.signature =
+                        Some(Signature { verifier: verifier.to_owned(), bytes: unhex(bytes)? });
                 }
                 "hash" => return Some(manifest),
                 _ => return None,
@@ -216,6 +241,7 @@ pub(crate) mod tests {
             files: BTreeMap::from([(hash(1), 5), (hash(2), 0)]),
             missing: BTreeSet::new(),
             erased: Erased { texts: [hash(4)].into(), keys: [(hash(5), TimestampUs(6))].into() },
+            signature: None,
         }
     }
 
@@ -269,6 +295,18 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_signature_follows_the_lines_that_it_covers() {
+        let signature = Signature { verifier: "log+01+AQ==".to_owned(), bytes: vec![1, 254] };
+        let signed = Manifest { signature: Some(signature), ..manifest() };
+        let text = signed.encode();
+        let lines = text.strip_prefix("lineate backup\nformat 3\n").expect("has version 3");
+        let (covered, rest) = lines.split_once("signature ").expect("is signed");
+        assert!(rest.starts_with("log+01+AQ== 01fe\nhash "), "{rest}");
+        assert_eq!([signed.signed_hash(), manifest().signed_hash()], [Hash::of(covered.as_bytes()); 2]);
+        assert_eq!(Manifest::decode("it", &text).expect("reads"), signed);
+    }
+
+    #[test]
     fn a_changed_or_cut_manifest_is_damaged() {
         let good = manifest().encode();
         for at in 0..good.len() {
@@ -279,7 +317,7 @@ pub(crate) mod tests {
             assert!(Manifest::decode("it", &good[..at]).is_err(), "cut to {at} bytes");
         }
         assert!(Manifest::decode("it", &format!("{good}file")).is_err());
-        let later = Manifest::decode("it", &good.replace("format 1", "format 3")).expect_err("is unknown");
-        assert!(later.to_string().contains("version 3"), "{later}");
+        let later = Manifest::decode("it", &good.replace("format 1", "format 4")).expect_err("is unknown");
+        assert!(later.to_string().contains("version 4"), "{later}");
     }
 }

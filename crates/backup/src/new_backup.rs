@@ -13,7 +13,7 @@ use lineate_storage::{
 use lineate_types::{Hash, TimestampUs, limits};
 use uuid::Uuid;
 
-use crate::{BackupDirectory, Erased, Error, Manifest, Result, contents::Contents};
+use crate::{BackupDirectory, Erased, Error, Manifest, Result, Signature, Trust, contents::Contents};
 
 /// A store from which a copy is made: a server, or a node in this process.
 pub trait Source {
@@ -28,6 +28,9 @@ pub trait Source {
 
     /// Returns the next bytes of the part that was asked for, or `None` at its end.
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Self::Error>>;
+
+    /// Signs the hash of a manifest. Returns `None` if the backup is to have no signature.
+    fn sign(&mut self, manifest: Hash) -> impl Future<Output = Result<Option<Signature>, Self::Error>>;
 }
 
 /// A part of a store.
@@ -75,7 +78,8 @@ pub struct NewBackup {
     pub missing: BTreeMap<Hash, String>,
 }
 
-/// Adds a backup to the directory `path`. `erased` is what was ever erased from the store.
+/// Adds a backup to the directory `path`. `erased` is what was ever erased from the store. The log of an earlier backup is
+/// only reused if `trust` accepts its manifest. Otherwise the new signature could cover entries that were forged in the directory.
 ///
 /// If this is interrupted, there is no new backup, and the next attempt continues with what was copied.
 ///
@@ -86,6 +90,7 @@ pub async fn back_up<S: Source>(
     start: Start,
     erased: Erased,
     source: &mut S,
+    trust: &dyn Trust,
     on_progress: impl FnMut(Progress),
 ) -> Result<NewBackup, S::Error> {
     let directory = BackupDirectory::open_to_add(path, start.store_id)?;
@@ -99,13 +104,14 @@ pub async fn back_up<S: Source>(
         copying.file(Wanted::File(hash), &hash, progress).await?;
     }
     let mut contents = Contents::of_checkpoint(directory.blobs(), &beginning)?;
-    let log = copying.log(&start, &mut contents).await?;
+    let earlier = copying.earlier_log(&start, trust, &mut contents)?;
+    let log = copying.log(&start, earlier, &mut contents).await?;
     copying.files(&mut contents).await?;
     let Copying { copied_bytes, missing, .. } = copying;
     let (from, last) = contents
         .times()
         .ok_or_else(|| Error::Invalid("the store is empty: nothing was ever committed to it".into()))?;
-    let manifest = Manifest {
+    let mut manifest = Manifest {
         store_id: start.store_id,
         program: start.program,
         from,
@@ -119,7 +125,9 @@ pub async fn back_up<S: Source>(
         files: contents.files().iter().map(|(hash, bytes)| (*hash, bytes.unwrap_or_default())).collect(),
         missing: missing.keys().copied().collect(),
         erased,
+        signature: None,
     };
+    manifest.signature = source.sign(manifest.signed_hash()).await?;
     let name = directory.add(&manifest)?;
     Ok(NewBackup { name, manifest, copied_bytes, missing })
 }
@@ -135,9 +143,13 @@ struct Copying<'a, S, OnProgress> {
 }
 
 impl<S: Source, OnProgress: FnMut(Progress)> Copying<'_, S, OnProgress> {
-    /// Copies the log, and notes the files that its commands name. Returns its parts.
-    async fn log(&mut self, start: &Start, contents: &mut Contents) -> Result<Vec<BlobInfo>, S::Error> {
-        let mut log = self.earlier_log(start, contents)?;
+    /// Copies the rest of the log, and notes the files that its commands name. Returns all its parts.
+    async fn log(
+        &mut self,
+        start: &Start,
+        mut log: Log,
+        contents: &mut Contents,
+    ) -> Result<Vec<BlobInfo>, S::Error> {
         let first = start.cut.index + 1;
         let total = Some(start.end.saturating_sub(start.cut.index));
         while log.next <= start.end {
@@ -161,8 +173,8 @@ impl<S: Source, OnProgress: FnMut(Progress)> Copying<'_, S, OnProgress> {
     }
 
     /// Reuses the log of the latest backup, if the log was not truncated since. Committed entries do not change.
-    fn earlier_log(&self, start: &Start, contents: &mut Contents) -> Result<Log> {
-        let earlier = BackupDirectory::list(self.directory.path())?;
+    fn earlier_log(&self, start: &Start, trust: &dyn Trust, contents: &mut Contents) -> Result<Log> {
+        let earlier = BackupDirectory::list_checked(self.directory.path(), trust)?;
         let earlier = earlier.into_iter().filter_map(|found| found.manifest.ok());
         let has_same_cut = |earlier: &Manifest| {
             earlier.cut == start.cut && earlier.log_record == start.log_record && earlier.end <= start.end

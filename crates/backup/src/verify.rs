@@ -1,12 +1,15 @@
 //! Reads all files of all backups again, and compares their hashes with their names.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use lineate_node::api::Progress;
 use lineate_storage::{Error as StorageError, blob::BlobStore};
 use lineate_types::Hash;
 
-use crate::{BackupDirectory, Result, directory::Found};
+use crate::{BackupDirectory, Result, Trust, directory::Found};
 
 /// What was found in a directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,6 +20,10 @@ pub struct Verified {
     pub files: u64,
     /// Their size.
     pub bytes: u64,
+    /// The keys that signed the manifests.
+    pub verifiers: BTreeSet<String>,
+    /// The backups whose manifests are trusted without a signature.
+    pub unsigned: Vec<String>,
     /// What is wrong.
     pub problems: Vec<Problem>,
 }
@@ -34,15 +41,20 @@ pub struct Problem {
 ///
 /// # Errors
 /// There are none, or a file cannot be read. Damage is not an error, but a [`Problem`].
-pub fn verify(path: &Path, mut on_progress: impl FnMut(Progress)) -> Result<Verified> {
+pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progress)) -> Result<Verified> {
     let directory = BackupDirectory::open_to_read(path)?;
     let mut verified = Verified::default();
     let mut users: BTreeMap<Hash, (u64, Vec<String>)> = BTreeMap::new();
     let mut missing: BTreeMap<Hash, Vec<String>> = BTreeMap::new();
-    for Found { name, manifest } in BackupDirectory::list(path)? {
+    for Found { name, manifest } in BackupDirectory::list_checked(path, trust)? {
         verified.backups += 1;
         match manifest {
             Ok(manifest) => {
+                if let Some(signature) = &manifest.signature {
+                    verified.verifiers.insert(signature.verifier.clone());
+                } else {
+                    verified.unsigned.push(name.clone());
+                }
                 let lacking = manifest.missing.iter().filter(|file| directory.blobs().open(file).is_err());
                 lacking.for_each(|file| missing.entry(*file).or_default().push(name.clone()));
                 let parts = manifest.parts();

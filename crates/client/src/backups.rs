@@ -127,6 +127,17 @@ impl StoreCopy {
         Ok(Some(problem).filter(|problem| !problem.is_empty()))
     }
 
+    /// Asks the server to sign the hash of a manifest with the key in [`CopyStart::verifier`]. Returns the signature, or why the server
+    /// cannot sign.
+    ///
+    /// # Errors
+    /// The copy has ended, or has no verifier.
+    pub async fn signature_of(&mut self, manifest: &Hash) -> Result<std::result::Result<Bytes, String>> {
+        let manifest = Bytes::copy_from_slice(manifest.as_bytes());
+        let CopiedPart { signature, problem, .. } = self.ask(Wanted::SignatureOf(manifest)).await?;
+        Ok(if problem.is_empty() { Ok(signature) } else { Err(problem) })
+    }
+
     /// Returns the next bytes of the part that was asked for, or `None` at its end.
     ///
     /// # Errors

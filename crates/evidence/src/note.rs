@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use lineate_types::Hash;
 use ring::signature::{ED25519, UnparsedPublicKey};
 use sha2::{Digest, Sha256};
 
@@ -12,6 +13,8 @@ use crate::{Error, Result};
 const ED25519_TYPE: u8 = 1;
 /// What a line with a signature begins with: an em dash.
 const SIGNATURE: &str = "\u{2014} ";
+/// What a signature of a backup is made over begins with this. No note, receipt or handover of a key does.
+const BACKUP: &[u8] = b"lineate 2026 backup v1\0";
 
 /// A public key by which notes are verified. Its text is `NAME+ID+KEY`, the *vkey* of other tools.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +67,16 @@ impl Verifier {
             Some(false) => Err(Error::Malformed(format!("the signature of {} is wrong", self.name))),
             None => Err(Error::Malformed(format!("it is not signed with the key {self}"))),
         }
+    }
+
+    /// Whether this key signed the manifest of a backup of its log. `manifest` is the hash of the signed lines.
+    pub fn has_signed_backup(&self, manifest: &Hash, signature: &[u8]) -> bool {
+        is_signed(&self.key, &self.backup_message(manifest), signature)
+    }
+
+    /// The bytes that are signed for a backup (`docs/formats/backup.md`). They name the log, because stores can share a key.
+    pub(crate) fn backup_message(&self, manifest: &Hash) -> Vec<u8> {
+        [BACKUP, manifest.as_bytes().as_slice(), self.name.as_bytes()].concat()
     }
 
     /// Identifies the key among others of the same name.

@@ -9,6 +9,7 @@ use lineate_ledger::{
     merkle::{InclusionProof, TreeHash},
     record::SigningKey,
 };
+use lineate_types::Hash;
 
 use crate::{Checkpoint, Error, LastSigned, Result, SigningKeys, note::Verifier, receipt::Draft};
 
@@ -113,6 +114,15 @@ impl Signer {
         Ok(Some(draft.signed(proof, &signature)))
     }
 
+    /// Signs the manifest of a backup. `manifest` is the hash of the signed lines.
+    ///
+    /// # Errors
+    /// This process does not have the key, or signing fails.
+    pub fn sign_backup(&self, verifier: &Verifier, manifest: &Hash) -> Result<[u8; 64]> {
+        let signature = self.keys.sign(verifier.key(), &verifier.backup_message(manifest))?;
+        signature.ok_or_else(|| missing(verifier))
+    }
+
     /// Signs the handover from one key to its successor. `log` is the UUID in the genesis record.
     ///
     /// # Errors
@@ -159,6 +169,22 @@ mod tests {
         assert!(matches!(unknown, Err(Error::MissingKey { .. })));
         let signature = signer.hand_over(LOG, old, new).expect("signs");
         assert!(crate::note::is_signed(&old, &SigningKey::handover(&LOG, &new), &signature));
+    }
+
+    #[test]
+    fn a_signature_is_for_one_backup_of_one_log() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("key.pem");
+        let key = create_key(&path).expect("makes a key");
+        let options = SigningOptions { keys: vec![path], ..SigningOptions::default() };
+        let signer = Signer::new(&options).expect("reads the key");
+        let (verifier, manifest) = (Verifier::of_log(LOG, key), Hash::of(b"a manifest"));
+        let signature = signer.sign_backup(&verifier, &manifest).expect("signs");
+        assert!(verifier.has_signed_backup(&manifest, &signature));
+        assert!(!verifier.has_signed_backup(&Hash::of(b"another manifest"), &signature));
+        assert!(!Verifier::of_log([8; 16], key).has_signed_backup(&manifest, &signature));
+        let unknown = signer.sign_backup(&Verifier::of_log(LOG, [1; 32]), &manifest);
+        assert!(matches!(unknown, Err(Error::MissingKey { .. })));
     }
 
     #[test]

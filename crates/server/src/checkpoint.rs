@@ -33,6 +33,14 @@ impl App {
         self.node().meta().read().ledger().signing_key().is_some()
     }
 
+    /// The key that signs backups: that of the ledger, or else the one that this server will record as the first.
+    pub(crate) fn verifier_of_backups(&self) -> Option<Verifier> {
+        let meta = self.node().meta().read();
+        let recorded = meta.ledger().signing_key().map(|(_, key)| key);
+        let key = recorded.or_else(|| self.signer().wanted_key())?;
+        Some(Verifier::of_log(meta.ledger().log_id()?, key))
+    }
+
     /// Records the key of this server if the store has none yet and this node leads.
     ///
     /// # Errors

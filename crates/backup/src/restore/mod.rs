@@ -39,7 +39,7 @@ use lineate_types::{GroupId, Hash, PeerId, TimestampUs, limits};
 use uuid::Uuid;
 
 use self::replay::Replayed;
-use crate::{BackupDirectory, Erased, Error, Manifest, Result, directory::Found};
+use crate::{BackupDirectory, Erased, Error, Manifest, Result, Trust, directory::Found};
 
 /// The size of the first file of the new log. It has little to hold, and later files have the size that the node chooses.
 const LOG_FILE_BYTES: u64 = 1024 * 1024;
@@ -70,6 +70,8 @@ pub struct Restore {
 pub struct Restored {
     /// The backup from which it was restored.
     pub backup: String,
+    /// The key that signed its manifest, if any.
+    pub verifier: Option<String>,
     /// The commit time up to which it has everything.
     pub at: TimestampUs,
     /// The last commit time that it has.
@@ -90,14 +92,14 @@ pub struct Restored {
     pub erased_keys: usize,
 }
 
-/// Restores a store.
+/// Restores a store. Backups that are not trusted count as damaged.
 ///
 /// # Errors
 /// There is no such backup, it does not have the time, it is damaged or lacks files, it is not known what was erased later, or the target
 /// has a store or other files.
-pub async fn restore(request: Restore, on_progress: OnProgress) -> Result<Restored> {
+pub async fn restore(request: Restore, trust: Arc<dyn Trust>, on_progress: OnProgress) -> Result<Restored> {
     let (target, node) = (request.target.clone(), request.node);
-    let making = tokio::task::spawn_blocking(move || make_store(&request, &on_progress));
+    let making = tokio::task::spawn_blocking(move || make_store(&request, trust.as_ref(), &on_progress));
     let (staging, mut restored, erased) = making.await.map_err(NodeError::from)??;
     (restored.erased_texts, restored.erased_keys) = open_once(&staging, erased).await?;
     if let Some(node) = node {
@@ -108,9 +110,13 @@ pub async fn restore(request: Restore, on_progress: OnProgress) -> Result<Restor
 }
 
 /// Makes the store in a directory inside the target. Returns that directory, and what to erase.
-fn make_store(request: &Restore, on_progress: &OnProgress) -> Result<(PathBuf, Restored, Erased)> {
+fn make_store(
+    request: &Restore,
+    trust: &dyn Trust,
+    on_progress: &OnProgress,
+) -> Result<(PathBuf, Restored, Erased)> {
     let backups = BackupDirectory::open_to_read(&request.backups)?;
-    let found = BackupDirectory::list(&request.backups)?;
+    let found = BackupDirectory::list_checked(&request.backups, trust)?;
     let (name, manifest) = choose(&found, request)?;
     if !request.is_erased_complete {
         BackupDirectory::check_last(&request.backups, &found)?;
@@ -151,6 +157,7 @@ fn make_store(request: &Restore, on_progress: &OnProgress) -> Result<(PathBuf, R
     let (backup, store_id) = (name.to_owned(), dir.store_id());
     let restored = Restored {
         backup,
+        verifier: manifest.signature.as_ref().map(|signature| signature.verifier.clone()),
         at,
         last,
         store_id,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     OPENING, Outcome,
-    backup::{erased, shown},
+    backup::{Verifiers, erased, shown},
     required_directory,
 };
 use crate::{
@@ -65,6 +65,8 @@ pub(crate) struct Arguments {
     /// If the store had lost files when it was backed up, restore the others, and exit with code 1
     #[arg(long)]
     allow_missing: bool,
+    #[command(flatten)]
+    verifiers: Verifiers,
 }
 
 pub(crate) async fn run(
@@ -72,11 +74,11 @@ pub(crate) async fn run(
     global: &Global,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { directory, at, backup, erasures_from, no_later_erasures, node, allow_missing } =
+    let Arguments { directory, at, backup, erasures_from, no_later_erasures, node, allow_missing, verifiers } =
         arguments;
     let target = required_directory(global, "restore")?;
     let (erased, is_erased_complete) = match erasures_from {
-        Some(store) => later_erasures(&directory, &store, global, output.format()).await?,
+        Some(store) => later_erasures(&directory, &store, &verifiers, global, output.format()).await?,
         None if no_later_erasures => (Erased::default(), false),
         None => {
             return Err(Error::Usage(
@@ -93,9 +95,10 @@ pub(crate) async fn run(
     let (backups, into) = (directory, target.clone());
     let request =
         Restore { backups, backup, at, target: into, erased, is_erased_complete, node, allow_missing };
-    let restored = restore(request, on_progress).await?;
+    let restored = restore(request, Arc::new(verifiers.clone()), on_progress).await?;
+    let caveat = verifiers.caveat(restored.verifier.is_some());
     let outcome = if restored.missing.is_empty() { Outcome::Done } else { Outcome::NotVerified };
-    output.report(&Made { target, node, restored })?;
+    output.report(&Made { target, node, restored, caveat })?;
     Ok(outcome)
 }
 
@@ -103,13 +106,14 @@ pub(crate) async fn run(
 async fn later_erasures(
     backups: &Path,
     store: &str,
+    verifiers: &Verifiers,
     global: &Global,
     format: Format,
 ) -> Result<(Erased, bool), Error> {
     let expected = BackupDirectory::store_of(backups)?;
     let path = Path::new(store);
     let (found, erased, is_store) = if BackupDirectory::exists(path) {
-        let (mut erased, found) = (Erased::default(), BackupDirectory::list(path)?);
+        let (mut erased, found) = (Erased::default(), BackupDirectory::list_checked(path, verifiers)?);
         BackupDirectory::check_last(path, &found)?;
         let manifests = found.into_iter().filter_map(|found| found.manifest.ok());
         manifests.for_each(|manifest| erased.extend(&manifest.erased));
@@ -141,11 +145,13 @@ struct Made {
     target: PathBuf,
     node: Option<u16>,
     restored: Restored,
+    /// See [`Verifiers::caveat`].
+    caveat: Option<&'static str>,
 }
 
 impl Report for Made {
     fn text(&self, page: &mut Page) {
-        let Self { target, node, restored } = self;
+        let Self { target, node, restored, caveat } = self;
         let beside =
             format!("{}, {}", number::counted(restored.files, "file"), number::bytes(restored.bytes));
         let missing = restored.missing.len() as u64;
@@ -159,10 +165,14 @@ impl Report for Made {
         let erased: Vec<String> = counts.map(|(count, what)| number::counted(count as u64, what)).collect();
         page.facts([
             ("backup", restored.backup.clone()),
+            ("signed with", restored.verifier.clone().unwrap_or_default()),
             ("as of", restored.at.to_string()),
             ("last change", restored.last.to_string()),
             ("erased again", erased.join(", ")),
         ]);
+        if let Some(caveat) = caveat {
+            page.note(caveat);
+        }
         page.note(match node {
             Some(_) => "start it with `lineate serve` and its cluster settings, then add the other nodes",
             None => "check it with `lineate verify`, and who has access with `lineate access list`",
@@ -172,6 +182,7 @@ impl Report for Made {
     fn json(&self) -> Value {
         let Restored {
             backup,
+            verifier,
             at,
             last,
             store_id,
@@ -185,6 +196,7 @@ impl Report for Made {
         json!({
             "directory": self.target.display().to_string(),
             "backup": backup,
+            "verifier": verifier,
             "at": at.to_string(),
             "last_commit_time": last.to_string(),
             "store": store_id.to_string(),

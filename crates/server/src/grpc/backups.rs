@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use lineate_evidence::note::Verifier;
 use lineate_node::{Error as NodeError, StoreCopy};
 use lineate_proto::v1::{
     CopiedPart, CopyReply, CopyRequest, CopyStart, ErasedParts, ListErasedRequest, backups_server::Backups,
@@ -34,19 +35,20 @@ service! {
 async fn copy(app: &App, mut requests: Streaming<CopyRequest>) -> Result<Events<CopyReply>> {
     let permit = app.reading()?;
     let copy = app.node().copy_store().await?;
-    let start = start(app, &copy);
+    let verifier = app.verifier_of_backups();
+    let start = start(app, &copy, verifier.as_ref());
     let (reader, runtime) = (app.clone(), Handle::current());
     Ok(read_ahead(app, permit, move |send| {
         let mut send = |reply| send(CopyReply { reply: Some(reply) });
         send(Reply::Start(start))?;
         while let Some(wanted) = runtime.block_on(next(&reader, &mut requests))? {
-            answer(&copy, wanted, &mut send)?;
+            answer(&reader, &copy, verifier.as_ref(), wanted, &mut send)?;
         }
         Ok(())
     }))
 }
 
-fn start(app: &App, copy: &StoreCopy) -> CopyStart {
+fn start(app: &App, copy: &StoreCopy, verifier: Option<&Verifier>) -> CopyStart {
     let (beginning, (size, root)) = (copy.beginning(), copy.head());
     CopyStart {
         store_id: app.node().store_id().to_string(),
@@ -57,6 +59,7 @@ fn start(app: &App, copy: &StoreCopy) -> CopyStart {
         cut_term: beginning.cut().term,
         log_record: beginning.record(),
         head: Some(lineage::checkpoint(size, root)),
+        verifier: verifier.map(Verifier::to_string).unwrap_or_default(),
     }
 }
 
@@ -80,7 +83,9 @@ async fn next(app: &App, requests: &mut Streaming<CopyRequest>) -> Result<Option
 }
 
 fn answer(
+    app: &App,
     copy: &StoreCopy,
+    verifier: Option<&Verifier>,
     wanted: Wanted,
     send: &mut impl FnMut(Reply) -> Result<(), NodeError>,
 ) -> Result<()> {
@@ -96,6 +101,16 @@ fn answer(
         Wanted::ProblemOf(file) => {
             let problem = copy.problem_of(&hash(&file)?)?.unwrap_or_default();
             return Ok(send(Reply::Part(CopiedPart { problem, ..CopiedPart::default() }))?);
+        }
+        Wanted::SignatureOf(manifest) => {
+            let verifier =
+                verifier.ok_or_else(|| Error::Invalid("the store has no key to sign with".into()))?;
+            // A backup without a signature is better than none.
+            let part = match app.signer().sign_backup(verifier, &hash(&manifest)?) {
+                Ok(signature) => CopiedPart { signature: signature.to_vec().into(), ..CopiedPart::default() },
+                Err(error) => CopiedPart { problem: error.to_string(), ..CopiedPart::default() },
+            };
+            return Ok(send(Reply::Part(part))?);
         }
         Wanted::File(file) => copy.open(&hash(&file)?)?,
         Wanted::FileInUse(file) => {

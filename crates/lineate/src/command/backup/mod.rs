@@ -1,5 +1,7 @@
 //! `lineate backup`.
 
+mod verifiers;
+
 use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -8,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use lineate_backup::{
-    BackupDirectory, Erased, Found, Manifest, NewBackup, Progress, Pruned, Source, Start, Verified, Wanted,
-    back_up,
+    BackupDirectory, Erased, Found, Manifest, NewBackup, Progress, Pruned, Signature, Source, Start,
+    Verified, Wanted, back_up,
 };
 use lineate_client::{
     Client, StoreCopy,
@@ -19,11 +21,12 @@ use lineate_storage::log::Cut;
 use lineate_types::{ErrorKind, HasKind, Hash, TimestampUs};
 use serde_json::{Value, json};
 
+pub(super) use self::verifiers::Verifiers;
 use super::Outcome;
 use crate::{
     error::Error,
     output::{
-        Output, Page, Report, number,
+        Output, Page, Report, failure, number,
         progress::{self, Bar},
         table::{Side, Table},
     },
@@ -68,11 +71,13 @@ enum Action {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Read all files of all backups in a directory, and check their hashes
+    /// Read all files of all backups in a directory, and check their hashes and signatures
     Verify {
         /// The directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
+        #[command(flatten)]
+        verifiers: Verifiers,
     },
     /// Remove old backups, and the files that no other backup needs
     Prune {
@@ -114,11 +119,13 @@ pub(crate) async fn run(
     let started = Instant::now();
     let mut bar = Bar::new();
     let mut attempt = 1;
-    let made = loop {
+    let (made, signing_problem) = loop {
         // This has retries of its own.
-        let server = Server { copy: client.copy_store().await?, allows_missing: arguments.allow_missing };
-        match copy(&directory, client, server, &mut bar).await {
-            Ok(made) => break made,
+        let store = client.copy_store().await?;
+        let mut server =
+            Server { copy: store, allows_missing: arguments.allow_missing, signing_problem: None };
+        match copy(&directory, client, &mut server, &mut bar).await {
+            Ok(made) => break (made, server.signing_problem),
             // What was copied stays, so this continues.
             Err(Error::Client(error)) if error.kind() == ErrorKind::Unavailable && attempt < ATTEMPTS => {
                 attempt += 1;
@@ -127,6 +134,9 @@ pub(crate) async fn run(
         }
     };
     drop(bar);
+    if let Some(problem) = signing_problem {
+        failure::warn(&format!("the backup is not signed: {problem}"), output.format());
+    }
     let outcome = if made.missing.is_empty() { Outcome::Done } else { Outcome::NotVerified };
     output.report(&Made { directory, made, elapsed: started.elapsed() })?;
     Ok(outcome)
@@ -139,12 +149,15 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
             let found = progress::blocking(move |_| BackupDirectory::list(&directory)).await??;
             output.report(&Listing { found })?;
         }
-        Some(Action::Verify { directory }) => {
-            let checking =
-                progress::blocking(move |show| lineate_backup::verify(&directory, |step| show(shown(step))));
+        Some(Action::Verify { directory, verifiers }) => {
+            let trust = verifiers.clone();
+            let checking = progress::blocking(move |show| {
+                lineate_backup::verify(&directory, &trust, |step| show(shown(step)))
+            });
             let verified = checking.await??;
-            output.report(&verified)?;
-            if !verified.problems.is_empty() {
+            let checked = Checked { caveat: verifiers.caveat(!verified.verifiers.is_empty()), verified };
+            output.report(&checked)?;
+            if !checked.verified.problems.is_empty() {
                 return Ok(Outcome::NotVerified);
             }
         }
@@ -163,12 +176,13 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
 async fn copy(
     directory: &Path,
     client: &Client,
-    mut server: Server,
+    server: &mut Server,
     bar: &mut Bar,
 ) -> Result<NewBackup, Error> {
     let start = start(&server.copy.start)?;
     let erased = erased(client).await?;
-    back_up(directory, start, erased, &mut server, |progress| bar.show(&shown(progress))).await
+    let trust = Verifiers::of_server(&server.copy.start.verifier)?;
+    back_up(directory, start, erased, server, &trust, |progress| bar.show(&shown(progress))).await
 }
 
 /// What was ever erased from a store.
@@ -198,6 +212,8 @@ struct Server {
     copy: StoreCopy,
     /// Whether the backup may lack files that cannot be read.
     allows_missing: bool,
+    /// Why the manifest was not signed, although the store has a key.
+    signing_problem: Option<String>,
 }
 
 impl Source for Server {
@@ -218,6 +234,20 @@ impl Source for Server {
 
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         Ok(self.copy.next().await?)
+    }
+
+    async fn sign(&mut self, manifest: Hash) -> Result<Option<Signature>, Error> {
+        let verifier = self.copy.start.verifier.clone();
+        if verifier.is_empty() {
+            return Ok(None);
+        }
+        match self.copy.signature_of(&manifest).await? {
+            Ok(bytes) => Ok(Some(Signature { verifier, bytes: bytes.to_vec() })),
+            Err(problem) => {
+                self.signing_problem = Some(problem);
+                Ok(None)
+            }
+        }
     }
 }
 
@@ -250,6 +280,7 @@ impl Report for Made {
             ("restores to", format!("{} … {}", manifest.from, manifest.until)),
             ("copied", copied),
             ("files", number::count(manifest.files())),
+            ("signed with", verifier_of(manifest).unwrap_or_default().to_owned()),
         ]);
         page.facts(missing.iter().take(LISTED).map(|(file, problem)| (file.to_string(), problem)));
         if !missing.is_empty() {
@@ -325,17 +356,36 @@ fn backup(name: &str, manifest: &Manifest) -> Value {
         "bytes": manifest.bytes(),
         "missing": manifest.missing.iter().map(Hash::to_string).collect::<Vec<_>>(),
         "program": manifest.program,
+        "verifier": verifier_of(manifest),
     })
 }
 
-impl Report for Verified {
+fn verifier_of(manifest: &Manifest) -> Option<&str> {
+    manifest.signature.as_ref().map(|signature| signature.verifier.as_str())
+}
+
+struct Checked {
+    verified: Verified,
+    /// See [`Verifiers::caveat`].
+    caveat: Option<&'static str>,
+}
+
+impl Report for Checked {
     fn text(&self, page: &mut Page) {
-        let is_good = self.problems.is_empty();
-        let verb = if self.backups == 1 { "is" } else { "are" };
+        let Verified { backups, files, bytes, verifiers, unsigned, problems } = &self.verified;
+        let is_good = problems.is_empty();
+        let verb = if *backups == 1 { "is" } else { "are" };
         let verdict = if is_good { format!("{verb} verified") } else { format!("{verb} not verified") };
-        let read = format!("{}, {}", number::counted(self.files, "file"), number::bytes(self.bytes));
-        page.verdict(is_good, &format!("{} {verdict}", number::counted(self.backups, "backup")), &read);
-        for problem in &self.problems {
+        let read = format!("{}, {}", number::counted(*files, "file"), number::bytes(*bytes));
+        page.verdict(is_good, &format!("{} {verdict}", number::counted(*backups, "backup")), &read);
+        page.facts(verifiers.iter().map(|verifier| ("signed with", verifier)));
+        if !verifiers.is_empty() && !unsigned.is_empty() {
+            page.facts([("not signed", number::counted(unsigned.len() as u64, "backup"))]);
+        }
+        if let Some(caveat) = self.caveat.filter(|_| is_good) {
+            page.note(caveat);
+        }
+        for problem in problems {
             page.gap();
             page.verdict(false, &problem.what, "");
             page.facts([("needed by", problem.backups.join(", "))]);
@@ -346,14 +396,17 @@ impl Report for Verified {
     }
 
     fn json(&self) -> Value {
-        let problems = self.problems.iter();
-        let problems = problems.map(|problem| json!({"problem": problem.what, "backups": problem.backups}));
+        let Verified { backups, files, bytes, verifiers, unsigned, problems } = &self.verified;
+        let listed =
+            problems.iter().map(|problem| json!({"problem": problem.what, "backups": problem.backups}));
         json!({
-            "verified": self.problems.is_empty(),
-            "backups": self.backups,
-            "files": self.files,
-            "bytes": self.bytes,
-            "problems": problems.collect::<Vec<_>>(),
+            "verified": problems.is_empty(),
+            "backups": backups,
+            "files": files,
+            "bytes": bytes,
+            "verifiers": verifiers,
+            "unsigned": unsigned,
+            "problems": listed.collect::<Vec<_>>(),
         })
     }
 }
