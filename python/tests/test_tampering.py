@@ -406,11 +406,12 @@ def back_up(store: Lineate, directory: str, key: str) -> dict:
 def signed(tmp_path) -> tuple[Lineate, Path, str]:
     """A store with a key, the manifest of its backup in `backups`, and the verifier."""
     store = Lineate(tmp_path)
-    store.json("ledger", "new-key", "key.pem")
-    store.json("init", "--signing-key", "key.pem")
     stock.prepare(store)
+    store.json("ledger", "new-key", "key.pem")
+    head = store.run("ledger", "checkpoint", "--format", "json", env=environment(LINEATE_SIGNING_KEY="key.pem"))
     store.json("erase", "--entity", "item=sku2:7", "--order", "request 4711", "--yes")
     backup = back_up(store, "backups", "key.pem")
+    assert backup["verifier"] == head.document()["verifier"]
     return store, tmp_path / "backups/backups" / backup["backup"], backup["verifier"]
 
 
@@ -431,8 +432,6 @@ def test_an_outside_tool_checks_the_signature_of_a_backup(signed):
     message = b"lineate 2026 backup v1\0" + blake3("".join(lines).encode()).digest() + name.encode()
     Ed25519PublicKey.from_public_bytes(base64.b64decode(key)[1:]).verify(bytes.fromhex(signature.split()[2]), message)
 
-    head = store.run("ledger", "checkpoint", "--format", "json", env=environment(LINEATE_SIGNING_KEY="key.pem"))
-    assert head.document()["verifier"] == verifier
     assert store.json("backup", "verify", "backups", "--verifier", verifier)["verifiers"] == [verifier]
     new = Lineate(store.directory, ("--data-dir", "new"))
     assert new.json("restore", "backups", "--no-later-erasures", "--verifier", verifier)["verifier"] == verifier
