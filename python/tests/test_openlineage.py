@@ -360,8 +360,16 @@ def test_jobs_of_two_projects_share_the_name_of_a_dataset_and_no_lineage(tmp_pat
         versions = f"namespaces/{urllib.parse.quote(DATABASE, safe='')}/datasets/orders/versions"
         (of_shop,), (of_lab,) = (read(token, versions)["versions"] for token in (ann, bob))
         assert of_lab["createdByRun"] is None
+        assert {one["job"]["name"] for one in read(ann, "events/lineage")["events"]} == {"fill", "bill"}
         with pytest.raises(urllib.error.HTTPError, match="403"):
             read(bob, f"jobs/runs/{of_shop['createdByRun']['id']}/facets?type=run")
+
+
+def get(server, path: str, **query: str | list[str]) -> dict:
+    """What the pages of Marquez ask for, and its client does not."""
+    url = f"http://{server.address}/api/v1/{path}?{urllib.parse.urlencode(query, doseq=True)}"
+    with urllib.request.urlopen(url, timeout=60) as answer:
+        return json.load(answer)
 
 
 def test_marquez_clients_see_the_graph(served):
@@ -377,26 +385,76 @@ def test_marquez_clients_see_the_graph(served):
     assert marquez.get_job_run(run)["state"] == "COMPLETED"
     assert marquez.get_dataset(DATABASE, "metal") in marquez.list_datasets(DATABASE)["datasets"]
 
-    def get(path: str, **query: str) -> dict:
-        """What the pages of Marquez ask for, and this client does not."""
-        url = f"http://{served.address}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-        with urllib.request.urlopen(url, timeout=60) as answer:
-            return json.load(answer)
-
-    (found,) = get("search", q="META")["results"]
+    (found,) = get(served, "search", q="META")["results"]
     ore, metal, refine = f"dataset:{DATABASE}:ore", f"dataset:{DATABASE}:metal", "job:shop:refine"
     assert found["nodeId"] == metal
     for node in (ore, metal, refine):
-        graph = {node["id"]: node for node in get("lineage", nodeId=node, depth="2")["graph"]}
+        graph = {node["id"]: node for node in get(served, "lineage", nodeId=node, depth="2")["graph"]}
         assert graph[refine]["inEdges"] == [{"origin": ore, "destination": refine}]
         assert graph[refine]["outEdges"] == [{"origin": refine, "destination": metal}]
     with pytest.raises(urllib.error.HTTPError, match="404"):
-        get("lineage", nodeId="dataset:none:none")
+        get(served, "lineage", nodeId="dataset:none:none")
 
     client(served).emit(event(RunState.FAIL, "polish", str(uuid.uuid4()), ["metal"]))
-    graph = {node["id"]: node["data"] for node in get("lineage", nodeId=metal, depth="2")["graph"]}
+    graph = {node["id"]: node["data"] for node in get(served, "lineage", nodeId=metal, depth="2")["graph"]}
     states = {job: graph[f"job:shop:{job}"]["latestRun"]["state"] for job in ("refine", "polish")}
     assert states == {"refine": "COMPLETED", "polish": "FAILED"}
+
+
+def test_marquez_clients_see_sources_and_tags(served):
+    client(served).emit(event(RunState.COMPLETE, "draw", str(uuid.uuid4()), ["well"]))
+    marquez = MarquezClient(f"http://{served.address}")
+    source = marquez.get_source(marquez.get_dataset(DATABASE, "well")["sourceName"])
+    assert (source["type"], source["connectionUrl"]) == ("POSTGRES", DATABASE)
+    assert source in marquez.list_sources()["sources"]
+    with pytest.raises(APIError):
+        marquez.get_source("shop")
+    assert marquez.list_tags() == {"tags": []}
+
+
+def test_marquez_pages_filter_jobs_and_searches(served):
+    client(served).emit(event(RunState.FAIL, "sieve_a", str(uuid.uuid4()), ["sieve_b"]))
+    client(served).emit(event(RunState.RUNNING, "sieve_c", str(uuid.uuid4())))
+
+    def names(path: str, field: str, **query: str | list[str]) -> list[str]:
+        return [one["name"] for one in get(served, path, **query)[field] if one["name"].startswith("sieve")]
+
+    for path in ("jobs", "namespaces/shop/jobs"):
+        assert names(path, "jobs", lastRunStates="FAILED") == ["sieve_a"]
+        assert names(path, "jobs", lastRunStates=["FAILED", "RUNNING"]) == ["sieve_a", "sieve_c"]
+    assert names("search", "results", q="sieve") == ["sieve_a", "sieve_b", "sieve_c"]
+    assert names("search", "results", q="sieve", filter="JOB", sort="UPDATE_AT") == ["sieve_c", "sieve_a"]
+    assert names("search", "results", q="sieve", namespace=DATABASE) == ["sieve_b"]
+
+
+def test_marquez_pages_list_the_events_of_a_period(served):
+    run = str(uuid.uuid4())
+    states = (RunState.START, RunState.RUNNING, RunState.RUNNING, RunState.COMPLETE)
+    sent = [json.loads(Serde.to_json(event(state, "tick", run))) for state in states]
+    assert post(served, json.dumps(sent[::-1]).encode(), "/batch") == 204
+    period = {"after": sent[0]["eventTime"], "before": sent[3]["eventTime"]}
+    assert get(served, "events/lineage", **period) == {"totalCount": 3, "events": sent[2::-1]}
+    page = get(served, "events/lineage", **period, sortDirection="asc", limit="1", offset="2")
+    assert page == {"totalCount": 3, "events": [sent[2]]}
+    with pytest.raises(urllib.error.HTTPError, match="400"):
+        get(served, "events/lineage", after="yesterday")
+
+
+def test_marquez_clients_see_the_columns_of_an_earlier_version(served):
+    for source in ("gross", "net"):
+        columns = {"sum": column_lineage_dataset.Fields([column_lineage_dataset.InputField(DATABASE, "pay", source)])}
+        facets = {"columnLineage": column_lineage_dataset.ColumnLineageDatasetFacet(columns)}
+        wages = OutputDataset(DATABASE, "wages", facets=facets)
+        client(served).emit(event(RunState.COMPLETE, "payroll", str(uuid.uuid4()), ["pay"], [wages]))
+    marquez = MarquezClient(f"http://{served.address}")
+    versions = marquez.list_dataset_versions(DATABASE, "wages")["versions"]
+    for version, source in zip(versions, ("net", "gross"), strict=True):
+        graph = marquez.get_column_lineage_by_dataset(DATABASE, "wages", version=version["version"])["graph"]
+        assert {node["data"]["field"] for node in graph} == {"sum", source}
+        of_field = marquez.get_column_lineage_by_dataset_field(DATABASE, "wages", "sum", version=version["version"])
+        assert of_field["graph"] == graph
+    with pytest.raises(APIError):
+        marquez.get_column_lineage_by_dataset(DATABASE, "wages", version=str(uuid.uuid4()))
 
 
 def test_marquez_clients_see_the_versions_of_a_dataset(served):

@@ -3,7 +3,10 @@
 //! A job is in the namespace of its project. Datasets of other systems keep their names, and everything else is in `lineate`.
 
 mod columns;
+mod events;
 mod facets;
+mod search;
+mod sources;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +42,7 @@ const EDGES: u32 = 3;
 pub(super) fn routes() -> Router<App> {
     Router::new()
         .route("/api/v1/column-lineage", get(columns::lineage))
+        .route("/api/v1/events/lineage", get(events::all))
         .route("/api/v1/jobs", get(all_jobs))
         .route("/api/v1/jobs/runs/{id}", get(run))
         .route("/api/v1/jobs/runs/{id}/facets", get(facets::of_run))
@@ -52,18 +56,20 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/namespaces/{namespace}/jobs", get(jobs))
         .route("/api/v1/namespaces/{namespace}/jobs/{name}", get(job))
         .route("/api/v1/namespaces/{namespace}/jobs/{name}/runs", get(runs))
-        .route("/api/v1/search", get(search))
+        .route("/api/v1/search", get(search::find))
+        .route("/api/v1/sources", get(sources::all))
+        .route("/api/v1/sources/{name}", get(sources::one))
+        .route("/api/v1/tags", get(tags))
 }
 
 type Answer = std::result::Result<Json<Value>, Refused>;
 
-/// What a list or a search is asked for.
+/// What a list or a graph is asked for.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Wanted {
     limit: Option<usize>,
     offset: usize,
-    q: String,
     node_id: String,
     depth: Option<u32>,
 }
@@ -204,16 +210,35 @@ fn unknown(what: &str, name: &str) -> Refused {
     Error::from(lineate_node::Error::NotFound(format!("the {what} `{name}` does not exist"))).into()
 }
 
-async fn all_jobs(Extension(app): Extension<App>, Query(wanted): Query<Wanted>) -> Answer {
-    Ok(page("jobs", Catalog::read(&app).await?.jobs.into_values().collect(), &wanted))
+/// Keeps the jobs whose newest run has one of the states in a query, if it names any. Its parameters can be repeated.
+fn in_states(mut jobs: Vec<Value>, query: &[(String, String)]) -> Vec<Value> {
+    let named = query.iter().filter(|(name, _)| matches!(name.as_str(), "lastRunStates" | "runState"));
+    let states: Vec<String> = named.map(|(_, wanted)| wanted.to_uppercase()).collect();
+    if !states.is_empty() {
+        jobs.retain(|job| {
+            states.iter().any(|wanted| job["latestRun"]["state"].as_str() == Some(wanted.as_str()))
+        });
+    }
+    jobs
+}
+
+async fn all_jobs(
+    Extension(app): Extension<App>,
+    Query(wanted): Query<Wanted>,
+    Query(query): Query<Vec<(String, String)>>,
+) -> Answer {
+    let all = Catalog::read(&app).await?.jobs.into_values().collect();
+    Ok(page("jobs", in_states(all, &query), &wanted))
 }
 
 async fn jobs(
     Extension(app): Extension<App>,
     Path(namespace): Path<String>,
     Query(wanted): Query<Wanted>,
+    Query(query): Query<Vec<(String, String)>>,
 ) -> Answer {
-    Ok(page("jobs", within(Catalog::read(&app).await?.jobs, &namespace), &wanted))
+    let all = within(Catalog::read(&app).await?.jobs, &namespace);
+    Ok(page("jobs", in_states(all, &query), &wanted))
 }
 
 async fn job(Extension(app): Extension<App>, Path(id): Path<(String, String)>) -> Answer {
@@ -275,15 +300,24 @@ async fn dataset(Extension(app): Extension<App>, Path(id): Path<(String, String)
     found.map(Json).ok_or_else(|| unknown("dataset", &id.1))
 }
 
-/// The namespaces, with the time of the last change.
-async fn all_namespaces(app: &App) -> Result<BTreeMap<String, Value>> {
-    let Catalog { jobs, datasets } = Catalog::read(app).await?;
+/// No job or dataset has tags of Marquez, since they cannot be added.
+async fn tags() -> Json<Value> {
+    Json(json!({"tags": []}))
+}
+
+/// The namespaces of some jobs or datasets, with the time of the last change.
+fn last_changes(all: impl IntoIterator<Item = ((String, String), Value)>) -> BTreeMap<String, String> {
     let mut changed: BTreeMap<String, String> = BTreeMap::new();
-    for ((namespace, _), shown) in jobs.into_iter().chain(datasets) {
+    for ((namespace, _), shown) in all {
         let time = shown["updatedAt"].as_str().unwrap_or_default().to_owned();
         let newest = changed.entry(namespace).or_default();
         *newest = time.max(std::mem::take(newest));
     }
+    changed
+}
+
+async fn all_namespaces(app: &App) -> Result<BTreeMap<String, Value>> {
+    let Catalog { jobs, datasets } = Catalog::read(app).await?;
     let shown = |(name, time): (String, String)| {
         let namespace = json!({
             "name": name, "createdAt": time, "updatedAt": time, "ownerName": "lineate", "description": null,
@@ -291,7 +325,7 @@ async fn all_namespaces(app: &App) -> Result<BTreeMap<String, Value>> {
         });
         (name, namespace)
     };
-    Ok(changed.into_iter().map(shown).collect())
+    Ok(last_changes(jobs.into_iter().chain(datasets)).into_iter().map(shown).collect())
 }
 
 async fn namespaces(Extension(app): Extension<App>, Query(wanted): Query<Wanted>) -> Answer {
@@ -301,24 +335,6 @@ async fn namespaces(Extension(app): Extension<App>, Query(wanted): Query<Wanted>
 async fn namespace(Extension(app): Extension<App>, Path(name): Path<String>) -> Answer {
     let found = all_namespaces(&app).await?.remove(&name);
     found.map(Json).ok_or_else(|| unknown("namespace", &name))
-}
-
-/// Finds jobs and datasets by a part of their names.
-async fn search(Extension(app): Extension<App>, Query(wanted): Query<Wanted>) -> Answer {
-    let Catalog { jobs, datasets } = Catalog::read(&app).await?;
-    let part = wanted.q.to_lowercase();
-    let result = |kind: &'static str| {
-        move |((namespace, name), shown): ((String, String), Value)| {
-            json!({
-                "namespace": namespace, "name": name, "type": kind.to_uppercase(),
-                "nodeId": format!("{kind}:{namespace}:{name}"), "updatedAt": shown["updatedAt"],
-            })
-        }
-    };
-    let is_found = |((_, name), _): &((String, String), Value)| name.to_lowercase().contains(&part);
-    let jobs = jobs.into_iter().filter(is_found).map(result("job"));
-    let datasets = datasets.into_iter().filter(is_found).map(result("dataset"));
-    Ok(page("results", jobs.chain(datasets).collect(), &wanted))
 }
 
 /// The jobs and datasets around one of them.

@@ -10,11 +10,11 @@ use lineate_ledger::{
     graph::{At, Direction},
     record::{ColumnLink, Kind, Link},
 };
-use lineate_types::Hash;
+use lineate_types::{Hash, RunRef};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, dataset_name, job_run, newest_runs, unknown};
+use super::{Answer, dataset_name, job_run, newest_runs, unknown, versions::uuid};
 use crate::{Error, Result, app::App, doors::datasets, grpc::blocking};
 
 /// Steps of a walk, unless the client wants another number.
@@ -60,19 +60,28 @@ impl Derivation {
     }
 }
 
-/// The columns around `datasetField:NAMESPACE:DATASET:COLUMN`, or around all columns of a dataset or of what a job wrote.
+/// The columns around `datasetField:NAMESPACE:DATASET:COLUMN`, or around all columns of a dataset or of what a job wrote. The id of
+/// a dataset or a column can end with `#` and the UUID of a version.
 pub(super) async fn lineage(Extension(app): Extension<App>, Query(wanted): Query<Wanted>) -> Answer {
     let Wanted { node_id, depth, with_downstream } = wanted;
-    let (kind, rest) = node_id.split_once(':').unwrap_or((node_id.as_str(), ""));
+    let (id, version) = match node_id.rsplit_once('#') {
+        Some((id, version)) if matches!(version.parse::<RunRef>(), Ok(RunRef::Uuid(_))) => {
+            (id, Some(version))
+        }
+        _ => (node_id.as_str(), None),
+    };
+    let (kind, rest) = id.split_once(':').unwrap_or((id, ""));
     let (name, column) = match rest.rsplit_once(':') {
         Some((name, column)) if kind == "datasetField" => (name, Some(column.to_owned())),
         _ => (rest, None),
     };
     let (newest, all) = if kind == "job" {
-        let outputs = outputs_of(&app, name).await?;
+        // Jobs have no versions here.
+        let outputs = if version.is_some() { Vec::new() } else { outputs_of(&app, name).await? };
         (outputs.clone(), outputs)
     } else {
-        let all = versions_of(&app, name).await?;
+        let mut all = versions_of(&app, name).await?;
+        all.retain(|one| version.is_none_or(|version| uuid(one).eq_ignore_ascii_case(version)));
         (all.last().copied().into_iter().collect(), all)
     };
     if newest.is_empty() {

@@ -80,6 +80,6 @@ fn version_json(app: &App, namespace: &str, name: &str, version: &Node) -> Resul
 }
 
 /// Marquez names a version by a UUID.
-fn uuid(id: &Hash) -> String {
+pub(super) fn uuid(id: &Hash) -> String {
     RunRef::Uuid(render::uuid_like(id)).to_string()
 }
