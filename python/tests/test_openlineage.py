@@ -526,6 +526,37 @@ def test_a_recorded_run_of_airflow_is_its_lineage(tmp_path):
         assert link["columns"] == [{"column": "day", "source": "day"}, {"column": "total", "source": "amount"}]
 
 
+def test_a_recorded_run_of_spark_is_its_lineage(tmp_path):
+    events = (EVENTS / "recorded" / "spark.ndjson").read_bytes().splitlines()
+    stock.prepare(Lineate(tmp_path))
+    with serving(tmp_path) as server:
+        assert [post(server, one) for one in events] == [201] * 9
+        recorded = size(server)
+        assert post(server, b"[" + b",".join(reversed(events)) + b"]", "/batch") == 204
+        assert size(server) == recorded, "each of them counts once"
+
+        runs = {run["id"]: run for run in server.client.json("run", "list", "--all")["runs"]}
+        in_order = dict.fromkeys(json.loads(one)["run"]["runId"] for one in events)
+        application, *statements = (runs.pop(run) for run in in_order)
+        assert not runs and (application["state"], application["outputs"]) == ("completed", [])
+        parent = f"run:shop/{application['job']}@v1"
+        found = [(run["state"], run["environment"], run["parent"], len(run["inputs"])) for run in statements]
+        assert found == [("completed", "spark 3.3.4", parent, inputs) for inputs in (0, 0, 2)]
+
+        # The last statement names its table in four events, and writes one version of it.
+        (table,) = below(server, statements[-1]["job"])
+        assert {f"run:shop/{run['job']}@v1" for run in statements} <= ancestors(server, table)
+        marquez = MarquezClient(f"http://{server.address}")
+        graph = marquez.get_column_lineage_by_dataset("file", "/tmp/cll_test/tbl1")["graph"]
+        sources = {
+            (node["data"]["field"], source["dataset"].removeprefix("/tmp/cll_test/"), source["field"])
+            for node in graph
+            for source in node["data"]["inputFields"]
+        }
+        expected = {("ident", "cll_source1", "a"), ("trans", "cll_source1", "b"), ("agg", "cll_source2", "c")}
+        assert sources == expected, "columns that only join, filter or group are no sources"
+
+
 def handwritten_events() -> list[bytes]:
     """Events written by hand in the form of Airflow, Spark and dbt, of data that all three of them work on."""
     files = [EVENTS / "handwritten" / f"{name}.ndjson" for name in ("airflow", "spark", "dbt")]
