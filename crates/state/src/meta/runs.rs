@@ -271,12 +271,13 @@ impl Meta {
     /// The same, for callers that do not need all of them.
     pub fn back_from(&self, last: Hash) -> impl Iterator<Item = Hash> {
         let graph = self.ledger.graph();
-        let before = move |event: &Hash| {
-            let is_event = self.ledger.entry(event).is_some_and(|entry| entry.kind == Kind::RunEvent);
+        let before = move |event: &Hash| -> Option<Hash> {
+            if self.ledger.entry(event)?.kind != Kind::RunEvent {
+                return None;
+            }
             let named =
                 |role| graph.edges(*event, Direction::Up, At::Newest).find(move |edge| edge.role == role);
-            let edge = named(Role::WasRevisionOf).or_else(|| named(Role::About)).filter(|_| is_event);
-            edge.map(|edge| edge.target)
+            named(Role::WasRevisionOf).or_else(|| named(Role::About)).map(|edge| edge.target)
         };
         std::iter::successors(Some(last), before)
     }
