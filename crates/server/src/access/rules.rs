@@ -26,6 +26,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/api/2.0/mlflow-artifacts/", READ),
     ("/api/2.0/mlflow/", READ),
     ("/api/v1/column-lineage", READ),
+    ("/api/v1/events/lineage", READ),
     ("/api/v1/jobs", READ),
     ("/api/v1/jobs/", READ),
     ("/api/v1/lineage", READ),
@@ -33,6 +34,9 @@ const RULES: &[(&str, Rule)] = &[
     ("/api/v1/namespaces", READ),
     ("/api/v1/namespaces/", READ),
     ("/api/v1/search", READ),
+    ("/api/v1/sources", READ),
+    ("/api/v1/sources/", READ),
+    ("/api/v1/tags", READ),
     ("/arrow.flight.protocol.FlightService/DoAction", READ),
     // For the historical features of Feast, which are a new training set, the handler asks for the role to write.
     ("/arrow.flight.protocol.FlightService/DoExchange", READ),
