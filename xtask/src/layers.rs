@@ -20,15 +20,16 @@ struct Layer {
 
 const LAYERS: &[Layer] = &[
     Layer { name: "types", may_import: &[] },
-    Layer { name: "storage", may_import: &["types"] },
+    Layer { name: "os", may_import: &[] },
+    Layer { name: "storage", may_import: &["types", "os"] },
     Layer { name: "ledger", may_import: &["types"] },
     Layer { name: "segment", may_import: &["types", "storage"] },
-    Layer { name: "intake", may_import: &["types", "storage", "segment"] },
+    Layer { name: "intake", may_import: &["types", "os", "storage", "segment"] },
     Layer { name: "state", may_import: &["types", "storage", "ledger", "segment"] },
     Layer { name: "consensus", may_import: &["types", "storage"] },
     Layer {
         name: "node",
-        may_import: &["types", "storage", "ledger", "segment", "intake", "state", "consensus"],
+        may_import: &["types", "os", "storage", "ledger", "segment", "intake", "state", "consensus"],
     },
     Layer {
         name: "training",
@@ -36,9 +37,9 @@ const LAYERS: &[Layer] = &[
     },
     Layer { name: "query", may_import: &["types", "ledger", "segment", "state", "node", "training"] },
     Layer { name: "proto", may_import: &["types"] },
-    Layer { name: "tls", may_import: &["types"] },
-    Layer { name: "evidence", may_import: &["types", "ledger"] },
-    Layer { name: "delta", may_import: &["types"] },
+    Layer { name: "tls", may_import: &["types", "os"] },
+    Layer { name: "evidence", may_import: &["types", "os", "ledger"] },
+    Layer { name: "delta", may_import: &["types", "os"] },
     Layer {
         name: "backup",
         may_import: &["types", "storage", "ledger", "state", "consensus", "node", "training"],
@@ -47,6 +48,7 @@ const LAYERS: &[Layer] = &[
         name: "server",
         may_import: &[
             "types",
+            "os",
             "storage",
             "ledger",
             "segment",
@@ -60,11 +62,12 @@ const LAYERS: &[Layer] = &[
             "evidence",
         ],
     },
-    Layer { name: "client", may_import: &["types", "proto", "tls"] },
+    Layer { name: "client", may_import: &["types", "os", "proto", "tls"] },
     Layer {
         name: "lineate",
         may_import: &[
             "types",
+            "os",
             "storage",
             "ledger",
             "segment",
@@ -91,6 +94,7 @@ const LAYERS: &[Layer] = &[
 
 /// Packages from elsewhere that have one home, because the port around them is what makes them replaceable.
 const HOMES: &[(&str, &[&str])] = &[
+    ("rustix", &["os"]),
     ("sled", &["storage"]),
     ("raft", &["consensus"]),
     ("protobuf", &["consensus"]),

@@ -1,6 +1,6 @@
 //! Local files that are read as a whole.
 
-use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
+use std::{fs, io, path::Path};
 
 use crate::{Error, Result};
 
@@ -12,13 +12,10 @@ use crate::{Error, Result};
 pub fn check_input(path: &Path) -> Result<()> {
     let unreadable = |source: io::Error| Error::File { path: path.to_owned(), source };
     let kind = fs::metadata(path).map_err(unreadable)?.file_type();
-    // An open pipe has no name in the file system, only a number of the process.
-    let what = match () {
-        () if kind.is_fifo() && fs::canonicalize(path).is_ok() => "a named pipe",
-        () if kind.is_char_device() || kind.is_block_device() => "a device",
-        () if kind.is_socket() => "a socket",
-        () if kind.is_dir() => "a directory",
-        () => return Ok(()),
+    let what = match lineate_os::special_file(path, kind) {
+        Some(what) => what,
+        None if kind.is_dir() => "a directory",
+        None => return Ok(()),
     };
     Err(Error::NotAFile { path: path.to_owned(), what })
 }

@@ -1,12 +1,8 @@
 //! Files in the directory of a table: under construction, complete, and the lock that running exports share.
 
-use std::{
-    fs::{File, Permissions},
-    io::ErrorKind,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-};
+use std::{fs::File, io::ErrorKind, path::Path};
 
+use lineate_os::Directory;
 use tempfile::NamedTempFile;
 use uuid::Uuid;
 
@@ -35,11 +31,9 @@ pub(crate) fn is_of_export(name: &str) -> bool {
 /// # Errors
 /// The directory cannot be written.
 pub(crate) fn begin_file(directory: &Path) -> Result<NamedTempFile> {
-    tempfile::Builder::new()
+    lineate_os::temporary_file()
         .prefix(HIDDEN_PREFIX)
         .suffix(HIDDEN_SUFFIX)
-        // As far as the umask allows, like any file that a program writes.
-        .permissions(Permissions::from_mode(0o666))
         .tempfile_in(directory)
         .map_err(Error::file("write", directory))
 }
@@ -49,7 +43,7 @@ pub(crate) fn begin_file(directory: &Path) -> Result<NamedTempFile> {
 /// # Errors
 /// The disk fails.
 pub(crate) fn sync(directory: &Path) -> Result<()> {
-    File::open(directory).and_then(|opened| opened.sync_all()).map_err(Error::file("write", directory))
+    Directory::open(directory).and_then(|opened| opened.sync()).map_err(Error::file("write", directory))
 }
 
 /// Opens the lock file. Running exports hold a shared lock on it, and `vacuum` an exclusive one.

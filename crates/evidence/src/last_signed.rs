@@ -10,6 +10,7 @@ use std::{
 };
 
 use lineate_ledger::merkle::TreeHash;
+use lineate_os::Directory;
 use uuid::Uuid;
 
 use crate::{Checkpoint, Error, Result};
@@ -38,7 +39,8 @@ impl LastSigned {
         root_at: impl FnOnce(u64) -> Option<TreeHash>,
         sign: impl FnOnce() -> Result<String>,
     ) -> Result<String> {
-        let lock = File::open(&self.directory).map_err(|source| self.error("read", source))?;
+        let lock =
+            lineate_os::open_directory_lock(&self.directory).map_err(|source| self.error("read", source))?;
         lock.lock().map_err(|source| self.error("write", source))?;
         let last = self.read()?;
         if let Some(last) = &last {
@@ -86,7 +88,7 @@ impl LastSigned {
             file.write_all(note.as_bytes())?;
             file.sync_all()?;
             fs::rename(&part, &self.path)?;
-            File::open(&self.directory)?.sync_all()
+            Directory::open(&self.directory)?.sync()
         };
         write().map_err(|source| self.error("write", source))
     }

@@ -34,7 +34,7 @@ use clap::Parser;
 fn main() -> ExitCode {
     allocator::keep_free_memory();
     // If this fails, fewer segments and connections are open at once.
-    let _ = lineate_storage::raise_descriptor_limit();
+    let _ = lineate_os::raise_descriptor_limit();
     let cli = match cli::Cli::try_parse() {
         Ok(cli) => cli,
         Err(refusal) => return cli::refuse(&refusal),

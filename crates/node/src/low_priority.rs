@@ -12,9 +12,6 @@ use tokio::{
 
 /// The maximum number of threads. Further work is queued.
 const THREADS: usize = 128;
-/// The niceness of the threads, from 0 to 19.
-#[cfg(target_os = "linux")]
-const NICENESS: i32 = 10;
 
 /// The pool. If it cannot be created, the work runs on the ordinary blocking threads.
 static POOL: LazyLock<Option<Runtime>> = LazyLock::new(|| {
@@ -36,13 +33,8 @@ pub fn spawn_low_priority<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 
 /// Lowers the priority of the calling thread, and of the threads that it starts. Does nothing if that would affect the whole
 /// process, which is everywhere but on Linux.
-#[cfg(target_os = "linux")]
 pub fn lower_priority() {
-    if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+    if let Err(error) = lineate_os::lower_thread_priority() {
         tracing::debug!(%error, "failed to lower the priority of a thread");
     }
 }
-
-/// Does nothing, because it would affect the whole process.
-#[cfg(not(target_os = "linux"))]
-pub fn lower_priority() {}

@@ -6,6 +6,7 @@
 mod address;
 mod cork;
 mod stream;
+#[cfg_attr(windows, path = "listener/no_unix_socket.rs")]
 mod unix_socket;
 
 use std::{

@@ -11,12 +11,12 @@
 //! `docs/formats/data-dir.md` specifies the bytes.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    fs::{self, File, TryLockError},
     io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, FileExt, MetadataExt},
     path::{Path, PathBuf},
 };
 
+use lineate_os::{Directory, FileExt};
 use uuid::Uuid;
 
 use crate::{Error, Result};
@@ -55,10 +55,6 @@ pub(crate) const PARTS: [&str; 11] = [
 ];
 /// The name prefix of quarantined directories.
 const QUARANTINE: &str = "quarantine-";
-/// The mode of new directories: accessible only to the owner.
-const PRIVATE: u32 = 0o700;
-/// The permission bits of other users.
-const OTHERS: u32 = 0o007;
 /// The most that is read of `LOCK` and `FORMAT`, which are a few lines long.
 const TEXT_BYTES: u64 = 4096;
 
@@ -125,7 +121,7 @@ pub fn available_bytes(path: &Path) -> Result<u64> {
 /// Any I/O error.
 pub fn is_world_accessible(path: &Path) -> Result<bool> {
     let is_open = |path: &Path| match fs::metadata(path) {
-        Ok(metadata) => Ok(metadata.mode() & OTHERS != 0),
+        Ok(metadata) => Ok(lineate_os::is_world_accessible(&metadata)),
         // A node that waits for its cluster has no store yet.
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(source) => Err(Error::io("check the permissions of", path, source)),
@@ -376,17 +372,10 @@ impl Format {
 /// Locks the directory. If another process holds the lock, the error describes that process.
 fn take_lock(path: &Path) -> Result<File> {
     let lock_path = path.join(LOCK);
-    let mut lock = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(&lock_path)
-        .map_err(|source| Error::io("open", &lock_path, source))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
+    match lineate_os::open_locked(&lock_path).map_err(|source| Error::io("open", &lock_path, source))? {
+        Ok(lock) => Ok(lock),
         Err(TryLockError::WouldBlock) => {
-            let text = read_text(&mut lock).unwrap_or_default();
+            let text = File::open(&lock_path).and_then(|mut lock| read_text(&mut lock)).unwrap_or_default();
             let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
             let (pid, address) = (field("pid ").unwrap_or("unknown"), field("address "));
             let owner = match address {
@@ -405,6 +394,9 @@ fn take_lock(path: &Path) -> Result<File> {
 
 /// Locks the directory of the log: unlike `LOCK`, it cannot be deleted without the log.
 fn lock_log(path: &Path) -> Result<Option<File>> {
+    if !lineate_os::CAN_LOCK_DIRECTORIES {
+        return Ok(None);
+    }
     let log_path = path.join(LOG);
     let log = match File::open(&log_path) {
         // Whether it is lost is decided where the log is opened.
@@ -517,9 +509,7 @@ pub fn make_directory(path: &Path) -> Result<()> {
         return Ok(());
     }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let made = fs::create_dir_all(parent)
-        // `recursive` accepts a directory that another process creates at the same time.
-        .and_then(|()| DirBuilder::new().recursive(true).mode(PRIVATE).create(path));
+    let made = fs::create_dir_all(parent).and_then(|()| lineate_os::create_private_directory(path));
     made.map_err(|source| Error::io("create", path, source))?;
     sync_directory(parent)
 }
@@ -529,14 +519,12 @@ pub fn make_directory(path: &Path) -> Result<()> {
 /// # Errors
 /// Any I/O error.
 pub fn sync_directory(path: &Path) -> Result<()> {
-    let synced = File::open(path).and_then(|directory| directory.sync_all());
+    let synced = Directory::open(path).and_then(|directory| directory.sync());
     synced.map_err(|source| Error::io("sync", path, source))
 }
 
 /// The disk space used by the files in a directory. A store contains no hard links, so no file is counted twice.
 fn allocated_bytes(directory: &Path) -> io::Result<u64> {
-    /// The unit of `st_blocks`, which does not depend on the file system.
-    const BLOCK_BYTES: u64 = 512;
     let vanished = |cause: &io::Error| cause.kind() == io::ErrorKind::NotFound;
     let entries = match fs::read_dir(directory) {
         Err(cause) if vanished(&cause) => return Ok(0),
@@ -547,7 +535,7 @@ fn allocated_bytes(directory: &Path) -> io::Result<u64> {
         let entry = entry?;
         match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => bytes += allocated_bytes(&entry.path())?,
-            Ok(metadata) => bytes += metadata.blocks() * BLOCK_BYTES,
+            Ok(metadata) => bytes += lineate_os::allocated_bytes(&metadata),
             Err(cause) if vanished(&cause) => {}
             Err(cause) => return Err(cause),
         }

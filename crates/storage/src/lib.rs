@@ -14,7 +14,6 @@
 pub mod blob;
 mod clock_file;
 mod data_dir;
-mod descriptors;
 pub mod disk;
 mod error;
 pub mod kv;
@@ -28,7 +27,6 @@ pub use data_dir::{
     DataDir, DiskUsage, OpenMode, available_bytes, is_world_accessible, make_directory, sync_directory,
     verify_format,
 };
-pub use descriptors::{descriptor_limit, raise_descriptor_limit};
 pub use error::{Error, Result};
 pub use member_file::{Founding, Member};
 pub use seeded_rng::SeededRng;

@@ -61,7 +61,7 @@ pub fn publish_store(target: &Path) -> Result<()> {
     let staging = target.join(STAGING);
     let move_up = |path: &Path| {
         let name = path.file_name().unwrap_or_default();
-        fs::rename(path, target.join(name)).map_err(|source| Error::io("move", path, source))
+        lineate_os::rename_closed(path, &target.join(name)).map_err(|source| Error::io("move", path, source))
     };
     let format = staging.join(FORMAT);
     children(&staging)?.iter().filter(|path| **path != format).try_for_each(|path| move_up(path))?;

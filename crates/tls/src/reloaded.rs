@@ -2,11 +2,12 @@
 
 use std::{
     fs,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
+
+use lineate_os::FileVersion;
 
 use crate::Result;
 
@@ -23,17 +24,8 @@ pub(crate) struct Reloaded<T> {
 struct State<T> {
     made: Arc<T>,
     /// Those of the files when they were last read.
-    versions: Vec<Option<Version>>,
+    versions: Vec<Option<FileVersion>>,
     checked: Instant,
-}
-
-/// Tells whether a file was changed or replaced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Version {
-    /// When its content, owner or permissions changed, in seconds and nanoseconds. A new key may be readable only after a `chown`.
-    changed: (i64, i64),
-    bytes: u64,
-    inode: u64,
 }
 
 impl<T: Send + Sync + 'static> Reloaded<T> {
@@ -97,15 +89,13 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 }
 
-fn versions(files: &[PathBuf]) -> Vec<Option<Version>> {
+fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
     files.iter().map(|file| version(file)).collect()
 }
 
 /// None if there is no such file.
-fn version(file: &Path) -> Option<Version> {
-    let metadata = fs::metadata(file).ok()?;
-    let changed = (metadata.ctime(), metadata.ctime_nsec());
-    Some(Version { changed, bytes: metadata.len(), inode: metadata.ino() })
+fn version(file: &Path) -> Option<FileVersion> {
+    fs::metadata(file).ok().as_ref().map(FileVersion::of)
 }
 
 #[cfg(test)]

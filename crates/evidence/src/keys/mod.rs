@@ -4,12 +4,12 @@ mod pem;
 mod program;
 
 use std::{
-    fs::{File, OpenOptions, remove_file},
+    fs::{File, remove_file},
     io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
+use lineate_os::Directory;
 use ring::{
     rand::{SecureRandom, SystemRandom},
     signature::{Ed25519KeyPair, KeyPair},
@@ -111,8 +111,7 @@ pub fn create_key(path: &Path) -> Result<[u8; 32]> {
     let pair = Ed25519KeyPair::from_seed_unchecked(&seed).map_err(|_| Error::Random)?;
     let public = public_key(&pair)?;
     let unwritable = |source| Error::File { action: "write", path: path.to_owned(), source };
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(path).map_err(unwritable)?;
+    let mut file = lineate_os::create_private_file(path).map_err(unwritable)?;
     let written = file.write_all(pem::private(&seed).as_bytes()).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| sync_directory(path)) {
         // After a full disk, a partial key would refuse the next attempt.
@@ -125,7 +124,7 @@ pub fn create_key(path: &Path) -> Result<[u8; 32]> {
 /// Makes sure that a file is still in its directory after a power failure.
 fn sync_directory(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    Directory::open(parent.unwrap_or(Path::new(".")))?.sync()
 }
 
 fn public_key(pair: &Ed25519KeyPair) -> Result<[u8; 32]> {

@@ -4,7 +4,6 @@ use std::{
     fmt,
     fs::File,
     io::{self, Read},
-    os::unix::fs::FileExt,
     path::Path,
     sync::{
         Arc,
@@ -13,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lineate_os::FileExt;
 use lineate_storage::blob::BlobFile;
 
 use super::{FileFormat, detect};

@@ -4,9 +4,7 @@
 
 use std::pin::Pin;
 
-use tokio::signal::unix::{SignalKind, signal};
-
-use super::{Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run};
+use super::{Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run, signals};
 use crate::{
     error::Error,
     output::{number, progress},
@@ -175,7 +173,7 @@ impl Unfinished {
 ///
 /// Interrupts are caught from this call on, not only while the future is polled.
 pub(super) fn interrupted() -> impl Future<Output = ()> {
-    let listening = signal(SignalKind::interrupt());
+    let listening = signals::interrupts();
     async move {
         // Without a handler the first interrupt ends the process, as it does any other.
         let Ok(mut interrupts) = listening else { return std::future::pending().await };

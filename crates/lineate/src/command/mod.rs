@@ -35,6 +35,7 @@ mod run;
 mod serve;
 mod served_model;
 mod show;
+mod signals;
 mod sql;
 mod trace;
 mod tutorial;

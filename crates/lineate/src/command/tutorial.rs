@@ -3,7 +3,6 @@
 use std::{
     fs::OpenOptions,
     io::{self, Write},
-    os::unix::process::CommandExt,
     path::PathBuf,
     process::Command,
 };
@@ -41,7 +40,7 @@ pub(crate) fn run(arguments: Arguments, output: &mut Output) -> Result<Outcome, 
         return Ok(Outcome::Done);
     }
     // It takes the place of this process, so that Ctrl-C reaches Jupyter alone.
-    let failure = Command::new("jupyter").arg("lab").arg(&file).exec();
+    let failure = lineate_os::hand_over(Command::new("jupyter").arg("lab").arg(&file));
     match failure.kind() {
         io::ErrorKind::NotFound => Ok(Outcome::Done),
         _ => Err(Error::File { action: "open", path: file, source: failure }),

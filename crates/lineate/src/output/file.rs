@@ -4,7 +4,6 @@
 use std::{
     fs::{self, File, Permissions},
     io::{self, BufWriter, ErrorKind, Write},
-    os::unix::fs::{MetadataExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -121,7 +120,7 @@ impl OutputFile {
         if path.is_dir() {
             return Err(self.error(ErrorKind::IsADirectory.into()));
         }
-        if read.is_some_and(|read| is_same_file(read, path)) {
+        if read.is_some_and(|read| lineate_os::is_same_file(read, path)) {
             return Err(Error::Usage(format!(
                 "--output would replace {}, which this command reads; name another file",
                 path.display()
@@ -166,18 +165,20 @@ impl OutputFile {
         if is_denied || replaced.permissions().readonly() {
             return Err(Error::WriteProtected { path: self.path.clone() });
         }
-        Ok(Some(Permissions::from_mode(replaced.mode() & 0o777)))
+        Ok(Some(lineate_os::ordinary_permissions(&replaced)))
     }
 
     /// A temporary file next to the target. It is removed unless it is renamed to the target.
     fn begin(&self) -> Result<NamedTempFile, Error> {
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        // The umask applies, as for any file that a program writes. Rows for a private file are private from the start.
-        let permissions = self.replaced_permissions()?.unwrap_or_else(|| Permissions::from_mode(0o666));
-        tempfile::Builder::new()
+        let mut builder = lineate_os::temporary_file();
+        // Rows for a private file are private from the start.
+        if let Some(permissions) = self.replaced_permissions()? {
+            builder.permissions(permissions);
+        }
+        builder
             .prefix(".lineate-")
             .suffix(".part")
-            .permissions(permissions)
             .tempfile_in(directory.unwrap_or(Path::new(".")))
             .map_err(|source| match source.kind() {
                 ErrorKind::NotFound => io::Error::new(ErrorKind::NotFound, "its directory does not exist"),
@@ -217,12 +218,6 @@ impl OutputFile {
     fn error(&self, source: io::Error) -> Error {
         Error::File { action: "write", path: self.path.clone(), source }
     }
-}
-
-/// Whether two paths lead to one file.
-fn is_same_file(one: &Path, other: &Path) -> bool {
-    let identity = |path| fs::metadata(path).ok().map(|file: fs::Metadata| (file.dev(), file.ino()));
-    identity(one).is_some_and(|one| identity(other) == Some(one))
 }
 
 impl RowFile {
@@ -354,7 +349,10 @@ pub(crate) fn ndjson(batch: &RecordBatch, stream: &mut (impl Write + ?Sized)) ->
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{
+        os::unix::fs::{MetadataExt, PermissionsExt},
+        sync::Arc,
+    };
 
     use arrow::array::{ArrayRef, Int64Array, StringArray, TimestampMicrosecondArray};
     use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;

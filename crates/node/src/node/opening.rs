@@ -233,7 +233,7 @@ impl Inner {
         }
 
         let changed = Arc::new(Notify::new());
-        let open_segments = limits::open_segments(lineate_storage::descriptor_limit());
+        let open_segments = limits::open_segments(lineate_os::descriptor_limit());
         let pending = PendingBlobs::open(&dir.blobs_dir())?;
         let blobs = Blobs::new(all, copies, pending, reserve.clone(), open_segments, changed.clone());
         let checkpoints = blobs.lease();

@@ -2,15 +2,16 @@
 
 use std::{
     io, net,
-    os::unix,
     pin::Pin,
     task::{Context, Poll},
 };
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, UnixStream},
+    net::TcpStream,
 };
+
+use super::unix_socket::{BlockingStream, UnixStream};
 
 /// A connection.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ pub(crate) enum Stream {
 /// A connection that belongs to no runtime, so that another one can take it.
 pub(crate) enum Detached {
     Tcp(net::TcpStream),
-    Unix(unix::net::UnixStream),
+    Unix(BlockingStream),
 }
 
 impl Stream {

@@ -5,17 +5,19 @@
 //! - the file of a server that was killed is replaced. The file of a server that runs is not;
 //! - a server removes its file before it closes the socket. So a file that refuses connections belongs to no server.
 
+pub(super) use std::os::unix::net::UnixStream as BlockingStream;
 use std::{
     fs::{self, DirBuilder, File, Permissions},
     io,
     os::unix::{
         fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt},
-        net::{SocketAddr, UnixStream as BlockingStream},
+        net::SocketAddr,
     },
     path::{Path, PathBuf},
 };
 
-use tokio::net::{UnixListener, UnixSocket, UnixStream};
+pub(super) use tokio::net::UnixStream;
+use tokio::net::{UnixListener, UnixSocket};
 
 /// The mode of the directory, if the server makes it.
 const DIRECTORY_MODE: u32 = 0o700;

@@ -3,10 +3,11 @@
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::FileExt,
     path::Path,
     sync::Arc,
 };
+
+use lineate_os::{Directory, FileExt};
 
 use super::{Disk, DiskDirectory, DiskFile};
 
@@ -21,7 +22,7 @@ pub struct OsDisk;
 struct OsFile(File);
 
 #[derive(Debug)]
-struct OsDirectory(File);
+struct OsDirectory(Directory);
 
 impl Disk for OsDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -63,13 +64,13 @@ impl Disk for OsDisk {
     }
 
     fn open_directory(&self, path: &Path) -> io::Result<Arc<dyn DiskDirectory>> {
-        Ok(Arc::new(OsDirectory(File::open(path)?)))
+        Ok(Arc::new(OsDirectory(Directory::open(path)?)))
     }
 }
 
 impl DiskDirectory for OsDirectory {
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.0.sync()
     }
 }
 

@@ -64,7 +64,8 @@ fn quarantine(directory: &Path) -> Result<PathBuf> {
             parent.display()
         )));
     };
-    std::fs::rename(directory, &quarantined).map_err(|source| Error::io("quarantine", directory, source))?;
+    lineate_os::rename_closed(directory, &quarantined)
+        .map_err(|source| Error::io("quarantine", directory, source))?;
     sync_directory(&crate::disk::OsDisk, parent)?;
     Ok(quarantined)
 }

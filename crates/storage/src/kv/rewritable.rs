@@ -10,10 +10,6 @@ use std::{
 };
 
 use lineate_types::limits;
-use rustix::{
-    fs::{CWD, RenameFlags, renameat_with},
-    io::Errno,
-};
 
 use super::{KvBatch, OrderedKv, Pair, SledKv, SledOptions, Visit, guard::close, quarantine::sync_directory};
 use crate::{Error, Result, disk::OsDisk};
@@ -113,14 +109,14 @@ impl RewritableKv {
 /// Puts a new directory in place of the current one, and returns the path of the old one. This is a single step if the file system
 /// supports it.
 fn exchange(new: &Path, current: &Path) -> Result<PathBuf> {
-    match renameat_with(CWD, new, CWD, current, RenameFlags::EXCHANGE) {
-        Ok(()) => return Ok(new.to_owned()),
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {}
-        Err(error) => return Err(Error::io("replace", current, error.into())),
+    if lineate_os::exchange_directories(new, current)
+        .map_err(|source| Error::io("replace", current, source))?
+    {
+        return Ok(new.to_owned());
     }
     let old = new.with_extension("old");
     for (from, to) in [(current, old.as_path()), (new, current)] {
-        fs::rename(from, to).map_err(|source| Error::io("rename", from, source))?;
+        lineate_os::rename_closed(from, to).map_err(|source| Error::io("rename", from, source))?;
     }
     Ok(old)
 }

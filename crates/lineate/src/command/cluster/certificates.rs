@@ -1,9 +1,8 @@
 //! `lineate cluster certificates`.
 
 use std::{
-    fs::{self, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
+    fs::{self, File},
+    io::{self, Write},
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -32,9 +31,6 @@ delete its two files first. Servers read changed files without a restart.";
 const AUTHORITY: &str = "authority";
 /// Names that every node has.
 const LOCAL: [&str; 2] = ["localhost", "127.0.0.1"];
-/// Who can read a private key, and a certificate.
-const KEY_MODE: u32 = 0o600;
-const CERTIFICATE_MODE: u32 = 0o644;
 
 /// Makes an authority, and certificates for nodes and clients, which are valid for five years
 #[derive(Debug, Args)]
@@ -147,16 +143,15 @@ impl Made {
 
     fn write(&mut self, name: &str, issued: &Issued) -> Result<(), Error> {
         // The key first: a certificate without its key could not be used.
-        write_new(&self.file(name, "key"), &issued.key, KEY_MODE)?;
-        write_new(&self.file(name, "pem"), &issued.certificate, CERTIFICATE_MODE)?;
+        write_new(&self.file(name, "key"), &issued.key, lineate_os::create_private_file)?;
+        write_new(&self.file(name, "pem"), &issued.certificate, lineate_os::create_public_file)?;
         self.written.push(name.to_owned());
         Ok(())
     }
 }
 
-fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
-    let mut file = file.map_err(unwritten(path))?;
+fn write_new(path: &Path, text: &str, create: fn(&Path) -> io::Result<File>) -> Result<(), Error> {
+    let mut file = create(path).map_err(unwritten(path))?;
     file.write_all(text.as_bytes()).map_err(|cause| {
         // The next call would keep an incomplete file.
         let _ = fs::remove_file(path);

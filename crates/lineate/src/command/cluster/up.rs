@@ -13,17 +13,13 @@ use lineate_client::{
     v1::{HealthReply, status_reply::Member},
 };
 use lineate_types::{ErrorKind, HasKind};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::sleep,
-};
+use tokio::time::sleep;
 
 use super::Outcome;
 use crate::{
     cli::Global,
-    command::{interruption::interrupted, required_directory},
+    command::{interruption::interrupted, required_directory, signals},
     connection,
     error::Error,
     output::{Output, Page, Report, failure, silence::Watch},
@@ -86,13 +82,7 @@ pub(crate) async fn run(
     let token = connection::token(global, &|name| std::env::var(name).ok())?;
     let connection = ConnectOptions { tls: None, token };
     let mut interrupted = std::pin::pin!(async {
-        let mut terminated = signal(SignalKind::terminate());
-        let terminated = async {
-            match &mut terminated {
-                Ok(terminated) => drop(terminated.recv().await),
-                Err(_) => std::future::pending().await,
-            }
-        };
+        let terminated = signals::termination();
         tokio::select! {
             () = interrupted() => {}
             () = terminated => {}
@@ -104,7 +94,7 @@ pub(crate) async fn run(
         () = &mut interrupted => Ok(Outcome::Done),
     };
     for node in &mut nodes {
-        node.signal(Signal::TERM);
+        node.ask_to_stop();
     }
     let since = Instant::now();
     while nodes.iter_mut().any(Node::is_running) && since.elapsed() < STOP_PATIENCE {
@@ -271,10 +261,9 @@ impl Node {
         is_running
     }
 
-    fn signal(&self, signal: Signal) {
+    fn ask_to_stop(&self) {
         if let Some(child) = &self.child {
-            // It may have ended meanwhile.
-            let _ = kill_process(Pid::from_child(child), signal);
+            lineate_os::ask_to_stop(child);
         }
     }
 }

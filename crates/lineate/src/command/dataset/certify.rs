@@ -1,8 +1,7 @@
 //! `lineate dataset certify`.
 
 use std::{
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
+    fs,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -60,7 +59,7 @@ pub(crate) async fn run(
         let rows = client.pull_recorded_view(&format!("{project}/{view}")).await?;
         save(Receiving::new(rows), OutputFile::new(file, false)).await?;
     }
-    fs::rename(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
+    lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
     output.report(&Certified { dataset, directory, rows, views, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
 }
@@ -71,11 +70,9 @@ fn begin(directory: &Path) -> Result<TempDir, Error> {
         return Err(Error::Usage(format!("{} exists; name a new directory", directory.display())));
     }
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let part = tempfile::Builder::new()
+    let part = lineate_os::temporary_directory()
         .prefix(".lineate-")
         .suffix(".part")
-        // As far as the umask allows, like any directory that a program makes.
-        .permissions(Permissions::from_mode(0o777))
         .tempdir_in(parent.unwrap_or(Path::new(".")))
         .map_err(|source| unwritten(directory, source))?;
     fs::create_dir(part.path().join("views")).map_err(|source| unwritten(directory, source))?;

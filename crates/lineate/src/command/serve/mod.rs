@@ -15,9 +15,8 @@ use lineate_client::DEFAULT_ADDRESS;
 use lineate_server::{ListenAddress, Server, TlsOptions};
 use lineate_storage::is_world_accessible;
 use serde_json::{Value, json};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{OPENING, Outcome};
+use super::{OPENING, Outcome, signals};
 use crate::{
     cli::Global,
     error::Error,
@@ -97,7 +96,7 @@ pub(crate) async fn run(
     let directory = data_dir.display().to_string();
     let tls = settings.serve.tls.clone();
     // Install the signal handlers before announcing that the server runs.
-    let stop = StopSignal::listen();
+    let stop = signals::stop();
     let binding = Server::bind_with_progress(settings.serve, progress::advance);
     let server = progress::patiently(OPENING, binding).await?;
     if is_world_accessible(&data_dir)? {
@@ -108,37 +107,10 @@ pub(crate) async fn run(
     }
     let (address, resp) = (server.local_address().clone(), server.resp_address().cloned());
     output.report(&Serving { address, resp, directory, tls })?;
-    let served = server.run(stop.wait()).await;
+    let served = server.run(stop).await;
     telemetry.stop().await;
     served?;
     Ok(Outcome::Done)
-}
-
-/// Ctrl-C or SIGTERM.
-struct StopSignal {
-    interrupt: std::io::Result<Signal>,
-    terminate: std::io::Result<Signal>,
-}
-
-impl StopSignal {
-    /// Catches both signals from now on, so that neither kills the process.
-    fn listen() -> Self {
-        Self { interrupt: signal(SignalKind::interrupt()), terminate: signal(SignalKind::terminate()) }
-    }
-
-    /// Waits for either.
-    async fn wait(self) {
-        let received = async |listener: std::io::Result<Signal>| match listener {
-            Ok(mut listener) => {
-                listener.recv().await;
-            }
-            Err(_) => std::future::pending().await,
-        };
-        tokio::select! {
-            () = received(self.interrupt) => {}
-            () = received(self.terminate) => {}
-        }
-    }
 }
 
 /// The address as clients on this machine write it.

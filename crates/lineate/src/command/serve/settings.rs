@@ -211,7 +211,7 @@ fn bounded(file: &file::Bounds) -> Result<Bounds, Error> {
     };
     Ok(Bounds {
         // Files of the store need descriptors too.
-        connections: connections.min(limits::connections(lineate_storage::descriptor_limit())),
+        connections: connections.min(limits::connections(lineate_os::descriptor_limit())),
         idle_timeout: waits("idle_timeout", file.idle_timeout, default.idle_timeout)?,
         send_timeout: waits("send_timeout", file.send_timeout, default.send_timeout)?,
         query_timeout: waits("query_timeout", file.query_timeout, default.query_timeout)?,

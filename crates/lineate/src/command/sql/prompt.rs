@@ -14,14 +14,11 @@ use rustyline::{
     history::DefaultHistory,
     validate::{ValidationContext, ValidationResult, Validator},
 };
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::mpsc,
-};
+use tokio::sync::mpsc;
 
 use super::answer;
 use crate::{
-    command::Outcome,
+    command::{Outcome, signals},
     error::Error,
     output::{Output, failure},
 };
@@ -59,7 +56,7 @@ const KEYWORDS: [&str; 20] = [
 
 /// Answers statements until the input ends. An interrupt stops a query, but not the prompt.
 pub(crate) async fn run(client: &Client, output: &mut Output) -> Result<Outcome, Error> {
-    let mut interrupts = signal(SignalKind::interrupt())?;
+    let mut interrupts = signals::interrupts()?;
     let words = Words::known(client).await;
     output.text(WELCOME)?;
     // Reading a line blocks, and an editor stays on its thread.

@@ -1,20 +1,8 @@
 //! The clocks of the host.
 
-use std::{
-    fs,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use lineate_types::{DurationUs, TimestampUs};
-use rustix::time::{ClockId, clock_gettime};
-
-/// The clock that measures the uptime, including sleep.
-#[cfg(target_os = "linux")]
-const UPTIME: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const UPTIME: ClockId = ClockId::Monotonic;
-/// The file in which Linux identifies the current boot.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The clocks of the machine that a node runs on.
 pub trait HostClock: Send + Sync {
@@ -42,12 +30,10 @@ impl HostClock for SystemClock {
     }
 
     fn uptime(&self) -> DurationUs {
-        let uptime = clock_gettime(UPTIME);
-        DurationUs(uptime.tv_sec * 1_000_000 + uptime.tv_nsec / 1_000)
+        DurationUs(i64::try_from(lineate_os::uptime().as_micros()).unwrap_or(i64::MAX))
     }
 
     fn boot_id(&self) -> Option<String> {
-        let boot_id = fs::read_to_string(BOOT_ID).ok()?;
-        Some(boot_id.trim().to_owned()).filter(|boot_id| !boot_id.is_empty())
+        lineate_os::boot_id()
     }
 }

@@ -108,7 +108,8 @@ impl SledKv {
     pub fn open(directory: &Path, options: &SledOptions) -> Result<Self> {
         let db = open(directory, options)?;
         let db_path = directory.join("db");
-        let db_file = File::open(&db_path).map_err(|source| Error::io("open", db_path, source))?;
+        let db_file =
+            lineate_os::open_to_sync(&db_path).map_err(|source| Error::io("open", db_path, source))?;
         sync_opened(directory)?;
         let store = Self {
             db,
@@ -298,7 +299,7 @@ impl SledKv {
         let mut found = 0_u64;
         for entry in entries {
             let path = entry.map_err(|source| Error::io("list", &strays, source))?.path();
-            match File::open(&path).and_then(|file| file.sync_all()) {
+            match lineate_os::open_to_sync(&path).and_then(|file| file.sync_all()) {
                 // sled deletes these files on its own.
                 Err(source) if source.kind() == std::io::ErrorKind::NotFound => {}
                 other => other.map_err(|source| Error::io("sync", path, source))?,

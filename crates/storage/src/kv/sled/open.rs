@@ -65,7 +65,7 @@ pub(super) fn sync_opened(directory: &Path) -> Result<()> {
     for entry in listed.map_err(|source| Error::io("list", directory, source))? {
         let path = entry.path();
         if path.is_file() {
-            let synced = fs::File::open(&path).and_then(|file| file.sync_all());
+            let synced = lineate_os::open_to_sync(&path).and_then(|file| file.sync_all());
             synced.map_err(|source| Error::io("sync", path, source))?;
         }
     }

@@ -17,9 +17,15 @@ impl SledKv {
     /// Verifies the files on disk, and returns the number of stored pairs. `scratch` must not exist. It needs as much
     /// disk space as the store, and is removed afterwards. Batches have to wait while the files are copied.
     ///
+    /// On Windows, sled's lock keeps its file from being copied. There all pairs are verified in place, partly from the cache.
+    ///
     /// # Errors
     /// [`Error::Corrupt`] if a restart would not find all data. Other errors mean that the files could not be verified.
     pub fn verify_files(&self, scratch: &Path) -> Result<u64> {
+        if !lineate_os::CAN_READ_LOCKED_FILES {
+            self.verify()?;
+            return Ok(self.states().values().map(|state| state.pairs).sum());
+        }
         let mut attempt = 1;
         loop {
             let verified = self.verify_copy(scratch);

@@ -1,0 +1,32 @@
+//! What Unix and Windows do differently with files, clocks and processes (ADR 0081).
+//!
+//! Both modules export the same names. `unix` documents what each one promises, and `windows` how it differs.
+//!
+//! Deliberately absent: everything that the standard library does alike on all systems, and everything that needs a runtime. Signals are
+//! in the program, and Unix sockets in the server.
+
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+use unix as system;
+#[cfg(windows)]
+use windows as system;
+
+pub use system::{
+    files::{
+        CAN_LOCK_DIRECTORIES, CAN_READ_LOCKED_FILES, Directory, FileExt, FileVersion, allocated_bytes,
+        exchange_directories, is_same_file, open_directory_lock, open_locked, open_to_sync, rename_closed,
+        special_file,
+    },
+    permissions::{
+        create_private_directory, create_private_file, create_public_file, is_world_accessible,
+        ordinary_permissions, temporary_directory, temporary_file,
+    },
+    process::{
+        ask_to_stop, boot_id, descriptor_limit, hand_over, lower_thread_priority, raise_descriptor_limit,
+        uptime, user,
+    },
+};

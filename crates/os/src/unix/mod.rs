@@ -1,0 +1,5 @@
+//! Linux and macOS.
+
+pub(crate) mod files;
+pub(crate) mod permissions;
+pub(crate) mod process;
