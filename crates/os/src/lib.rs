@@ -26,7 +26,7 @@ pub use system::{
         ordinary_permissions, temporary_directory, temporary_file,
     },
     process::{
-        ask_to_stop, boot_id, descriptor_limit, hand_over, lower_thread_priority, raise_descriptor_limit,
-        uptime, user,
+        ask_to_stop, boot_id, descriptor_limit, hand_over, is_out_of_descriptors, lower_thread_priority,
+        raise_descriptor_limit, uptime, user,
     },
 };

@@ -156,7 +156,9 @@ impl Error {
         let path = path.into();
         match &source {
             full if is_full(full) => Self::Full { doing, path, source },
-            none_left if is_out_of_descriptors(none_left) => Self::Descriptors { doing, path, source },
+            none_left if lineate_os::is_out_of_descriptors(none_left) => {
+                Self::Descriptors { doing, path, source }
+            }
             _ => Self::Io { doing, path, source },
         }
     }
@@ -177,11 +179,6 @@ impl Error {
 
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
-/// Whether the process (`EMFILE`) or the machine (`ENFILE`) has reached its limit of open files.
-fn is_out_of_descriptors(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(24 | 23))
 }
 
 #[cfg(test)]

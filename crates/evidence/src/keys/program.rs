@@ -32,7 +32,7 @@ pub(super) fn sign(command: &str, key: &Path, message: &[u8]) -> Result<Vec<u8>>
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .map_err(|cause| failed(format!("cannot be started: {cause}")))?;
+        .map_err(|cause| failed(format!("cannot be started with `sh`: {cause}")))?;
     if let Some(mut input) = child.stdin.take() {
         // A command that does not read its input says by its exit code whether it succeeded.
         let _ = input.write_all(message);

@@ -8,6 +8,7 @@ use std::{
 };
 
 use rustix::{
+    io::Errno,
     process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setpriority_process, setrlimit},
     time::{ClockId, clock_gettime},
 };
@@ -19,6 +20,8 @@ const UPTIME: ClockId = ClockId::Boottime;
 const UPTIME: ClockId = ClockId::Monotonic;
 /// The file in which Linux identifies the current boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The soft limit of open files that macOS accepts if there is no hard limit. It refuses an infinite one.
+const MACOS_OPEN_MAX: u64 = 10_240;
 /// The niceness of threads with a low priority, from 0 to 19.
 const NICENESS: i32 = 10;
 
@@ -46,10 +49,19 @@ pub fn descriptor_limit() -> u64 {
 /// Any I/O error. The limit is unchanged.
 pub fn raise_descriptor_limit() -> io::Result<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum {
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    let wanted = match maximum {
+        None if cfg!(target_os = "macos") => current.map(|current| current.max(MACOS_OPEN_MAX)),
+        maximum => maximum,
+    };
+    if current != wanted {
+        setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum })?;
     }
     Ok(descriptor_limit())
+}
+
+/// Whether the process or the machine has reached its limit of open files.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 /// Lowers the priority of the calling thread, and of the threads that it starts. Does nothing if that would affect the whole

@@ -9,6 +9,8 @@ use std::{
 
 /// The limit of handles of a process.
 const HANDLES: u64 = 1 << 24;
+/// From `winerror.h`.
+const ERROR_TOO_MANY_OPEN_FILES: i32 = 4;
 
 /// The time since the first call. It includes sleep, and cannot be set. Without a [`boot_id`], its origin does not matter.
 pub fn uptime() -> Duration {
@@ -32,6 +34,11 @@ pub fn descriptor_limit() -> u64 {
 /// None.
 pub fn raise_descriptor_limit() -> io::Result<u64> {
     Ok(HANDLES)
+}
+
+/// Whether the process has reached its limit of open files.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(ERROR_TOO_MANY_OPEN_FILES)
 }
 
 /// Does nothing.
