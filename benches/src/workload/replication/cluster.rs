@@ -115,6 +115,31 @@ impl Cluster {
         }
     }
 
+    /// Lookups of clients that know all nodes, and so can ask the one that answers soonest. Each begins with another node.
+    pub(super) async fn routed_lookups(
+        &self,
+        bench: &Bench,
+        request: Request,
+        count: usize,
+    ) -> Result<Requests> {
+        let Self::Lineate(cluster) = self else {
+            return Err(Error::Wrong("only clients of Lineate choose their nodes".into()));
+        };
+        let mut addresses: Vec<String> =
+            self.numbers().map(|node| cluster.address(node).to_string()).collect();
+        let mut clients = Vec::new();
+        for _ in 0..count {
+            let client = Client::connect(&addresses.join(",")).await?;
+            clients.push(if matches!(request, Request::OldRead) {
+                client.reading_within(OLD)
+            } else {
+                client
+            });
+            addresses.rotate_left(1);
+        }
+        Ok(Requests::Lookups(Lookups { clients, keys: bench.scale.data.customers }))
+    }
+
     /// Waits for a leader.
     pub(super) async fn leader(&self) -> Result<usize> {
         let since = Instant::now();

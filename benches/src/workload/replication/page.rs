@@ -26,7 +26,8 @@ pub(super) fn section(bench: &Bench, goals: Vec<Goal>, tables: Vec<Table>) -> Se
                  nodes sync every write and have their default settings."
             ),
             format!(
-                "*With more nodes*, all of them share the processors of this machine, so lookups get no faster. So they are \
+                "*With more nodes*, clients know all addresses, and the clusters take turns. \
+                 All nodes share the processors of this machine, so lookups get no faster. So they are \
                  also counted while each node has *its share*: {percent} % of one processor, and no more."
             ),
         ],

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Connections, which are spread evenly over 1, 3 and 5 nodes.
+/// Clients, whose first nodes are spread evenly over 1, 3 and 5.
 const CONNECTIONS: usize = 15;
 const REQUESTS: [Request; 2] = [Request::Read, Request::OldRead];
 
@@ -46,11 +46,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Vec<Lookups>> {
         let place = directory.path().join(nodes.to_string());
         fs::create_dir(&place).map_err(Error::file(&place))?;
         let mut cluster = Cluster::lineate(bench, &place, nodes).await?;
-        let numbers: Vec<usize> = cluster.numbers().collect();
         let leader = cluster.leader().await?;
         for request in REQUESTS {
             let (name, process_ids) = (request.name(), cluster.process_ids());
-            let target = Arc::new(cluster.requests(bench, request, &numbers, CONNECTIONS).await?);
+            let target = Arc::new(cluster.routed_lookups(bench, request, CONNECTIONS).await?);
             to_all.push(Way { name, process_ids: process_ids.clone(), target });
             let target = Arc::new(cluster.requests(bench, request, &[leader], 1).await?);
             to_leader.push(Way { name, process_ids, target });

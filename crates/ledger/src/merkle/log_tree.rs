@@ -43,7 +43,7 @@ impl UpperNodes {
     pub fn subtree(&self, root: NodeIndex) -> Vec<TreeHash> {
         let of_level = |level: u8| {
             let (start, end) = (root.index << (root.level - level), (root.index + 1) << (root.level - level));
-            self.level(level).get(start as usize..end as usize).unwrap_or_default()
+            self.level(level).get(start as usize..end as usize).expect("invariant: the subtree is complete")
         };
         (LOWEST..=root.level).flat_map(of_level).copied().collect()
     }

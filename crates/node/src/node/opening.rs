@@ -234,27 +234,24 @@ impl Inner {
         let store: Arc<dyn BlobStore> = Arc::new(all.clone());
         let objects = all.objects().clone();
         let release = peers.as_ref().map_or(Release::THIS, |peers| peers.release());
-        let restore = |kv: &dyn OrderedKv| {
-            Meta::default().supporting(release.supported).restored_with_progress(
-                kv,
-                TREE,
-                &store,
-                on_progress,
-            )
+        let restore = |kv: &dyn OrderedKv| -> Result<(Meta, Rows)> {
+            let meta = Meta::default().supporting(release.supported);
+            let meta = meta.restored_with_progress(kv, TREE, &store, on_progress)?;
+            let rows = Rows::restore(kv, TREE, meta.catalog())?;
+            Ok((meta, rows))
         };
-        // Usually the stored state is intact and fits the log. So its largest part is restored while it is verified.
+        // Usually the stored state is intact and fits the log. So its large parts are restored while it is verified.
         let (kv, restored) =
             open_kv(&dir, |kv| survey_if_usable(log.as_ref(), kv).map(|survey| (survey, restore(kv))))?;
         // Before the state is rebuilt: if this node restarts from the checkpoint of another one, that lacks what was dropped since.
         let mut named_at_start = peers.as_ref().map_or_else(BTreeSet::new, |_| stored_names(kv.as_ref()));
-        let (survey, meta) = match restored.flatten() {
-            Some((survey, meta)) => (Some(survey), meta?),
+        let (survey, (meta, rows)) = match restored.flatten() {
+            Some((survey, parts)) => (Some(survey), parts?),
             None => {
                 let survey = rebuild_if_needed(log.as_ref(), kv.as_ref(), store.as_ref())?;
                 (survey, restore(kv.as_ref())?)
             }
         };
-        let rows = Rows::restore(kv.as_ref(), TREE, meta.catalog())?;
         let clock = Arc::new(StoreClock::new(options.clock, dir.clock_file()));
         clock.follow(meta.clock_corrections());
         let caches = Arc::new(LookupCaches::new(&meta, options.cache_bytes));

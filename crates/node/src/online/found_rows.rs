@@ -214,7 +214,8 @@ impl<'a> FoundRows<'a> {
     }
 
     fn of_view(&self, view: usize) -> &[FoundRow<'a>] {
-        self.rows.get(view * self.entities..(view + 1) * self.entities).unwrap_or_default()
+        let rows = self.rows.get(view * self.entities..(view + 1) * self.entities);
+        rows.expect("invariant: there is a row for each view of the plan and each entity")
     }
 }
 
@@ -226,7 +227,8 @@ impl EncodedFeatures {
         let status = |number: &u8| Status::ALL.into_iter().find(|status| *status as u8 == *number);
         let statuses = (0..features.num_columns()).map(|column| {
             let of_column = self.statuses.get(column * rows.entities..(column + 1) * rows.entities);
-            of_column.unwrap_or_default().iter().filter_map(status).collect()
+            let of_column = of_column.expect("invariant: `encode` made a status for each column and entity");
+            of_column.iter().filter_map(status).collect()
         });
         let FoundRows { as_of, read_point, .. } = *rows;
         Ok(LookupReply { as_of, read_point, statuses: statuses.collect(), features })

@@ -57,13 +57,14 @@ struct Replay {
     rows: u64,
 }
 
-/// Generous estimates of the time to apply a command and a row.
-const COMMAND_NS: u64 = 8_000;
+/// Estimates of the time to replay a command and a row. This includes decoding them: a push of one row takes 14 microseconds.
+const COMMAND_NS: u64 = 16_000;
 const ROW_NS: u64 = 500;
-/// When replaying the unstored changes would take this long, they are stored.
-const DUE_NS: u64 = 1_000_000_000;
+/// When replaying the unstored changes would take this long, they are stored. Larger batches also make the file of sled larger, which a
+/// start reads completely.
+const DUE_NS: u64 = 500_000_000;
 /// When replaying would take this long, applying commands waits for the writer. This limits memory.
-const OVERDUE_NS: u64 = 8 * DUE_NS;
+const OVERDUE_NS: u64 = 16 * DUE_NS;
 
 impl Replay {
     const fn nanoseconds(self) -> u64 {
