@@ -208,6 +208,18 @@ async fn pulled_rows_are_those_that_a_lookup_would_choose() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_cannot_multiply_a_column_by_spelling_it_in_many_ways() {
+    let served = with_rows().await;
+    let command = json!({
+        "api": "pull_all_from_table_or_query", "data_source_name": "sales", "join_key_columns": ["sku"],
+        "feature_name_columns": ["note", "Note", "note!"], "timestamp_field": "at",
+    });
+    let refused = exchange(&served, &command, &batch(1)).await.expect_err("is refused");
+    assert!(refused.message().contains("names stand for the column `note`"), "{refused}");
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_the_server_lacks_for_a_command_of_feast_is_named() {
     let served = with_rows().await;
     let rows = batch(1);

@@ -27,6 +27,9 @@ use crate::{
     trace,
 };
 
+/// How often an answer may have one column: under its name in the source, and as the client spells it. Each is a copy of the values.
+const NAMES_PER_COLUMN: usize = 2;
+
 /// Which rows of a key are returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Versions {
@@ -86,7 +89,7 @@ pub(super) async fn rows(app: &App, command: &Command, versions: Versions) -> Re
 
 impl LastRows {
     /// # Errors
-    /// The view lacks a column, or has other keys or another event time.
+    /// The view lacks a column, or has other keys or another event time, or a column is named too often.
     fn new(command: &Command, view: &ViewDefinition, versions: Versions) -> Result<Self> {
         let columns = source::columns(view);
         let find = |asked: &str| -> Result<Name> {
@@ -121,13 +124,19 @@ impl LastRows {
             true => columns.iter().map(|column| column.in_source).collect(),
             false => Vec::new(),
         };
-        let (mut answered, mut fields) = (Vec::new(), Vec::new());
+        let (mut answered, mut fields) = (Vec::<(usize, bool)>::new(), Vec::new());
         for asked in asked_columns(command, &others) {
             let column = find(asked)?;
             let in_history = position(column.as_str());
             let in_read = read.iter().position(|known| *known == in_history).unwrap_or(read.len());
             if in_read == read.len() {
                 read.push(in_history);
+            }
+            if answered.iter().filter(|(known, _)| *known == in_read).count() == NAMES_PER_COLUMN {
+                return Err(Error::Invalid(format!(
+                    "more than {NAMES_PER_COLUMN} names stand for the column `{column}` of `{}`; name it once",
+                    view.name
+                )));
             }
             answered.push((in_read, view.feature(column.as_str()).is_some()));
             fields.push(Field::new(asked, history.field(in_history).data_type().clone(), true));
