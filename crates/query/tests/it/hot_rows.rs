@@ -1,14 +1,15 @@
 //! A selection by one key is answered from the hot table, with the same rows as from runs and segments.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use lineate_node::sql::Query;
-use lineate_types::{DurationUs, TimestampUs};
+use lineate_node::{api::EntityKeys, sql::Query};
+use lineate_training::erase_rows;
+use lineate_types::{DurationUs, EntityKey, KeyValue, Principal, TimestampUs, VersionedName};
 use serde_json::{Value, json};
 
-use crate::store::{Store, query};
+use crate::store::{Store, name, query};
 
 const HOUR_US: i64 = 3_600_000_000;
 const CARD: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
@@ -108,5 +109,46 @@ async fn the_hot_table_returns_the_same_row_as_a_scan() {
     store.push("shop", "items", &[newer]).await;
     for (up_to, rows) in [(Some(before), 0), (Some(first), 1), (None, 1)] {
         assert_eq!(compare(&store, "* FROM shop.items", 1, up_to).await, rows);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_row_is_not_returned_while_the_hot_table_still_has_it() {
+    // The table hashes all its keys to find the erased one, so it has the row for a while.
+    const KEYS: i64 = 10_000;
+    let store = Store::open().await;
+    store.apply(definitions(false)).await.expect("applies");
+    filled(&store).await;
+    let happened = store.now().await.to_string();
+    let row = |id: i64| {
+        json!({
+            "shelf": "top", "id": id, "happened": happened, "known": null, "amount": id,
+            "label": null, "flag": null, "cost": null, "card": null, "tags": null, "point": null
+        })
+    };
+    store.push("shop", "items", &(0..KEYS).map(row).collect::<Vec<Value>>()).await;
+    let (node, before) = (&store.node, store.now().await);
+    let items = VersionedName { name: name("items"), version: None };
+    let view = node.catalog().view(&name("shop"), &items).expect("is defined").clone();
+    let key = EntityKey::encode(&[KeyValue::String("top"), KeyValue::Int64(1)]).expect("a key");
+    let hot_rows = || node.hot_row(&view, &key, before, &[0]).expect("reads").map(|rows| rows.num_rows());
+    assert_eq!(hot_rows(), Some(1));
+
+    let keys = EntityKeys::from([((name("shop"), name("item")), [key.clone()].into())]);
+    let operator = Principal("local:operator".into());
+    let erase = async {
+        erase_rows(node, &operator, keys, "a request".to_owned(), Arc::new(|_| ())).await.expect("erases");
+    };
+    let is_erased = || node.rows().read().history(view.history).is_some_and(|rows| rows.erased.is_some());
+    let read = async {
+        while !is_erased() {
+            tokio::task::yield_now().await;
+        }
+        assert_ne!(hot_rows(), Some(1));
+    };
+    tokio::join!(erase, read);
+    for up_to in [None, Some(before)] {
+        assert_eq!(compare(&store, "* FROM shop.items", 1, up_to).await, 0);
+        assert_eq!(compare(&store, "* FROM shop.items", 2, up_to).await, 1);
     }
 }
