@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use arrow::datatypes::DataType;
 use lineate_intake::{ForeignFile, columns_among};
 use lineate_node::{
     ServicePlan,
     api::{Notice, NoticeKind},
 };
 
-use crate::{Error, Result};
+use crate::{Error, Result, create::spine_intake};
 
 /// The column that is chosen if the labels have it.
 const USUAL: &str = "event_timestamp";
@@ -16,7 +17,7 @@ const USUAL: &str = "event_timestamp";
 /// Returns [`USUAL`], unless the labels lack it and have a column with the name of a view's event time. That one comes with a notice.
 ///
 /// # Errors
-/// The file cannot be read, or it has several such columns.
+/// The file cannot be read, or it has several such columns, or other times besides.
 pub(crate) fn choose(plan: &ServicePlan, labels: &ForeignFile) -> Result<(String, Option<Notice>)> {
     let event_times = plan.views.iter().map(|view| view.view.event_time.as_str());
     let wanted: BTreeSet<&str> = event_times.chain([USUAL]).collect();
@@ -31,6 +32,20 @@ pub(crate) fn choose(plan: &ServicePlan, labels: &ForeignFile) -> Result<(String
             found.join("`, `")
         )));
     };
+    // With two times, one is often that of the outcome. Joining at it would leak the future.
+    let schema = spine_intake(plan, only)?.open(labels)?.schema().clone();
+    let is_time = |data_type: &DataType| {
+        matches!(data_type, DataType::Timestamp(..) | DataType::Date32 | DataType::Date64)
+    };
+    if let Some(other) =
+        schema.fields().iter().find(|field| field.name() != only && is_time(field.data_type()))
+    {
+        return Err(Error::Invalid(format!(
+            "the labels have no `{USUAL}`, and both `{only}` and `{}` have times; select the time at which each \
+             prediction is made with `--time`",
+            other.name()
+        )));
+    }
     let notice = Notice {
         kind: NoticeKind::Renamed,
         file: String::new(),

@@ -213,6 +213,13 @@ services: [{name: shelf, features: [sales.sold, stock.units]}]
         let is_reported = made["notices"].to_string().contains("taken as the time of each label");
         assert_eq!(is_reported, expected != "event_timestamp", "{made}");
     }
+    place.write("labels.txt", "sku,decided_at,sold_at\na,2024-01-01T00:00:00Z,2024-02-01T00:00:00Z\n");
+    let refused = place.embedded(&create.split(' ').collect::<Vec<_>>());
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains("`decided_at` have times"),
+        "{}",
+        refused.stderr
+    );
     place.write("labels.txt", "sku,day,sold_at\na,1us,2us\n");
     let refused = place.embedded(&create.split(' ').collect::<Vec<_>>());
     assert!(refused.code == Some(1) && refused.stderr.contains("`day`, `sold_at`"), "{}", refused.stderr);

@@ -76,7 +76,7 @@ impl Node {
                 sender.send_replace((done, total));
             })
         });
-        // The sender is dropped when the state is restored.
+        // The sender is dropped when the store is open.
         while reports.changed().await.is_ok() {
             let (done, total) = *reports.borrow_and_update();
             on_progress(Progress {
