@@ -245,6 +245,12 @@ async fn a_node_that_was_never_read_has_a_recent_point_when_the_leader_is_lost()
         // The leader is in use.
         nodes.propose(b"more").await;
     }
+    // A point is of no use to a node that lacks its entries.
+    let (_, last) = nodes.propose(b"last").await;
+    while nodes.handles[alone].get().unwrap().applied_index() < last.index {
+        assert!(started.elapsed() < DEADLINE, "it does not catch up: {:?}", nodes.status());
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     for node in (0..3).filter(|node| *node != alone) {
         nodes.drivers[node].take().unwrap().shutdown().unwrap();
     }
