@@ -15,6 +15,9 @@ import lineate
 
 FLIGHTS = Path(os.environ.get("LINEATE_FLIGHTS", ROOT / ".venv/flights"))
 
+# These tables have no zones.
+pytestmark = pytest.mark.filterwarnings("ignore:.*times without a zone read as UTC")
+
 
 def load(store: lineate.Store, view: lineate.View | str, frame: pd.DataFrame) -> None:
     """Loads a table in which several rows can have the same key and time."""
