@@ -1,4 +1,4 @@
-# Builds the Python wheels of a release: the program and the package for Linux and macOS, and the package alone for all other systems.
+# Builds the Python wheels of a release, each with the program and the package, and tries them.
 name: wheels
 on:
   workflow_dispatch:
@@ -10,14 +10,18 @@ permissions:
 jobs:
   build:
     strategy:
+      fail-fast: false
       matrix:
         include:
           - {system: ubuntu-latest, target: x86_64}
           - {system: ubuntu-24.04-arm, target: aarch64}
           - {system: macos-latest, target: aarch64}
           - {system: macos-15-intel, target: x86_64}
+          - {system: windows-latest, target: x64}
     runs-on: ${{ matrix.system }}
     steps:
+      # The program includes text files, which must be the same on all systems.
+      - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
       - uses: PyO3/maturin-action@v1
         with:
@@ -30,29 +34,21 @@ jobs:
           name: wheel-${{ matrix.system }}
           path: python/dist/*.whl
 
-  # The program needs Unix. Elsewhere, such as on Windows, the package is a client.
-  client:
-    needs: build
-    runs-on: ubuntu-latest
+  # What differs between systems. The gate runs these tests on Linux.
+  os:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.system }}
     steps:
-      - uses: actions/download-artifact@v4
-        with:
-          name: wheel-ubuntu-latest
-      - run: |
-          pip install wheel
-          wheel unpack --dest unpacked *.whl
-          rm -r unpacked/*/*.data unpacked/*/*.dist-info/sboms
-          mkdir client
-          wheel pack --dest-dir client unpacked/*
-          wheel tags --remove --platform-tag any client/*.whl
-      - uses: actions/upload-artifact@v4
-        with:
-          name: wheel-client
-          path: client/*.whl
+      - uses: actions/checkout@v4
+      - run: cargo test --locked --package lineate-os
 
   install:
-    needs: [build, client]
+    needs: build
     strategy:
+      fail-fast: false
       matrix:
         system: [ubuntu-latest, ubuntu-24.04-arm, macos-latest, windows-latest]
         python: ["3.10", "3.11", "3.12", "3.13", "3.14"]
@@ -63,9 +59,17 @@ jobs:
           python-version: ${{ matrix.python }}
       - uses: actions/download-artifact@v4
         with:
-          name: wheel-${{ matrix.system == 'windows-latest' && 'client' || matrix.system }}
-      - run: pip install *.whl pandas
+          name: wheel-${{ matrix.system }}
+      - run: pip install ./*.whl pandas
         shell: bash
       - run: python -c "import lineate; print(lineate.View('v', 'e', dict(x='int64')))"
-      - if: matrix.system != 'windows-latest'
-        run: lineate demo
+      - run: lineate demo --data-dir store
+      # Other processes open the store again.
+      - run: lineate verify --data-dir store
+      - name: Serve the store to Python
+        shell: bash
+        run: |
+          lineate serve --data-dir store &
+          trap 'kill $!' EXIT
+          curl --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:7401/health/ready
+          python -c "import lineate; print(lineate.connect().verify())"

@@ -61,7 +61,8 @@ class HttpLookups:
         self._reply_bytes = reply_bytes
         fields = [("host", "localhost" if self._path else address), ("content-type", "application/grpc"), *headers]
         lines = [f"POST {_METHOD.path} HTTP/1.1", *(f"{name}: {value}" for name, value in fields)]
-        is_valid = all(map(_HEADER_VALUE.fullmatch, lines))
+        can_connect = not self._path or hasattr(socket, "AF_UNIX")  # Not on Windows.
+        is_valid = can_connect and all(map(_HEADER_VALUE.fullmatch, lines))
         self._head = "\r\n".join(lines).encode() if is_valid else b""
         self._paused_until_s = -math.inf if is_valid else math.inf
         # A thread takes one out while it uses it. `pop` and `append` are atomic, so there is no lock.

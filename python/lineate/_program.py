@@ -27,8 +27,9 @@ from pathlib import Path
 from typing import IO, Any
 
 from . import _fork
-from .errors import LineateError, NotFoundError, UnavailableError, closed, of_kind
+from .errors import LineateError, NotFoundError, UnavailableError, UnsupportedError, closed, of_kind
 
+_IS_WINDOWS = sys.platform == "win32"
 _STOP_TIMEOUT_S = 30
 _FOREIGN = ("LINEATE_",)
 _UNIX = "unix:"
@@ -59,7 +60,7 @@ rmdir "$0"
 def program() -> str:
     """The path of the program: `LINEATE_BIN`, or the one installed beside this package, or the one on the `PATH`."""
     named = os.environ.get("LINEATE_BIN")
-    beside = Path(sysconfig.get_path("scripts"), "lineate")
+    beside = Path(sysconfig.get_path("scripts"), "lineate.exe" if _IS_WINDOWS else "lineate")
     found = named or (str(beside) if beside.is_file() else shutil.which("lineate"))
     if not found:
         where = f"there is none for {sys.platform} in this package, and none on the PATH"
@@ -86,6 +87,12 @@ class Server:
     """
 
     def __init__(self, directory: str) -> None:
+        if _IS_WINDOWS:
+            raise UnsupportedError(
+                "`lineate.open` needs a Unix socket to keep other users out, and cannot use one on Windows; "
+                f'run `lineate serve --data-dir "{directory}"` and call `lineate.connect()`. '
+                "All users of this machine can reach that server until you run `lineate access grant`"
+            )
         # The process may change its working directory before it needs this again.
         self.directory = os.path.abspath(directory)
         self._own = _Own()

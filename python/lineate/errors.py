@@ -69,7 +69,8 @@ class MissingRequestDataError(MissingColumnError):
 
 
 class UnsupportedError(InvalidError, NotImplementedError):
-    """Parts of a Feast repository have no counterpart in Lineate. `details` has what to do about each of them."""
+    """Something cannot be done on this system, or parts of a Feast repository have no counterpart in Lineate. `details`
+    has what to do about each of those parts."""
 
 
 class NotFoundError(LineateError, LookupError):

@@ -518,7 +518,7 @@ class Store:
 
 def open_store(directory: str | os.PathLike[str], *, project: str | None = None) -> Store:
     """Opens the store in a directory, and makes it if there is none. The program serves it while a process uses it.
-    Other users of the machine cannot connect.
+    Other users of the machine cannot connect. On Windows that cannot be ensured, so it raises `UnsupportedError`.
 
     Several processes on this machine can open the same directory. They use one server, and if it ends with the process
     that started it, another one starts it again.

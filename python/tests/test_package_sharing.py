@@ -107,3 +107,10 @@ def test_a_directory_that_a_command_uses_is_not_waited_for_without_end(directory
             lock.flush()
             with pytest.raises(lineate.UnavailableError, match=f"in use by process 7.*{advice}"):
                 lineate.open(directory)
+
+
+def test_on_windows_open_refuses_and_says_what_to_do(tmp_path, monkeypatch):
+    monkeypatch.setattr("lineate._program._IS_WINDOWS", True)
+    with pytest.raises(lineate.UnsupportedError, match=r"lineate serve --data-dir .*store.*lineate\.connect"):
+        lineate.open(tmp_path / "store")
+    assert not (tmp_path / "store").exists()
