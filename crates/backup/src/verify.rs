@@ -88,6 +88,7 @@ pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progre
             }
             Err(error) => return Err(error.into()),
         };
+        let what = what.map(|what| format!("{}: {what}", directory.blobs().path(&file).display()));
         verified.problems.extend(what.map(|what| Problem { what, backups }));
         verified.files += 1;
         verified.bytes += expected;

@@ -224,6 +224,9 @@ async fn run_in_session(
     let connection = connection::options(&global, &environment)?;
     let timeout = connection::timeout(&global, &environment)?;
     let (project, target) = (project(global.project.clone())?, target(global)?);
+    if let (Command::Backup(arguments), Target::Directory(store)) = (&command, &target) {
+        arguments.warn_if_inside(store, output.format());
+    }
     let session = interrupts.run(open(&command, target, &connection, output.format())).await?;
     let session = session.in_project(project).with_timeout(timeout);
     let outcome = match command {

@@ -301,6 +301,8 @@ fn a_changed_file_is_found_and_never_restored() {
     let found = run(&place, "backup verify backups");
     let report: Value = serde_json::from_str(&found.stdout).expect("JSON");
     assert_eq!((found.code, &report["problems"][0]["backups"]), (Some(1), &json!([first, second])));
+    let path = file.strip_prefix(place.path()).expect("is inside").display().to_string();
+    assert!(text(&report["problems"][0], "problem").contains(&path), "{report}");
     let restore = "restore backups --data-dir new --no-later-erasures";
     assert_eq!(run(&place, restore).error().0, "corrupt");
     assert!(run(&place, "--data-dir new verify").error().0 == "not_found", "there is no store");
@@ -317,4 +319,26 @@ fn a_changed_file_is_found_and_never_restored() {
     let (_, message) = run(&place, "backup prune backups --keep 3").error();
     assert!(message.contains(&first) && message.contains("nothing was removed"), "{message}");
     assert_eq!(run(&place, "backup prune backups --keep 1").json()["removed"], json!([first, second]));
+}
+
+#[test]
+fn a_backup_says_what_it_did_not_read_again() {
+    let place = Place::new();
+    place.prepare();
+    let note = "were already there and were not read again; `lineate backup verify backups` checks them";
+    for is_noted in [false, true] {
+        let made = place.embedded(&["backup", "backups"]).text();
+        assert_eq!(made.contains(note), is_noted, "{made}");
+    }
+}
+
+#[test]
+fn a_backup_inside_of_the_store_gets_a_warning() {
+    let place = Place::new();
+    place.prepare();
+    for (directory, is_inside) in [("store-copy", false), ("store/../beside", false), ("store/copy", true)] {
+        let made = place.embedded(&["backup", directory]);
+        assert_eq!(made.code, Some(0), "{}", made.stderr);
+        assert_eq!(made.stderr.contains("would be lost with the store"), is_inside, "{}", made.stderr);
+    }
 }

@@ -26,7 +26,7 @@ use super::Outcome;
 use crate::{
     error::Error,
     output::{
-        Output, Page, Report, failure, number,
+        Format, Output, Page, Report, failure, number,
         progress::{self, Bar},
         table::{Side, Table},
     },
@@ -96,6 +96,17 @@ impl Arguments {
         self.action.is_some()
     }
 
+    /// Warns if the backup is to be inside of the directory of an embedded store.
+    pub(super) fn warn_if_inside(&self, store: &Path, format: Format) {
+        if let Some(directory) = self.directory.as_deref().filter(|directory| is_inside(directory, store)) {
+            let text = format!(
+                "{} is inside of the store's directory, so it would be lost with the store; back up to another disk",
+                directory.display()
+            );
+            failure::warn(&text, format);
+        }
+    }
+
     /// The effects of the command if it is interrupted.
     pub(super) fn if_interrupted(&self) -> &'static str {
         match self.action {
@@ -107,6 +118,15 @@ impl Arguments {
             }
         }
     }
+}
+
+/// Whether a path, which may not exist yet, is in a directory.
+fn is_inside(path: &Path, directory: &Path) -> bool {
+    let (Ok(path), Ok(directory)) = (std::path::absolute(path), directory.canonicalize()) else {
+        return false;
+    };
+    let existing = path.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
+    existing.is_some_and(|existing| existing.starts_with(directory))
 }
 
 /// Makes a backup.
@@ -285,6 +305,14 @@ impl Report for Made {
         page.facts(missing.iter().take(LISTED).map(|(file, problem)| (file.to_string(), problem)));
         if !missing.is_empty() {
             page.note("`lineate verify` says what needs them");
+        }
+        let reused_bytes = manifest.bytes().saturating_sub(*copied_bytes);
+        if reused_bytes > 0 {
+            page.note(&format!(
+                "{} were already there and were not read again; `lineate backup verify {}` checks them",
+                number::bytes(reused_bytes),
+                self.directory.display()
+            ));
         }
     }
 
