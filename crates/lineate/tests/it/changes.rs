@@ -455,3 +455,18 @@ fn a_file_of_a_removed_view_is_not_found_and_the_hint_says_why() {
     let refused = place.embedded(&["trace", "--file", "rows.csv"]);
     assert!(refused.stderr.contains("its view or training set was removed"), "{}", refused.stderr);
 }
+
+#[test]
+fn a_diff_says_what_changed_in_the_definition_of_a_view() {
+    let place = live();
+    change(&place, "9999d", "90d", &["--yes"]).text();
+    change(&place, "9999d", "5d", &["--yes"]).text();
+    for (left, right, expected) in [
+        ("view:v@v2", "view:v@v3", "~ view:p/v@v2 → view:p/v@v3\n  ttl  90d → 5d\n"),
+        ("view:v@v3", "view:v@v1", "~ view:p/v@v3 → view:p/v@v1\n  ttl  5d → 9999d\n"),
+        ("service:s@v2", "service:s@v3", "~ view:p/v@v2 → view:p/v@v3\n  ttl  90d → 5d\n"),
+    ] {
+        let compared = place.embedded(&["diff", left, right]).text();
+        assert!(compared.contains(expected) && !compared.contains("= view"), "{compared}");
+    }
+}

@@ -1,11 +1,14 @@
 //! Compares two nodes: what each was made from, and how two versions of a name differ.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use lineate_ledger::{
     Commitment, Record,
     document::ArtifactManifest,
-    graph::{At, Differ, Direction, Graph, Node},
+    graph::{At, Diff, Differ, Direction, Graph, Node},
     record::{Input, Kind, Role},
 };
 use lineate_node::{OpenedText, api::Progress};
@@ -61,7 +64,8 @@ pub(super) fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress
         }
         Ok(differ.advance(graph, most)?)
     })?;
-    let diff = differ.finish();
+    let mut diff = differ.finish();
+    pair_views(&mut diff);
     let named = |node: &Node| lineage::message(node, lineage::note(app, node.id));
     // The differences of a run are reported with its model, so do not report them twice.
     let told: BTreeSet<Hash> = diff
@@ -100,6 +104,27 @@ pub(super) fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress
         shared: diff.shared.iter().map(named).collect(),
         checkpoint: Some(checkpoint),
     })
+}
+
+/// Reports two versions of a view as a change. A version descends from the one before it, so the graph reports the older one as shared.
+fn pair_views(diff: &mut Diff) {
+    let Diff { changed, only_a, only_b, shared, .. } = diff;
+    let view =
+        |node: &Node| (node.kind == Some(Kind::View)).then(|| (node.project.clone(), node.name.clone()));
+    // The lists are sorted, newest first, so the newest versions are paired.
+    let mut older: BTreeMap<_, Node> =
+        shared.iter().rev().filter_map(|node| Some((view(node)?, node.clone()))).collect();
+    let mut paired = BTreeSet::new();
+    for (only, is_left) in [(only_a, true), (only_b, false)] {
+        only.retain(|newer| {
+            let Some(old) = view(newer).and_then(|name| older.remove(&name)) else { return true };
+            paired.insert(old.id);
+            changed.push(if is_left { (newer.clone(), old) } else { (old, newer.clone()) });
+            false
+        });
+    }
+    shared.retain(|node| !paired.contains(&node.id));
+    changed.sort_by_key(|(left, _)| Reverse(left.seq));
 }
 
 /// The run that made a model.
@@ -286,7 +311,12 @@ fn view_facts(view: &ViewDefinition) -> Facts {
         (about("created time"), view.known_when().unwrap_or_default()),
         (about("ttl"), view.ttl.map(|ttl| ttl.to_string()).unwrap_or_default()),
         (about("retention"), view.retention.map(|kept| kept.to_string()).unwrap_or_default()),
+        (about("naive times"), if view.naive_times_are_utc { "utc".to_owned() } else { String::new() }),
     ]);
+    // The source of a derived created time is reported as the created time.
+    let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
+    let sources = view.sources.iter().flatten().filter(|(name, _)| Some(*name) != derived);
+    facts.extend(sources.map(|(name, source)| (("source of", name.to_string()), source.clone())));
     let features = view.features.iter();
     facts.extend(
         features.map(|feature| (("feature", feature.name.to_string()), feature.data_type.to_string())),
