@@ -3,7 +3,7 @@
 use std::{error::Error as _, io, time::Duration};
 
 use arrow::error::ArrowError;
-use datafusion::error::DataFusionError;
+use datafusion::{common::SchemaError, error::DataFusionError};
 use lineate_types::{ErrorKind, HasKind};
 
 /// A query cannot be planned or answered.
@@ -77,13 +77,28 @@ impl From<DataFusionError> for Error {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
                 other => (ErrorKind::Invalid, other.to_string()),
             },
-            DataFusionError::SchemaError(cause, _) => (ErrorKind::Invalid, cause.to_string()),
+            DataFusionError::SchemaError(cause, _) => (ErrorKind::Invalid, of_schema(cause)),
             DataFusionError::NotImplemented(what) => (ErrorKind::Invalid, format!("not supported: {what}")),
             DataFusionError::ResourcesExhausted(why) => (ErrorKind::ResourceExhausted, why.clone()),
             other => (ErrorKind::Internal, other.strip_backtrace()),
         };
         Self::Engine { kind, message }
     }
+}
+
+/// Describes an error about columns. An unknown name that needs its double quotes was probably meant as text.
+fn of_schema(cause: &SchemaError) -> String {
+    let SchemaError::FieldNotFound { field, valid_fields } = cause else { return cause.to_string() };
+    let is_plain = field.name.starts_with(|c: char| !c.is_ascii_digit())
+        && field.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
+    let is_column = valid_fields.iter().any(|valid| valid.name.eq_ignore_ascii_case(&field.name));
+    if is_plain || is_column || field.relation.is_some() {
+        return cause.to_string();
+    }
+    format!(
+        "{cause}\nText takes single quotes: '{}'. Double quotes are for names.",
+        field.name.replace('\'', "''")
+    )
 }
 
 /// Describes an error of the files with what does not fit into memory. The query engine opens no others. Only the log says where they are.

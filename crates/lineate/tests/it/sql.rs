@@ -105,3 +105,33 @@ fn a_huge_cross_join_times_out_and_the_server_goes_on_answering() {
     let answered = (0..12).map(|_| ask(&["sql", HISTORY, "--csv"])).find(|run| run.code == Some(0));
     assert_eq!(answered.expect("a query is answered").text(), AS_CSV);
 }
+
+#[test]
+fn a_query_without_rows_gets_the_hint_that_fits() {
+    let place = Place::new();
+    place.prepare();
+    let ask = |statement: &str| place.embedded(&["sql", statement]).text();
+    let expired = "`weather` only shows rows within its time to live of 3h; `weather__history` has all";
+    for statement in ["SELECT * FROM weather", "SELECT count(*) AS n FROM weather;"] {
+        assert!(ask(statement).contains(expired), "{statement}");
+    }
+    let past = ask("SELECT * FROM weather FOR SYSTEM_TIME AS OF '2013-06-01 12:00:00'");
+    assert!(past.contains("`latest_at('weather', TIME)`") && !past.contains("time to live"), "{past}");
+    assert!(!ask("SELECT * FROM weather__history WHERE origin = 'SFO'").contains("time to live"));
+
+    place.write("weather.yaml", &place.read("weather.yaml").replace("    ttl: 3h\n", ""));
+    place.json("apply weather.yaml --yes");
+    assert!(!ask("SELECT * FROM weather WHERE origin = 'SFO'").contains("time to live"));
+    assert!(ask("SELECT * FROM flights.weather@v1").contains("`flights.weather@v1__history`"));
+}
+
+#[test]
+fn text_in_double_quotes_is_explained() {
+    let place = Place::new();
+    place.prepare();
+    for (value, is_text) in [("\"JFK\"", true), ("\"Note\"", false), ("nite", false)] {
+        let statement = format!("SELECT * FROM weather WHERE origin = {value}");
+        let (_, message) = place.embedded(&["sql", &statement, "--format", "json"]).error();
+        assert_eq!(message.contains("Text takes single quotes"), is_text, "{message}");
+    }
+}

@@ -1,5 +1,6 @@
 //! `lineate sql`.
 
+mod hints;
 pub(crate) mod prompt;
 
 use std::{
@@ -37,6 +38,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate sql \"SELECT * FROM weather WHERE origin = 'JFK'\"
   lineate sql \"SELECT * FROM weather FOR SYSTEM_TIME AS OF now() - INTERVAL '1 day'\"
+  lineate sql \"SELECT * FROM latest_at('weather', '2013-06-01')\"    also rows that were loaded later
   lineate sql \"SELECT origin, count(*) FROM weather__history GROUP BY origin\" --csv > rows.csv
   lineate sql --file report.sql --output report.parquet
   lineate sql                                            a prompt for statements
@@ -123,12 +125,13 @@ async fn answer(statement: &str, client: &Client, output: &mut Output) -> Result
         }
         return Ok(output.stream().flush()?);
     }
-    let count = print(rows, output).await?;
+    let Printed { count, is_zero } = print(rows, output).await?;
     let mut page = Page::default();
     page.note(&format!("{} · {}", number::counted(count, "row"), number::duration(started.elapsed())));
-    if count == 0 {
-        page.note("a view only shows rows within its time to live; `VIEW__history` has all of them");
-        page.note("the history also has rows that were corrected or loaded again");
+    if count == 0 || (is_zero && hints::is_count(statement)) {
+        for hint in hints::for_no_rows(statement, client).await {
+            page.note(&hint);
+        }
     }
     output.text(page.as_str())
 }
@@ -166,17 +169,27 @@ fn read(file: Option<&Path>) -> Result<String, Error> {
     Ok(statement)
 }
 
-/// Prints rows as tables. Returns their number.
-async fn print(mut rows: Receiving, output: &mut Output) -> Result<u64, Error> {
+/// What [`print()`] has printed.
+struct Printed {
+    /// The number of rows.
+    count: u64,
+    /// Whether there is one row, and its first value is 0.
+    is_zero: bool,
+}
+
+/// Prints rows as tables.
+async fn print(mut rows: Receiving, output: &mut Output) -> Result<Printed, Error> {
     let schema = rows.schema();
     let is_plan = schema.fields().iter().map(|field| field.name()).eq(["plan_type", "plan"]);
     let (mut count, mut table) = (0, table(&schema));
+    let mut is_zero = false;
     while let Some(batch) = rows.next_batch().await {
         let batch = batch?;
         for row in 0..batch.num_rows() {
             let cells = schema.fields().iter().zip(batch.columns());
             let cells: Vec<String> = cells.map(|(field, column)| cell(field, column, row)).collect();
             count += 1;
+            is_zero = count == 1 && cells.first().is_some_and(|first| first == "0");
             if is_plan {
                 output.text(plan(&cells).as_str())?;
                 continue;
@@ -190,7 +203,7 @@ async fn print(mut rows: Receiving, output: &mut Output) -> Result<u64, Error> {
     if !is_plan && (count == 0 || !table.is_empty()) {
         output.text(&table.render())?;
     }
-    Ok(count)
+    Ok(Printed { count, is_zero })
 }
 
 /// A value as text. Null is a dash, as in the answers of lookups.
