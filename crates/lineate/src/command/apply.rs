@@ -145,6 +145,9 @@ pub(crate) async fn run(
         changes(&mut page, &applied);
     }
     page.line(&summary(&applied));
+    for command in fill_commands(&applied) {
+        page.line(&format!("next: `{command}`"));
+    }
     output.text(page.as_str())?;
     Ok(Outcome::Done)
 }
@@ -299,6 +302,14 @@ fn summary(plan: &Plan) -> String {
         (true, false) => format!("applied: {counts}"),
         (false, false) => format!("plan only: {counts}; run without --plan to apply it"),
     }
+}
+
+/// The commands that the plan recommends for versions that start empty. It has none if the earlier rows cannot be used.
+fn fill_commands(plan: &Plan) -> impl Iterator<Item = &str> {
+    plan.changes.iter().flat_map(|change| &change.consequences).filter_map(|consequence| {
+        let (_, advice) = consequence.split_once(" starts empty: `")?;
+        advice.split_once('`').map(|(command, _)| command)
+    })
 }
 
 fn word(kind: Kind) -> &'static str {

@@ -206,7 +206,8 @@ fn second_thoughts_about_a_type_cost_no_rows() {
     ] {
         assert!(plan.contains(line), "{plan}");
     }
-    change(&place, "int64", "float64", &["--yes"]).text();
+    let applied = change(&place, "int64", "float64", &["--yes"]).text();
+    assert!(applied.ends_with("next: `lineate fill v`\n") && !plan.contains("next:"), "{applied}");
     place.embedded_with(&["push", "v"], &row(2)).text();
     place.embedded_with(&["push", "v@v2"], &row(3)).text();
 
