@@ -170,6 +170,14 @@ async fn repeat_warnings(client: &Client, model: &Model, format: Format) {
         for warning in &dataset.warnings {
             failure::warn(&format!("training set {name}: {warning}"), format);
         }
+        // The notices of `dataset create` are not stored, but the counts of matches are.
+        for found in dataset.matches.iter().filter(|found| found.filled == 0 && dataset.rows > 0) {
+            let text = format!(
+                "training set {name}: no label found a row of view {}, so the features of `{}` are null in all rows",
+                found.view, found.alias
+            );
+            failure::warn(&text, format);
+        }
     }
 }
 

@@ -235,4 +235,5 @@ fn registering_a_model_repeats_the_warnings_of_its_training_set() {
     let run = place.embedded(&["model", "register", "m", "--dataset", "d"]);
     let warning = "training set flights/d@v1: view `weather` has no created time";
     assert!(run.code == Some(0) && run.stderr.contains(warning), "{}", run.stderr);
+    assert!(run.stderr.contains("the features of `weather` are null in all rows"), "{}", run.stderr);
 }
