@@ -66,7 +66,7 @@ impl TextGuess {
         if !is_written_as_number && self.not_a_number.is_none() {
             self.not_a_number = Some(text.chars().take(SHOWN_CHARACTERS).collect());
         }
-        if is_written_as_number || has_comma(text) {
+        if is_written_as_number || has_comma(text) || has_unit(text) {
             self.numbers += 1;
         } else {
             self.others += 1;
@@ -140,6 +140,13 @@ fn has_comma(text: &str) -> bool {
     text.contains(',') && (is_number(&text.replacen(',', ".", 1)) || is_number(&text.replace(',', "")))
 }
 
+/// Whether a text is a number with the sign of a currency or of percent: `$1,200.50` or `5%`.
+fn has_unit(text: &str) -> bool {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let number = unsigned.trim_matches(['$', '€', '£', '¥', '%']);
+    number.len() < unsigned.len() && (is_number(number.trim()) || has_comma(number.trim()))
+}
+
 /// Calls `see` with the header and each row of a CSV file, until it returns false.
 pub(crate) fn each_csv_row(
     file: &ForeignFile,
@@ -187,6 +194,9 @@ mod tests {
             (&["1.5", "2", "N/A"][..], Some("N/A")),
             (&["39,81", "7,5"], Some("39,81")),
             (&["1,234.50", "7.5"], Some("1,234.50")),
+            (&["$1,200.50", "-$3"], Some("$1,200.50")),
+            (&["5%", "7.5 %"], Some("5%")),
+            (&["$", "$$"], None),
             (&["1.5", "2"], None),
             (&["a", "1", "b"], None),
             (&["02134", "10001"], None),

@@ -297,7 +297,7 @@ fn feature_line(column: &InferredColumn, rows: u64) -> Option<String> {
             let comment = match &column.not_a_number {
                 None => nulls,
                 Some(found) => format!(
-                    "  # text because of {}; write numbers like 39.81, and nothing if one is missing",
+                    "  # text because of {}; if these are numbers, convert them first: write 39.81, and nothing if one is missing",
                     plain(&quoted(found))
                 ),
             };
