@@ -157,6 +157,9 @@ impl FromStr for DurationUs {
                         "mo" | "month" | "months" => {
                             error("a duration has no months; write `31d` for one (`m` is minutes)")
                         }
+                        "" if number == text => error(&format!(
+                            "it has no unit; write `{number}d` for days, or use one of w h m s ms us"
+                        )),
                         _ => error("its unit is unknown; expected one of w d h m s ms us"),
                     },
                 )?;
@@ -220,6 +223,9 @@ mod tests {
         assert_eq!("1d12h".parse(), Ok(DurationUs(129_600_000_000)));
         assert_eq!("500us".parse(), Ok(DurationUs(500)));
         assert!("1mo".parse::<DurationUs>().is_err_and(|error| error.to_string().contains("`31d`")));
+        assert!(
+            "30".parse::<DurationUs>().is_err_and(|error| error.to_string().contains("no unit; write `30d`"))
+        );
         assert_eq!("3h".parse::<DurationUs>().map(|d| d.to_string()), Ok("3h".into()));
         assert_eq!("12w6d".parse::<DurationUs>().map(|d| d.to_string()), Ok("90d".into()));
         for text in ["", "3", "h", "1h1d", "1h1h", "-3h", "1y", "99999999999999w"] {

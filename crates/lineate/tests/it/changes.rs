@@ -471,3 +471,12 @@ fn a_diff_says_what_changed_in_the_definition_of_a_view() {
         assert!(compared.contains(expected) && !compared.contains("= view"), "{compared}");
     }
 }
+
+#[test]
+fn a_plan_explains_a_ttl_of_minutes_or_of_zero() {
+    let place = live();
+    for (ttl, expected) in [("1m", "ttl 1m: `m` is minutes"), ("0s", "only at its exact event time")] {
+        let plan = change(&place, "9999d", ttl, &["--plan"]).text();
+        assert!(plan.contains(expected), "{plan}");
+    }
+}

@@ -349,6 +349,7 @@ impl Planner<'_> {
         mut details: Vec<String>,
         breaks: Vec<String>,
     ) {
+        details.extend(view.ttl.and_then(surprising_ttl));
         details.extend(early_expiry(&view));
         self.push_change(kind, "view", view.to_string(), details, breaks);
         self.catalog.insert_view(view.clone());
@@ -542,6 +543,16 @@ fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error>
 
 /// The name of a created time that follows from the event time.
 const KNOWN_AT: &str = "known_at";
+
+/// Explains a TTL that may be meant as months, or as no limit.
+fn surprising_ttl(ttl: DurationUs) -> Option<String> {
+    const MINUTE_US: i64 = 60_000_000;
+    match (ttl.0 / MINUTE_US, ttl.0 % MINUTE_US) {
+        (0, 0) => Some("ttl 0s: a row counts only at its exact event time; without `ttl`, for ever".into()),
+        (1..=24, 0) => Some(format!("ttl {ttl}: `m` is minutes; write `31d` for a month")),
+        _ => None,
+    }
+}
 
 /// Warns if rows expire by the time they are known. It is no error, because mode `event` still finds them.
 fn early_expiry(view: &ViewDefinition) -> Option<String> {
