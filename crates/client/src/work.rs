@@ -55,13 +55,7 @@ where
     Call: Fn() -> Calling,
     Calling: Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
 {
-    let mut failures = retry.begin();
-    loop {
-        match follow(call(), &mut on_progress).await {
-            Ok(output) => return Ok(output),
-            Err(error) => retry.pause_or_fail(&mut failures, error).await?,
-        }
-    }
+    repeat(retry, async || follow(call(), &mut on_progress).await).await
 }
 
 /// Like [`follow_again`], but returns `None` if the server is too old to know the method.
@@ -75,9 +69,14 @@ where
     Call: Fn() -> Calling,
     Calling: Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
 {
+    repeat(retry, async || follow_if_known(call(), &mut on_progress).await).await
+}
+
+/// Makes attempts until one succeeds, or until its error is not worth another one.
+async fn repeat<T>(retry: &Retry, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let mut failures = retry.begin();
     loop {
-        match follow_if_known(call(), &mut on_progress).await {
+        match attempt().await {
             Ok(output) => return Ok(output),
             Err(error) => retry.pause_or_fail(&mut failures, error).await?,
         }
