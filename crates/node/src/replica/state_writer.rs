@@ -237,6 +237,8 @@ fn store(
         return Ok(false);
     }
     state.apply(std::mem::take(unstored), position)?;
+    // Otherwise sled keeps small batches in its buffer, and a killed process would have to replay them all.
+    state.sync()?;
     Ok(true)
 }
 

@@ -313,7 +313,7 @@ impl RowBatches {
 
 /// Returns true if both batches belong to the same version of a view. Batches of one
 /// [`ViewSchema`](crate::schema::ViewSchema) share their schema, so this is usually a pointer comparison.
-fn have_same_columns(a: &RecordBatch, b: &RecordBatch) -> bool {
+pub(super) fn have_same_columns(a: &RecordBatch, b: &RecordBatch) -> bool {
     let (a, b) = (a.schema_ref(), b.schema_ref());
     Arc::ptr_eq(a, b) || a.fields() == b.fields()
 }

@@ -22,6 +22,9 @@ use minicbor::{Decode, Encode, bytes::ByteVec};
 use super::{History, Rows, RunSummary, SealedRun, StreamRun, layout, layout::Numbers};
 use crate::{Error, Result, RunNumber, catalog::Catalog, codec, command::RunKey, scan::scan_kind};
 
+/// The rows of several commands are stored together up to this size, because each long value takes a file.
+const PART_BYTES: usize = 2 * 1024 * 1024;
+
 /// The progress of storing unsealed runs.
 #[derive(Debug, Default)]
 pub(super) struct StoredRuns {
@@ -48,7 +51,8 @@ struct UnstoredRun {
     key: RunKey,
     summary: RunSummary,
     first_part: u32,
-    parts: Vec<RunPart>,
+    /// Each group is stored as one part.
+    parts: Vec<Vec<RunPart>>,
 }
 
 /// Some rows of a run, in commit order.
@@ -86,7 +90,7 @@ impl Rows {
             for (number, run) in history.unsealed() {
                 let key = RunKey { history: *id, run: number };
                 let before = self.stored.runs.get(&key).copied().unwrap_or_default();
-                let parts = run.rows.parts_from(before.rows);
+                let parts = RunPart::group(run.rows.parts_from(before.rows), PART_BYTES);
                 if parts.is_empty() {
                     continue;
                 }
@@ -225,11 +229,14 @@ impl UnstoredRows {
         }
         for UnstoredRun { key, summary, first_part, parts } in self.runs {
             batch.put(layout::run_summary(key), codec::encode(&summary));
-            for (number, part) in (first_part..).zip(parts) {
+            for (number, group) in (first_part..).zip(parts) {
+                let part = RunPart::join(&group)?;
                 let commits = part.commits.iter();
                 let commits = commits.map(|commit| (commit.rows, commit.commit_time, commit.first_ordinal));
-                let stored =
-                    StoredPart { rows: encode_ipc(&part.rows)?.to_vec().into(), commits: commits.collect() };
+                let stored = StoredPart {
+                    rows: Vec::from(encode_ipc(&part.rows)?).into(),
+                    commits: commits.collect(),
+                };
                 batch.put(layout::rows(key, number), codec::encode(&stored));
             }
         }

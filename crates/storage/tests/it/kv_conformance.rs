@@ -120,7 +120,7 @@ fn long_values_and_long_keys_come_back(kv: &dyn OrderedKv) {
             assert!(kv.get("long", key).expect("reads") == Some(value.clone()), "{length}");
         }
         let found = scan(kv, "long", b"");
-        assert_eq!(found.len(), 2, "chunks are not seen");
+        assert_eq!(found.len(), 2, "only the values are seen");
         assert!(found.iter().all(|(_, stored)| *stored == value), "{length}");
     }
     let mut batch = KvBatch::new();

@@ -322,3 +322,68 @@ fn what_is_read_while_an_intact_store_is_verified_is_returned() {
     assert_eq!((report.quarantined, read), (None, Some(40)));
     kv.apply("group", batch(41)).expect("applies");
 }
+
+/// The names of the files of long values, in ascending order.
+fn long_values(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory.join("values")).expect("lists");
+    let mut names: Vec<String> =
+        entries.map(|entry| entry.expect("lists").file_name().to_string_lossy().into_owned()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn file_of_a_replaced_value_is_kept_until_the_next_sync() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let kv = SledKv::open(directory.path(), &small_options()).expect("opens");
+    for (tree, byte) in [("group", 1), ("group", 2), ("other", 3)] {
+        kv.apply(tree, put(b"long", &vec![byte; 60_000])).expect("applies");
+    }
+    assert_eq!(long_values(directory.path()), ["0", "1", "2"]);
+    kv.sync().expect("syncs");
+    assert_eq!(long_values(directory.path()), ["1", "2"]);
+    kv.drop_tree("other").expect("drops");
+    kv.sync().expect("syncs");
+    assert_eq!(long_values(directory.path()), ["1"]);
+    assert_eq!(kv.get("group", b"long").expect("reads"), Some(vec![2; 60_000]));
+}
+
+#[test]
+fn file_of_a_lost_batch_is_deleted_and_its_number_not_used() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let kv = SledKv::open(directory.path(), &small_options()).expect("opens");
+    kv.apply("group", put(b"a", &vec![1; 60_000])).expect("applies");
+    kv.sync().expect("syncs");
+    drop(kv);
+    fs::write(directory.path().join("values/1"), b"half").expect("writes");
+    let (kv, report) = SledKv::open_or_quarantine(directory.path(), &small_options()).expect("opens");
+    assert_eq!(report.quarantined, None, "{:?}", report.reason);
+    kv.apply("group", put(b"b", &vec![2; 60_000])).expect("applies");
+    kv.sync().expect("syncs");
+    assert_eq!(long_values(directory.path()), ["0", "2"]);
+}
+
+#[test]
+fn store_with_a_damaged_long_value_is_quarantined() {
+    type Tamper = fn(&Path);
+    let tampers: [(&str, Tamper); 4] = [
+        ("is missing", |file| fs::remove_file(file).expect("removes")),
+        ("does not match", |file| fs::write(file, vec![1; 59_999]).expect("writes")),
+        ("does not match", |file| fs::write(file, vec![1; 60_001]).expect("writes")),
+        ("does not match", |file| fs::write(file, vec![2; 60_000]).expect("writes")),
+    ];
+    for (found, tamper) in tampers {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("kv");
+        let kv = SledKv::open(&path, &small_options()).expect("opens");
+        kv.apply("group", put(b"a", &vec![1; 60_000])).expect("applies");
+        kv.sync().expect("syncs");
+        tamper(&path.join("values/0"));
+        let verified = kv.verify_files(&directory.path().join("scratch"));
+        assert!(matches!(verified, Err(Error::Corrupt { .. })), "{verified:?}");
+        drop(kv);
+        let (_, report) = SledKv::open_or_quarantine(&path, &small_options()).expect("opens");
+        let reason = report.reason.unwrap_or_default();
+        assert!(reason.contains("values/0") && reason.contains(found), "{reason}");
+    }
+}

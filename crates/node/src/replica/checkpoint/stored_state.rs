@@ -47,6 +47,11 @@ impl StoredState {
         Ok(())
     }
 
+    /// Makes the stored changes durable, and frees the disk space of what they replaced.
+    pub(in crate::replica) fn sync(&self) -> StorageResult<()> {
+        self.kv.sync()
+    }
+
     /// Writes the whole state to a blob, and makes the key-value store durable.
     ///
     /// # Errors

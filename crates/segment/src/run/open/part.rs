@@ -1,9 +1,12 @@
 //! New rows of an open run, for storing it incrementally.
 
-use arrow::array::RecordBatch;
+use arrow::{array::RecordBatch, compute::concat_batches};
 use lineate_types::TimestampUs;
 
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    run::batches::{batch_bytes, have_same_columns},
+};
 
 /// Consecutive rows of an open run, in commit order.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,6 +29,43 @@ pub struct PartCommit {
 }
 
 impl RunPart {
+    /// Groups consecutive parts that have the same columns, and at most `most_bytes` together. A larger part is alone in its group.
+    pub fn group(parts: Vec<Self>, most_bytes: usize) -> Vec<Vec<Self>> {
+        let (mut groups, mut bytes): (Vec<Vec<Self>>, usize) = (Vec::new(), 0);
+        for part in parts {
+            let own_bytes = batch_bytes(&part.rows);
+            let is_alike = |other: &Self| have_same_columns(&other.rows, &part.rows);
+            match groups.last_mut() {
+                Some(group) if bytes + own_bytes <= most_bytes && group.last().is_some_and(is_alike) => {
+                    bytes += own_bytes;
+                    group.push(part);
+                }
+                _ => {
+                    bytes = own_bytes;
+                    groups.push(vec![part]);
+                }
+            }
+        }
+        groups
+    }
+
+    /// Joins the parts of a [group](Self::group).
+    ///
+    /// # Errors
+    /// There are no parts, or they have different columns.
+    pub fn join(group: &[Self]) -> Result<Self> {
+        let first = group.first().ok_or_else(|| Error::Invalid("there are no parts to join".into()))?;
+        let rows = concat_batches(first.rows.schema_ref(), group.iter().map(|part| &part.rows))?;
+        let mut commits: Vec<PartCommit> = Vec::new();
+        for commit in group.iter().flat_map(|part| &part.commits) {
+            match commits.last_mut() {
+                Some(last) if last.commit_time == commit.commit_time => last.rows += commit.rows,
+                _ => commits.push(*commit),
+            }
+        }
+        Ok(Self { rows, commits })
+    }
+
     /// Checks that the commits are in ascending order and cover all rows.
     pub(super) fn check(&self) -> Result<()> {
         let rows: u64 = self.commits.iter().map(|commit| u64::from(commit.rows)).sum();

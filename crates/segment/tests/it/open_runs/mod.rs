@@ -204,6 +204,11 @@ proptest! {
             check(&run, &plain)?;
         }
         check(&restored(&run.parts_from(0), &versions), &plain)?;
+        for most_bytes in [500, usize::MAX] {
+            let groups = RunPart::group(run.parts_from(0), most_bytes);
+            let joined: Vec<_> = groups.iter().map(|group| RunPart::join(group).expect("joins")).collect();
+            check(&restored(&joined, &versions), &plain)?;
+        }
     }
 
     /// There are enough rows per key for all data structures of a run.

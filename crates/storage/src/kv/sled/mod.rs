@@ -4,7 +4,7 @@
 //! it loses pages that it stores outside its log. So:
 //! - A sync calls sled's flush, and then syncs the `db` file and the directory. Opening the store syncs all files,
 //!   because sled never syncs its configuration.
-//! - Pages never get large enough to leave the log (see `SEGMENT_BYTES`). Values above 48 KiB are split into chunks.
+//! - Pages never get large enough to leave the log (see `SEGMENT_BYTES`). Values above 48 KiB are in files of our own.
 //! - Each tree counts its batches. Every sync records the counts next to sled's files. If a tree comes back with fewer
 //!   batches, it is corrupt.
 //! - Each tree has a checksum over all its pairs, which [`SledKv::verify`] compares. sled opens damaged files with
@@ -17,12 +17,13 @@
 //! `docs/formats/kv.md` specifies the bytes. Deliberately absent: sled's transactions, merge operators, subscriptions
 //! and default tree.
 
+mod long_values;
 mod open;
 mod value;
 mod verify_files;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     ops::Bound,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -32,10 +33,11 @@ use std::{
 };
 
 use self::{
+    long_values::LongValues,
     open::{convert, open, sync_opened},
     value::{
-        CHUNK_PREFIX, Chunks, HEAD_PREFIX, Head, STATE_KEY, TreeState, chunk_count, chunk_key, decode_chunk,
-        decode_head, encode, head_key, key_of_chunk,
+        Chunks, FILE_PREFIX, HEAD_PREFIX, Head, SHORT_BYTES, STATE_KEY, TreeState, chunk_key, decode_chunk,
+        decode_head, encode_long, encode_short, file_key, file_of_key, head_key,
     },
 };
 use super::{
@@ -62,8 +64,9 @@ pub struct SledKv {
     trees: Mutex<BTreeMap<String, Tree>>,
     /// The counts of the last sync. Locked during a whole sync or drop, and always before `trees`.
     synced: Mutex<BatchCounts>,
-    /// Write-locked by each batch, and read-locked while the chunks of a value are read, so that they are consistent.
-    chunk_lock: RwLock<()>,
+    long_values: LongValues,
+    /// Write-locked by each batch, and read-locked while a long value is read, so that it is not dropped meanwhile.
+    batch_lock: RwLock<()>,
 }
 
 impl Drop for SledKv {
@@ -96,8 +99,6 @@ struct Scan<'a> {
 #[derive(Debug, Clone)]
 struct Tree {
     tree: ::sled::Tree,
-    /// The number of chunks of each key whose value is split.
-    chunked: BTreeMap<Vec<u8>, u32>,
     /// Written with every batch.
     state: TreeState,
 }
@@ -119,7 +120,8 @@ impl SledKv {
             db_file,
             trees: Mutex::default(),
             synced: Mutex::default(),
-            chunk_lock: RwLock::default(),
+            long_values: LongValues::new(directory),
+            batch_lock: RwLock::default(),
         };
         store.load_trees()?;
         Ok(store)
@@ -211,12 +213,13 @@ impl SledKv {
         values
     }
 
-    /// Verifies a value with all its chunks, if a stored pair is its head. The caller holds off batches.
+    /// Verifies a value, if a stored pair is its head. The caller holds off batches.
     fn verify_value(&self, name: &str, tree: &::sled::Tree, stored_key: &[u8], stored: &[u8]) -> Result<()> {
         let Some((&HEAD_PREFIX, key)) = stored_key.split_first() else { return Ok(()) };
         match decode_head(name, stored_key, stored)? {
             Head::Whole(_) => Ok(()),
             Head::Chunked(chunks) => self.read_chunks(name, tree, key, chunks).map(drop),
+            Head::Long(value) => self.long_values.read(name, value).map(drop),
         }
     }
 
@@ -227,18 +230,22 @@ impl SledKv {
     pub fn size_on_disk(&self) -> Result<u64> {
         self.guard.check_alive()?;
         let size = || self.db.size_on_disk().map_err(|error| convert(self.guard.directory(), error));
-        caught(ENGINE, self.guard.directory(), size)
+        Ok(caught(ENGINE, self.guard.directory(), size)? + self.long_values.size_on_disk()?)
     }
 
     fn load_trees(&self) -> Result<()> {
         let names = self.guarded(|| Ok(self.db.tree_names()))?;
         let mut synced = self.lock_synced();
         let mut trees = self.lock_trees();
+        let mut files = BTreeSet::new();
         for name in names.iter().filter(|name| **name != DEFAULT_TREE) {
             let text = std::str::from_utf8(name)
                 .map_err(|_| self.guard.corrupt("the name of a tree is not valid UTF-8".to_owned()))?;
-            trees.insert(text.to_owned(), self.load_tree(text)?);
+            let known = self.load_tree(text)?;
+            files.extend(self.files_of(text, &known.tree)?);
+            trees.insert(text.to_owned(), known);
         }
+        self.long_values.load(&files)?;
         *synced = synced_batches::read(&OsDisk, self.guard.directory())?;
         for (name, expected) in synced.iter() {
             let found = trees.get(name).map_or(0, |tree| tree.state.batches);
@@ -257,14 +264,16 @@ impl SledKv {
             Some(stored) => TreeState::decode(name, stored)?,
             None => TreeState::default(),
         };
-        let mut chunked: BTreeMap<Vec<u8>, u32> = BTreeMap::new();
-        let mut chunks = tree.scan_prefix([CHUNK_PREFIX]).keys();
-        while let Some(stored_key) = self.guarded(|| chunks.next().transpose())? {
-            let key =
-                key_of_chunk(&stored_key).ok_or_else(|| corrupt(name, "the key of a chunk is invalid"))?;
-            *chunked.entry(key.to_vec()).or_default() += 1;
-        }
-        Ok(Tree { tree, chunked, state })
+        Ok(Tree { tree, state })
+    }
+
+    /// The files of the long values of a tree.
+    fn files_of(&self, name: &str, tree: &::sled::Tree) -> Result<Vec<u64>> {
+        let keys: Vec<_> = self.guarded(|| tree.scan_prefix([FILE_PREFIX]).keys().collect())?;
+        let file = |key: &::sled::IVec| {
+            file_of_key(key).ok_or_else(|| corrupt(name, "the key of a file is invalid"))
+        };
+        keys.iter().map(file).collect()
     }
 
     /// Returns the next stored key and value of a scan.
@@ -295,14 +304,15 @@ impl SledKv {
         self.lock_trees().get(name).map(|known| known.tree.clone())
     }
 
-    /// Reads the value of a key. Holds off batches while it reads chunks.
+    /// Reads the value of a key. Holds off batches meanwhile.
     fn read(&self, name: &str, tree: &::sled::Tree, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let _gate = self.chunk_lock.read().unwrap_or_else(PoisonError::into_inner);
+        let _gate = self.batch_lock.read().unwrap_or_else(PoisonError::into_inner);
         let stored_key = head_key(key);
         let Some(stored) = self.guarded(|| tree.get(&stored_key))? else { return Ok(None) };
         match decode_head(name, &stored_key, &stored)? {
             Head::Whole(value) => Ok(Some(value.to_vec())),
             Head::Chunked(chunks) => self.read_chunks(name, tree, key, chunks).map(Some),
+            Head::Long(value) => self.long_values.read(name, value).map(Some),
         }
     }
 
@@ -365,10 +375,7 @@ impl OrderedKv for SledKv {
         let mut trees = self.lock_trees();
         if !trees.contains_key(tree) {
             let opened = self.guarded(|| self.db.open_tree(tree))?;
-            trees.insert(
-                tree.to_owned(),
-                Tree { tree: opened, chunked: BTreeMap::new(), state: TreeState::default() },
-            );
+            trees.insert(tree.to_owned(), Tree { tree: opened, state: TreeState::default() });
         }
         let known = trees
             .get_mut(tree)
@@ -381,22 +388,19 @@ impl OrderedKv for SledKv {
                 KvOp::Delete { key } => last.insert(key, None),
             };
         }
-        let mut changes = Changes { state: known.state, batch: ::sled::Batch::default() };
-        changes.state.batches += 1;
-        self.guarded(|| last.iter().try_for_each(|(key, value)| changes.add(known, key, value.as_deref())))?;
-        let Changes { state, mut batch } = changes;
+        let mut changes = Changes::new(self, tree, known);
+        for (key, value) in &last {
+            changes.set(key, value.as_deref())?;
+        }
+        let Changes { state, mut batch, new_files, dropped_files, .. } = changes;
+        self.guard.run(|| self.long_values.sync(&new_files))?;
         batch.insert(&[STATE_KEY], state.encode());
         {
-            let _gate = self.chunk_lock.write().unwrap_or_else(PoisonError::into_inner);
+            let _gate = self.batch_lock.write().unwrap_or_else(PoisonError::into_inner);
             self.guarded(|| known.tree.apply_batch(batch))?;
         }
         known.state = state;
-        for (key, value) in last {
-            match value.map(|value| chunk_count(&value)) {
-                Some(count) if count > 0 => known.chunked.insert(key, count),
-                _ => known.chunked.remove(&key),
-            };
-        }
+        self.long_values.discard(dropped_files);
         Ok(())
     }
 
@@ -416,8 +420,8 @@ impl OrderedKv for SledKv {
             let Some((&HEAD_PREFIX, key)) = stored_key.split_first() else { continue };
             match decode_head(tree, &stored_key, &stored)? {
                 Head::Whole(value) => visit(key, value)?,
-                // The chunks may be newer than this head. Read both again under the lock.
-                Head::Chunked(_) => {
+                // A batch may have replaced the value since. Read the head again under the lock.
+                Head::Chunked(_) | Head::Long(_) => {
                     if let Some(value) = self.read(tree, &found, key)? {
                         visit(key, &value)?;
                     }
@@ -439,7 +443,7 @@ impl OrderedKv for SledKv {
             let Some((&HEAD_PREFIX, key)) = stored_key.split_first() else { continue };
             let value = match decode_head(tree, &stored_key, &stored)? {
                 Head::Whole(value) => Some(value.to_vec()),
-                Head::Chunked(_) => self.read(tree, &found, key)?,
+                Head::Chunked(_) | Head::Long(_) => self.read(tree, &found, key)?,
             };
             let Some(value) = value else { continue };
             if !add_pair(&mut piece, &mut room, key, value) {
@@ -454,6 +458,8 @@ impl OrderedKv for SledKv {
         let mut synced = self.lock_synced();
         let counts: BatchCounts =
             self.lock_trees().iter().map(|(name, tree)| (name.clone(), tree.state.batches)).collect();
+        // Before the flush, so that it includes the batches that dropped these files.
+        let garbage = self.long_values.take_garbage();
         self.guarded(|| self.db.flush())?;
         self.sync_files().map_err(|error| self.guard.poisoned(error))?;
         if *synced != counts {
@@ -461,6 +467,7 @@ impl OrderedKv for SledKv {
                 .map_err(|error| self.guard.poisoned(error))?;
             *synced = counts;
         }
+        self.long_values.delete(garbage);
         Ok(())
     }
 
@@ -474,51 +481,126 @@ impl OrderedKv for SledKv {
         check_tree(tree)?;
         let mut synced = self.lock_synced();
         let mut trees = self.lock_trees();
-        if trees.remove(tree).is_none() {
-            return Ok(());
-        }
+        let Some(dropped) = trees.remove(tree) else { return Ok(()) };
+        let files = self.files_of(tree, &dropped.tree)?;
         if synced.remove(tree).is_some() {
             // Record the drop first. Otherwise, a crash in between would look like lost data.
             synced_batches::write(&OsDisk, self.guard.directory(), &synced)
                 .map_err(|error| self.guard.poisoned(error))?;
         }
-        self.guarded(|| self.db.drop_tree(tree)).map(|_| ())
+        let _gate = self.batch_lock.write().unwrap_or_else(PoisonError::into_inner);
+        self.guarded(|| self.db.drop_tree(tree))?;
+        self.long_values.discard(files);
+        Ok(())
     }
 }
 
-/// The pairs that a batch changes, and the state of the tree after it.
-struct Changes {
+/// The pairs and files that a batch changes, and the state of the tree after it.
+struct Changes<'a> {
+    store: &'a SledKv,
+    name: &'a str,
+    tree: &'a ::sled::Tree,
     state: TreeState,
     batch: ::sled::Batch,
+    new_files: Vec<u64>,
+    dropped_files: Vec<u64>,
 }
 
-impl Changes {
-    /// Adds the changes to the head and the chunks of one key.
-    fn add(&mut self, tree: &Tree, key: &[u8], value: Option<&[u8]>) -> ::sled::Result<()> {
-        let old_chunks = tree.chunked.get(key).copied().unwrap_or(0);
-        for chunk in value.map_or(0, chunk_count)..old_chunks {
-            self.remove(tree, chunk_key(key, chunk))?;
+impl<'a> Changes<'a> {
+    fn new(store: &'a SledKv, name: &'a str, known: &'a Tree) -> Self {
+        let state = TreeState { batches: known.state.batches + 1, ..known.state };
+        let (new_files, dropped_files) = (Vec::new(), Vec::new());
+        Self {
+            store,
+            name,
+            tree: &known.tree,
+            state,
+            batch: ::sled::Batch::default(),
+            new_files,
+            dropped_files,
         }
-        let Some(value) = value else { return self.remove(tree, head_key(key)) };
-        for (stored_key, stored) in encode(key, value) {
-            self.forget(tree, &stored_key)?;
-            self.state.add(&stored_key, &stored);
-            self.batch.insert(stored_key, stored);
+    }
+
+    /// Replaces or deletes the value of a key. Must be called only once for each key.
+    fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        self.remove_value(key)?;
+        match value {
+            None => {}
+            Some(value) if value.len() <= SHORT_BYTES => self.insert(encode_short(key, value)),
+            Some(value) => {
+                let long = self.store.guard.run(|| self.store.long_values.write(value))?;
+                self.new_files.push(long.file);
+                encode_long(key, long).into_iter().for_each(|pair| self.insert(pair));
+            }
         }
         Ok(())
     }
 
-    fn remove(&mut self, tree: &Tree, stored_key: Vec<u8>) -> ::sled::Result<()> {
-        self.forget(tree, &stored_key)?;
-        self.batch.remove(stored_key);
-        Ok(())
+    fn remove_value(&mut self, key: &[u8]) -> Result<()> {
+        let stored_key = head_key(key);
+        let Some(stored) = self.remove(&stored_key)? else { return Ok(()) };
+        match self.store.guard.run(|| decode_head(self.name, &stored_key, &stored))? {
+            Head::Whole(_) => Ok(()),
+            Head::Chunked(chunks) => {
+                (0..chunks.count).try_for_each(|chunk| self.remove(&chunk_key(key, chunk)).map(drop))
+            }
+            Head::Long(value) => {
+                self.dropped_files.push(value.file);
+                self.remove(&file_key(value.file)).map(drop)
+            }
+        }
     }
 
-    /// Removes the current value of a stored key from the state.
-    fn forget(&mut self, tree: &Tree, stored_key: &[u8]) -> ::sled::Result<()> {
-        if let Some(old) = tree.tree.get(stored_key)? {
-            self.state.remove(stored_key, &old);
+    fn insert(&mut self, (stored_key, stored): Pair) {
+        self.state.add(&stored_key, &stored);
+        self.batch.insert(stored_key, stored);
+    }
+
+    /// Removes a stored pair, and returns its value.
+    fn remove(&mut self, stored_key: &[u8]) -> Result<Option<::sled::IVec>> {
+        let stored = self.store.guarded(|| self.tree.get(stored_key))?;
+        if let Some(stored) = &stored {
+            self.state.remove(stored_key, stored);
+            self.batch.remove(stored_key);
         }
-        Ok(())
+        Ok(stored)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::envelope::seal, *};
+
+    /// Writes the test vector of `docs/formats/kv.md`, as earlier releases did.
+    fn write_chunks(kv: &SledKv, value: &[u8]) {
+        kv.apply("t", KvBatch::new()).expect("applies");
+        let mut trees = kv.lock_trees();
+        let known = trees.get_mut("t").expect("was created");
+        let mut changes = Changes::new(kv, "t", known);
+        let head = *b"\x01\x01\x8b\x6c\x71\x87\x01\x80\x01\0\0\0\0\0\x03\0\0\0\xcb\x02\x37\x50";
+        changes.insert((head_key(b"key"), head.to_vec()));
+        for (number, chunk) in (0..).zip(value.chunks(SHORT_BYTES)) {
+            let stored_key = [&b"\x02\0\x03key\0\0\0"[..], &[number]].concat();
+            changes.insert((stored_key.clone(), seal(&stored_key, 2, chunk)));
+        }
+        let Changes { state, batch, .. } = changes;
+        known.tree.apply_batch(batch).expect("applies");
+        known.state = state;
+    }
+
+    #[test]
+    fn chunks_of_an_earlier_release_are_read_and_replaced() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let kv = SledKv::open(directory.path(), &SledOptions::default()).expect("opens");
+        let value = vec![7; 98_305];
+        write_chunks(&kv, &value);
+        kv.verify().expect("is whole");
+        assert!(kv.get("t", b"key").expect("reads") == Some(value));
+
+        let mut batch = KvBatch::new();
+        batch.put(*b"key", *b"short");
+        kv.apply("t", batch).expect("applies");
+        kv.verify().expect("is whole");
+        assert_eq!(kv.lock_trees()["t"].state.pairs, 1, "the chunks are gone");
     }
 }

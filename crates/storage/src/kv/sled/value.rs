@@ -1,24 +1,32 @@
 //! How keys and values are encoded in sled. `docs/formats/kv.md` specifies the bytes.
 //!
-//! A long value is stored as a head and chunks, each with its own key.
+//! A long value is in a file, which its head names. Earlier releases split it into chunks with keys of their own; these are still read.
+
+use lineate_types::limits;
 
 use crate::{
     Result,
-    kv::envelope::{ENVELOPE, WHOLE, corrupt, seal, unseal},
+    kv::{
+        Pair,
+        envelope::{ENVELOPE, WHOLE, corrupt, seal, unseal},
+    },
 };
 
-/// The maximum size of a stored payload. Longer values are split into chunks.
-const CHUNK_BYTES: usize = 48 * 1024;
+/// The maximum size of a value in sled. Longer ones are in files.
+pub(super) const SHORT_BYTES: usize = 48 * 1024;
 /// The key of a head is this byte, followed by the key of the value.
 pub(super) const HEAD_PREFIX: u8 = 1;
 /// The key of a chunk is this byte, the length of the value's key, the value's key and the chunk number.
-pub(super) const CHUNK_PREFIX: u8 = 2;
+const CHUNK_PREFIX: u8 = 2;
+/// Each file of a long value is listed under this byte and its number, so that the files are known without reading all heads.
+pub(super) const FILE_PREFIX: u8 = 3;
 
 /// The key of the tree's own state is this single byte.
 pub(super) const STATE_KEY: u8 = 0;
 
 const CHUNKED: u8 = 1;
 const CHUNK: u8 = 2;
+const LONG: u8 = 3;
 
 /// A verified head.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,6 +35,17 @@ pub(super) enum Head<'a> {
     Whole(&'a [u8]),
     /// The value is split into chunks.
     Chunked(Chunks),
+    /// The value is in a file.
+    Long(LongValue),
+}
+
+/// The description of a file in a head.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LongValue {
+    pub(super) file: u64,
+    pub(super) bytes: u64,
+    /// The CRC-32C of the file.
+    pub(super) checksum: u32,
 }
 
 /// The description of the chunks in a head.
@@ -49,42 +68,31 @@ pub(super) fn chunk_key(key: &[u8], chunk: u32) -> Vec<u8> {
     [&[CHUNK_PREFIX], &length.to_be_bytes()[..], key, &chunk.to_be_bytes()].concat()
 }
 
-/// The number of chunks of a value, or 0 if it is stored as a whole.
-pub(super) fn chunk_count(value: &[u8]) -> u32 {
-    if value.len() <= CHUNK_BYTES {
-        return 0;
-    }
-    u32::try_from(value.len().div_ceil(CHUNK_BYTES))
-        .expect("invariant: a stored value is at most `KV_VALUE_BYTES` long")
+/// The stored key under which a file is listed.
+pub(super) fn file_key(file: u64) -> Vec<u8> {
+    [&[FILE_PREFIX][..], &file.to_be_bytes()].concat()
 }
 
-/// Returns the key of the value that a chunk belongs to.
-pub(super) fn key_of_chunk(stored_key: &[u8]) -> Option<&[u8]> {
-    let (length, rest) = stored_key.strip_prefix(&[CHUNK_PREFIX])?.split_first_chunk()?;
-    let key = rest.get(..usize::from(u16::from_be_bytes(*length)))?;
-    (rest.len() == key.len() + 4).then_some(key)
+/// The inverse of [`file_key`].
+pub(super) fn file_of_key(stored_key: &[u8]) -> Option<u64> {
+    stored_key.strip_prefix(&[FILE_PREFIX])?.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// Encodes a value as stored pairs: its head, then its chunks.
-pub(super) fn encode(key: &[u8], value: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let stored_key = head_key(key);
-    if value.len() <= CHUNK_BYTES {
-        let sealed = seal(&stored_key, WHOLE, value);
-        return vec![(stored_key, sealed)];
-    }
-    let chunks: Vec<_> = (0_u32..)
-        .zip(value.chunks(CHUNK_BYTES))
-        .map(|(number, chunk)| {
-            let chunk_key = chunk_key(key, number);
-            let sealed = seal(&chunk_key, CHUNK, chunk);
-            (chunk_key, sealed)
-        })
-        .collect();
-    let mut head = (value.len() as u64).to_le_bytes().to_vec();
-    head.extend_from_slice(&chunk_count(value).to_le_bytes());
-    head.extend_from_slice(&crc32c::crc32c(value).to_le_bytes());
-    let sealed = seal(&stored_key, CHUNKED, &head);
-    [vec![(stored_key, sealed)], chunks].concat()
+/// Encodes a value of at most [`SHORT_BYTES`] as a stored pair.
+pub(super) fn encode_short(key: &[u8], value: &[u8]) -> Pair {
+    sealed(head_key(key), WHOLE, value)
+}
+
+/// Encodes a value that is in a file as stored pairs: its head, and the one that lists the file.
+pub(super) fn encode_long(key: &[u8], value: LongValue) -> [Pair; 2] {
+    let fields: [&[u8]; 3] =
+        [&value.file.to_le_bytes(), &value.bytes.to_le_bytes(), &value.checksum.to_le_bytes()];
+    [sealed(head_key(key), LONG, &fields.concat()), sealed(file_key(value.file), WHOLE, &[])]
+}
+
+fn sealed(stored_key: Vec<u8>, flag: u8, payload: &[u8]) -> Pair {
+    let stored = seal(&stored_key, flag, payload);
+    (stored_key, stored)
 }
 
 /// Verifies and decodes a head.
@@ -95,6 +103,7 @@ pub(super) fn decode_head<'a>(tree: &str, stored_key: &[u8], stored: &'a [u8]) -
         CHUNKED => {
             decode_chunks(payload).map(Head::Chunked).ok_or_else(|| corrupt(tree, "its head is invalid"))
         }
+        LONG => decode_long(payload).map(Head::Long).ok_or_else(|| corrupt(tree, "its head is invalid")),
         _ => Err(corrupt(tree, "there is a chunk instead of a head")),
     }
 }
@@ -112,7 +121,7 @@ pub(super) fn decode_chunk<'a>(tree: &str, stored_key: &[u8], stored: &'a [u8]) 
 pub(super) struct TreeState {
     /// The number of applied batches.
     pub(super) batches: u64,
-    /// The number of stored heads and chunks.
+    /// The number of stored pairs, except this one.
     pub(super) pairs: u64,
     /// The wrapping sum of [`fingerprint`] over the stored pairs.
     pub(super) sum: u128,
@@ -160,6 +169,17 @@ fn fingerprint(stored_key: &[u8], stored: &[u8]) -> u128 {
     u128::from_le_bytes(*half)
 }
 
+fn decode_long(payload: &[u8]) -> Option<LongValue> {
+    let (file, rest) = payload.split_first_chunk()?;
+    let (bytes, checksum) = rest.split_first_chunk()?;
+    let value = LongValue {
+        file: u64::from_le_bytes(*file),
+        bytes: u64::from_le_bytes(*bytes),
+        checksum: u32::from_le_bytes(checksum.try_into().ok()?),
+    };
+    (value.bytes <= limits::KV_VALUE_BYTES as u64).then_some(value)
+}
+
 fn decode_chunks(payload: &[u8]) -> Option<Chunks> {
     let (bytes, rest) = payload.split_first_chunk()?;
     let (count, rest) = rest.split_first_chunk()?;
@@ -181,49 +201,37 @@ mod tests {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    #[test]
-    fn short_value_has_stable_bytes() {
-        let pairs = encode(b"key", b"value");
-        let text: Vec<_> = pairs.iter().map(|(key, value)| format!("{} {}", hex(key), hex(value))).collect();
-        expect!["016b6579 01000325de6776616c7565"].assert_eq(&text.join("\n"));
+    fn text((key, value): &Pair) -> String {
+        format!("{} {}", hex(key), hex(value))
     }
 
     #[test]
-    fn long_value_is_a_head_and_chunks_of_48_kib() {
-        let value = vec![7; 2 * CHUNK_BYTES + 1];
-        let pairs = encode(b"key", &value);
-        let text: Vec<_> = pairs
-            .iter()
-            .map(|(key, value)| {
-                format!("{} {} ({} bytes)", hex(key), hex(&value[..22.min(value.len())]), value.len())
-            })
-            .collect();
-        expect![[r#"
-            016b6579 01018b6c7187018001000000000003000000cb023750 (22 bytes)
-            0200036b657900000000 0102617591bd07070707070707070707070707070707 (49158 bytes)
-            0200036b657900000001 0102c7a4a23807070707070707070707070707070707 (49158 bytes)
-            0200036b657900000002 01026514369807 (7 bytes)"#]]
-        .assert_eq(&text.join("\n"));
+    fn short_value_has_stable_bytes() {
+        expect!["016b6579 01000325de6776616c7565"].assert_eq(&text(&encode_short(b"key", b"value")));
+    }
+
+    #[test]
+    fn long_value_round_trips_with_stable_bytes() {
+        let value = LongValue { file: 5, bytes: 98_305, checksum: crc32c::crc32c(&vec![7; 98_305]) };
+        let [head, file] = encode_long(b"key", value);
+        expect!["016b6579 010339b0ec5205000000000000000180010000000000cb023750"].assert_eq(&text(&head));
+        expect!["030000000000000005 010098bc71ab"].assert_eq(&text(&file));
+        assert_eq!(decode_head("t", &head.0, &head.1).expect("verifies"), Head::Long(value));
+        assert_eq!((file_of_key(&file.0), file_of_key(&head.0)), (Some(5), None));
     }
 
     #[test]
     fn tree_state_round_trips_with_stable_bytes() {
         let mut state = TreeState { batches: 3, ..TreeState::default() };
         for (key, value) in [(&b"a"[..], &b"1"[..]), (b"b", b"2")] {
-            let (stored_key, stored) = encode(key, value).remove(0);
+            let (stored_key, stored) = encode_short(key, value);
             state.add(&stored_key, &stored);
         }
         assert_eq!(TreeState::decode("t", &state.encode()).expect("verifies"), state);
         expect!["0100d8a63b050300000000000000020000000000000077fbb21426c9a2e68ad747021f8f3acf"]
             .assert_eq(&hex(&state.encode()));
-        let (stored_key, stored) = encode(b"b", b"2").remove(0);
+        let (stored_key, stored) = encode_short(b"b", b"2");
         state.remove(&stored_key, &stored);
         assert_eq!(state.pairs, 1);
-    }
-
-    #[test]
-    fn chunk_keys_contain_the_key_of_the_value() {
-        assert_eq!(key_of_chunk(&chunk_key(b"key", 9)), Some(&b"key"[..]));
-        assert_eq!(key_of_chunk(&head_key(b"key")), None);
     }
 }
