@@ -119,6 +119,13 @@ impl HotRows {
         self.entries_tagged(hashes);
     }
 
+    /// Brings what [`Self::drop_replaced`] would read into the cache of the processor. It was last used a while ago.
+    pub(super) fn prefetch_replaced(&self, most: usize, now: TimestampUs) {
+        let due = self.replaced.iter().take(most).take_while(|(seen_by_all, _)| *seen_by_all <= now);
+        let entries: Vec<&Entry> = due.filter_map(|(_, hash)| self.entry_tagged(*hash)).collect();
+        std::hint::black_box(entries.iter().fold(0, |sum, entry| sum ^ entry.rows.touch_times()));
+    }
+
     /// Whether rows of a key are kept.
     pub(super) fn takes(&self, key: &[u8], bucket: Bucket, hash: u64) -> bool {
         let takes_new = self.coverage.takes_new_keys() && self.coverage.ranges().contains(bucket.range());

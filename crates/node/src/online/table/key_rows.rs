@@ -6,6 +6,7 @@
 
 use lineate_segment::Rank;
 use lineate_types::{DurationUs, TimestampUs, limits};
+use smallvec::SmallVec;
 
 use crate::online::row::PackedRow;
 
@@ -21,8 +22,8 @@ pub(in crate::online) struct KeyRows {
 
 #[derive(Debug)]
 struct Others {
-    /// The rows before the last one, in ascending order.
-    rows: Vec<PackedRow>,
+    /// The rows before the last one, in ascending order. Usually this is the one that the last write replaced.
+    rows: SmallVec<[PackedRow; 1]>,
     /// From this time on the winner is unknown, because there were too many rows.
     until: TimestampUs,
 }
@@ -81,6 +82,11 @@ impl KeyRows {
         self.last.touch()
     }
 
+    /// Reads the times of the last and the first row, to prefetch what [`Self::trim`] needs.
+    pub(super) fn touch_times(&self) -> i64 {
+        self.last.visible_at().0 ^ self.first().visible_at().0
+    }
+
     /// The winner at a time.
     pub(in crate::online) fn at(&self, at: TimestampUs) -> Winner<'_> {
         let before_first = if self.is_whole { Winner::Nothing } else { Winner::Unknown };
@@ -131,6 +137,13 @@ impl KeyRows {
             self.last = row;
             self.is_whole = false;
             return;
+        }
+        if self.last.visible_at() <= visible_at && self.len() < limits::CACHED_ROWS_PER_KEY {
+            let replaced = std::mem::replace(&mut self.last, row);
+            if replaced.visible_at() < visible_at {
+                self.others_mut().rows.push(replaced);
+            }
+            return self.trim(now);
         }
         let (mut rows, mut until) = self.take_all();
         let start = rows.partition_point(|other| other.visible_at() < visible_at);
@@ -202,8 +215,7 @@ impl KeyRows {
     /// Makes the winner unknown from a time on.
     pub(in crate::online) fn end_at(&mut self, until: TimestampUs) {
         if until < self.until() {
-            let others = self.others.get_or_insert_with(|| Box::new(Others { rows: vec![], until }));
-            others.until = until;
+            self.others_mut().until = until;
         }
     }
 
@@ -227,7 +239,8 @@ impl KeyRows {
     pub(in crate::online) fn bytes(&self) -> usize {
         let others = self.others.as_ref().map_or(0, |others| {
             let rows = others.rows.iter().map(PackedRow::bytes).sum::<usize>();
-            size_of::<Others>() + others.rows.capacity() * size_of::<PackedRow>() + rows
+            let slots = if others.rows.spilled() { others.rows.capacity() } else { 0 };
+            size_of::<Others>() + slots * size_of::<PackedRow>() + rows
         });
         self.last.bytes() + others
     }
@@ -237,14 +250,22 @@ impl KeyRows {
         self.others.as_ref().map_or(FOREVER, |others| others.until)
     }
 
+    fn len(&self) -> usize {
+        1 + self.others.as_ref().map_or(0, |others| others.rows.len())
+    }
+
+    fn others_mut(&mut self) -> &mut Others {
+        self.others.get_or_insert_with(|| Box::new(Others { rows: SmallVec::new(), until: FOREVER }))
+    }
+
     fn first(&self) -> &PackedRow {
         self.others.as_ref().and_then(|others| others.rows.first()).unwrap_or(&self.last)
     }
 
     /// Takes all rows in ascending order, and the time from which the winner is unknown. [`Self::set_all`] must follow.
     fn take_all(&mut self) -> (Vec<PackedRow>, TimestampUs) {
-        let Others { mut rows, until } =
-            self.others.take().map_or(Others { rows: Vec::new(), until: FOREVER }, |others| *others);
+        let until = self.until();
+        let mut rows = self.others.take().map_or_else(Vec::new, |others| others.rows.into_vec());
         rows.push(std::mem::take(&mut self.last));
         (rows, until)
     }
@@ -253,7 +274,7 @@ impl KeyRows {
     fn set_all(&mut self, mut rows: Vec<PackedRow>, until: TimestampUs) {
         self.last = rows.pop().expect("invariant: a key has at least one row");
         let has_others = !rows.is_empty() || until < FOREVER;
-        self.others = has_others.then(|| Box::new(Others { rows, until }));
+        self.others = has_others.then(|| Box::new(Others { rows: rows.into(), until }));
     }
 }
 

@@ -356,17 +356,19 @@ impl HotHistory {
         let mut rows = rows.peekable();
         while rows.peek().is_some() {
             let some: Vec<HashedRow> = rows.by_ref().take(ROWS_AT_ONCE).collect();
-            let added = some.len();
-            if added > 1 {
+            // More than are replaced, so that they never accumulate.
+            let to_drop = 2 * some.len();
+            if some.len() > 1 {
                 // Most of the time of an offer is waiting for memory. Lookups can go on meanwhile.
-                self.read().prefetch(some.iter().map(|(_, hash)| *hash));
+                let table = self.read();
+                table.prefetch(some.iter().map(|(_, hash)| *hash));
+                table.prefetch_replaced(to_drop, now);
             }
             let mut table = self.write();
             for (row, hash) in some {
                 table.offer(row, hash, now);
             }
-            // More than are replaced, so that they never accumulate.
-            table.drop_replaced(2 * added, now);
+            table.drop_replaced(to_drop, now);
         }
     }
 }
