@@ -22,10 +22,13 @@ impl Client {
         loop {
             let status = self.status().await?;
             let index = *index.get_or_insert(newest_index(&status));
-            let Some(member) = status.members.into_iter().find(|member| member.node == u32::from(node))
-            else {
-                return Ok(());
-            };
+            let listed = status.members.into_iter().find(|member| member.node == u32::from(node));
+            // The node that answers may not know of the new one yet.
+            let member = listed.unwrap_or_else(|| Member {
+                node: node.into(),
+                problem: Some("the cluster does not list it".to_owned()),
+                ..Member::default()
+            });
             match &member.problem {
                 None if member.copied_index >= index && !member.gains_vote => return Ok(()),
                 None => reached = Instant::now(),
