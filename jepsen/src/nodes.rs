@@ -7,7 +7,7 @@ use std::{
 };
 
 use lineate_client::Client;
-use lineate_harness::{Cluster, Signal};
+use lineate_harness::{Cluster, Page, Signal};
 
 use crate::{Error, Result, request::ask};
 
@@ -41,6 +41,24 @@ pub(crate) async fn wait_until_ready(cluster: &mut Cluster, node: usize) -> Resu
         };
         if since.elapsed() > PATIENCE {
             return Err(Error::violation(format!("node {node} is not ready after {PATIENCE:?}: {why}")));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Waits until a node has finished or undone all long requests. One that was nearly done takes effect even after its client has left.
+pub(crate) async fn wait_until_idle(cluster: &mut Cluster, node: usize) -> Result<()> {
+    let since = Instant::now();
+    loop {
+        let server = cluster.server(node).ok_or_else(|| Error::Harness(format!("node {node} is down")))?;
+        let is_idle = |page: Page| page.body.lines().any(|line| line == "lineate_long_requests 0");
+        if server.get("/metrics").is_ok_and(is_idle) {
+            return Ok(());
+        }
+        if since.elapsed() > PATIENCE {
+            return Err(Error::violation(format!(
+                "node {node} still works for clients that left {PATIENCE:?} ago"
+            )));
         }
         tokio::time::sleep(PAUSE).await;
     }

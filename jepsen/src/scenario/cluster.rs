@@ -253,8 +253,10 @@ impl Run {
     /// Checks the cluster through its leader.
     async fn check(&mut self, depth: Depth) -> Result<()> {
         let since = Instant::now();
-        let (client, _) = self.leader().await?;
+        let (client, leader) = self.leader().await?;
         self.summary.longest_wait_for_leader = self.summary.longest_wait_for_leader.max(since.elapsed());
+        // The check decides for good what became of requests without an answer.
+        nodes::wait_until_idle(&mut self.cluster, leader).await?;
         let found = check::check(&client, &self.history, &mut self.random, depth).await?;
         let findings = &mut self.summary.findings;
         findings.unknown_done += found.unknown_done;

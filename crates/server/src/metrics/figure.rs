@@ -50,6 +50,7 @@ pub(super) const FIGURES: &[Figure] = figures![
     Count "new_segment_bytes" "Bytes written as segments with new rows" |reading| reading.status.new_segment_bytes;
     Count "rewritten_segment_bytes" "Bytes written as segments that replaced others" |reading| reading.status.rewritten_segment_bytes;
     Number "ledger_entries" "Entries of the ledger" |reading| reading.status.ledger_entries;
+    Number "long_requests" "Loads, training sets and other long requests in progress" |reading| reading.long_requests;
     Number "leads" "Whether this node leads the log of the store" |reading| reading.status.log.leads.into();
     Number "term" "The Raft term, which each election increments" |reading| reading.status.log.term;
     Count "elections_won" "How often this node became the leader" |reading| reading.status.log.elections_won;

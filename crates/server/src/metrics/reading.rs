@@ -20,6 +20,8 @@ const VIEWS: usize = 200;
 pub(crate) struct Reading {
     pub(super) status: NodeStatus,
     pub(super) cache: CacheStats,
+    /// Includes those that are being finished or undone after their client has left.
+    pub(super) long_requests: u64,
     pub(super) log: LogCounts,
     pub(super) files: FileStatus,
     pub(super) objects: ObjectStatus,
@@ -58,6 +60,7 @@ impl Reading {
         Self {
             status: node.status(),
             cache: node.cache_stats(),
+            long_requests: node.unfinished().work as u64,
             log: node.log_counts(),
             files: node.file_status(),
             objects: node.object_status(),
