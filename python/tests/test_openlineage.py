@@ -1,5 +1,6 @@
 """Jobs report to a store with the client of OpenLineage, as it is."""
 
+import datetime
 import gzip
 import itertools
 import json
@@ -25,6 +26,7 @@ from openlineage.client.facet_v2 import (
     lifecycle_state_change_dataset,
     parent_run,
     processing_engine_run,
+    schema_dataset,
     source_code_location_job,
 )
 from openlineage.client.serde import Serde
@@ -361,6 +363,9 @@ def test_jobs_of_two_projects_share_the_name_of_a_dataset_and_no_lineage(tmp_pat
         (of_shop,), (of_lab,) = (read(token, versions)["versions"] for token in (ann, bob))
         assert of_lab["createdByRun"] is None
         assert {one["job"]["name"] for one in read(ann, "events/lineage")["events"]} == {"fill", "bill"}
+        assert [read(token, "stats/jobs?period=DAY")[-1]["count"] for token in (ann, admin)] == [2, 4]
+        with pytest.raises(urllib.error.HTTPError, match="404"):
+            read(bob, "namespaces/shop/jobs/fill/versions")
         with pytest.raises(urllib.error.HTTPError, match="403"):
             read(bob, f"jobs/runs/{of_shop['createdByRun']['id']}/facets?type=run")
 
@@ -438,6 +443,101 @@ def test_marquez_pages_list_the_events_of_a_period(served):
     assert page == {"totalCount": 3, "events": [sent[2]]}
     with pytest.raises(urllib.error.HTTPError, match="400"):
         get(served, "events/lineage", after="yesterday")
+
+
+def test_marquez_pages_list_events_behind_many_later_ones(tmp_path):
+    stock.prepare(Lineate(tmp_path))
+    runs = [str(uuid.uuid4()) for _ in range(16)]
+    first, *of_runs = (json.loads(Serde.to_json(event(RunState.RUNNING, "tick", run))) for run in (runs[0], *runs))
+    batches = [[one | {"eventTime": f"2026-03-02T00:00:00.{number:06}Z"} for number in range(626)] for one in of_runs]
+    with serving(tmp_path) as server:
+        assert post(server, json.dumps(first).encode()) == 201
+        # Small batches, since a request has a deadline.
+        parts = [batch[at : at + 20] for at in range(0, 626, 20) for batch in batches]
+        with ThreadPoolExecutor(16) as pool:
+            assert set(pool.map(lambda part: post(server, json.dumps(part).encode(), "/batch"), parts)) == {204}
+        page = get(server, "events/lineage", sortDirection="asc", limit="1")
+        assert page == {"totalCount": 10_017, "events": [first]}
+
+
+def test_marquez_pages_draw_the_last_day_and_week(tmp_path):
+    stock.prepare(Lineate(tmp_path))
+    now = datetime.datetime.now(datetime.UTC)
+    sent = [(RunState.START, 3), (RunState.COMPLETE, 3), (RunState.START, 72), (RunState.FAIL, 72), (RunState.ABORT, 240)]
+    with serving(tmp_path) as server:
+        for state, hours in sent:
+            one = event(state, f"job{hours}", str(uuid.uuid4()), ["in"], [f"out{hours}"])
+            one.eventTime = (now - datetime.timedelta(hours=hours)).isoformat()
+            client(server).emit(one)
+        for period, bars, expected in (("DAY", 24, [1, 1, 0, 0]), ("WEEK", 7, [2, 1, 1, 0])):
+            query = {"period": period, "timezone": "Asia/Kathmandu"}
+            events = get(server, "stats/lineage-events", **query)
+            assert [sum(bar[kind] for bar in events) for kind in ("start", "complete", "fail", "abort")] == expected
+            (bar,) = (bar for bar in events if bar["complete"])
+            start, end = (datetime.datetime.fromisoformat(bar[bound]) for bound in ("startInterval", "endInterval"))
+            assert start <= now - datetime.timedelta(hours=3) < end
+            assert start.minute == (15 if period == "WEEK" else 0)
+            for chart, count in (("jobs", 3), ("datasets", 2), ("sources", 1)):
+                counts = [bar["count"] for bar in get(server, f"stats/{chart}", **query)]
+                assert (len(counts), counts[0], counts[-1]) == (bars, 0, count), chart
+        with pytest.raises(urllib.error.HTTPError, match="400"):
+            get(server, "stats/jobs", period="WEEK", timezone="Atlantis")
+
+
+def test_marquez_clients_see_how_long_a_run_took(served):
+    run = str(uuid.uuid4())
+    start, end = (event(state, "boil", run) for state in (RunState.START, RunState.COMPLETE))
+    client(served).emit(end)
+    client(served).emit(start)
+    shown = MarquezClient(f"http://{served.address}").get_job_run(run)
+    times = [one.eventTime.replace("Z", ".000000Z") for one in (start, end)]
+    assert [shown["startedAt"], shown["endedAt"], shown["durationMs"]] == [*times, 1_000]
+
+
+def test_a_job_has_a_version_for_each_set_of_datasets(served):
+    runs = [str(uuid.uuid4()) for _ in range(3)]
+    for run, inputs in zip(runs, (["malt"], ["malt"], ["hops", "malt"]), strict=True):
+        client(served).emit(event(RunState.COMPLETE, "brew", run, inputs, ["beer"]))
+    client(served).emit(event(RunState.FAIL, "brew", str(uuid.uuid4()), ["rice"]))
+    path = "namespaces/shop/jobs/brew/versions"
+    newer, older = get(served, path)["versions"]
+    assert [[one["name"] for one in version["inputs"]] for version in (older, newer)] == [["malt"], ["hops", "malt"]]
+    assert [older["latestRun"]["id"], newer["latestRun"]["id"]] == runs[1:]
+    assert get(served, f"{path}/{older['version']}") == older
+    for unknown in (f"{path}/{runs[0]}", "namespaces/shop/jobs/none/versions"):
+        with pytest.raises(urllib.error.HTTPError, match="404"):
+            get(served, unknown)
+
+
+def test_marquez_clients_see_the_fields_of_a_dataset(served):
+    def schema(*names: str) -> dict:
+        fields = [schema_dataset.SchemaDatasetFacetFields(name, "INT") for name in names]
+        return {"schema": schema_dataset.SchemaDatasetFacet(fields)}
+
+    def names(dataset: dict) -> list[str]:
+        return [field["name"] for field in dataset["fields"]]
+
+    columns = {"fine": column_lineage_dataset.Fields([column_lineage_dataset.InputField(DATABASE, "grain", "kg")])}
+    lineage = {"columnLineage": column_lineage_dataset.ColumnLineageDatasetFacet(columns)}
+    for written in (["fine"], ["fine", "coarse"]):
+        run = str(uuid.uuid4())
+        grain = InputDataset(DATABASE, "grain", facets=schema("kg"))
+        flour = OutputDataset(DATABASE, "flour", facets=schema(*written) | lineage)
+        client(served).emit(event(RunState.START, "mill", run, [grain], [flour]))
+        client(served).emit(event(RunState.COMPLETE, "mill", run))
+    marquez = MarquezClient(f"http://{served.address}")
+    shown = marquez.get_dataset(DATABASE, "flour")
+    assert shown["fields"][0] == {"name": "fine", "type": "INT", "description": None, "tags": []}
+    source = {"namespace": DATABASE, "dataset": "grain", "field": "kg"}
+    assert shown["columnLineage"] == [{"name": "fine", "inputFields": [source]}]
+    assert names(shown) == names(shown["facets"]["schema"]) == ["fine", "coarse"]
+    versions = marquez.list_dataset_versions(DATABASE, "flour")["versions"]
+    assert [names(version) for version in versions] == [["fine", "coarse"], ["fine"]]
+    graph = {node["data"]["name"]: node["data"] for node in get(served, "lineage", nodeId="job:shop:mill")["graph"]}
+    assert (names(graph["grain"]), names(graph["flour"])) == (["kg"], ["fine", "coarse"])
+
+    served.client.json("erase", "run:mill@v2", "--yes")
+    assert all("coarse" not in json.dumps(one) for one in marquez.list_datasets(DATABASE, 10_000)["datasets"])
 
 
 def test_marquez_clients_see_the_columns_of_an_earlier_version(served):

@@ -94,6 +94,7 @@ pub(crate) const PAGES: &[&str] = &[
     "/api/v1/search",
     "/api/v1/sources",
     "/api/v1/sources/",
+    "/api/v1/stats/",
     "/api/v1/tags",
     "/feast/",
     "/get-online-features",

@@ -36,6 +36,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/api/v1/search", READ),
     ("/api/v1/sources", READ),
     ("/api/v1/sources/", READ),
+    ("/api/v1/stats/", READ),
     ("/api/v1/tags", READ),
     ("/arrow.flight.protocol.FlightService/DoAction", READ),
     // For the historical features of Feast, which are a new training set, the handler asks for the role to write.

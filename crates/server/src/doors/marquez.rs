@@ -5,8 +5,11 @@
 mod columns;
 mod events;
 mod facets;
+mod fields;
+mod job_versions;
 mod search;
 mod sources;
+mod stats;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +29,7 @@ use lineate_types::{Hash, Name, RunRef, TimestampUs, limits};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use self::fields::Describer;
 use super::{datasets, openlineage::progress::Progress};
 use crate::{
     Error, Result,
@@ -38,6 +42,8 @@ use crate::{
 const PAGE: usize = 100;
 /// Edges of this graph per edge in Marquez, which has no nodes for run events.
 const EDGES: u32 = 3;
+/// The most bytes of events or facets in an answer.
+const ANSWER_BYTES: usize = 32 * 1024 * 1024;
 
 pub(super) fn routes() -> Router<App> {
     Router::new()
@@ -56,9 +62,12 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/namespaces/{namespace}/jobs", get(jobs))
         .route("/api/v1/namespaces/{namespace}/jobs/{name}", get(job))
         .route("/api/v1/namespaces/{namespace}/jobs/{name}/runs", get(runs))
+        .route("/api/v1/namespaces/{namespace}/jobs/{name}/versions", get(job_versions::all))
+        .route("/api/v1/namespaces/{namespace}/jobs/{name}/versions/{id}", get(job_versions::one))
         .route("/api/v1/search", get(search::find))
         .route("/api/v1/sources", get(sources::all))
         .route("/api/v1/sources/{name}", get(sources::one))
+        .route("/api/v1/stats/{chart}", get(stats::chart))
         .route("/api/v1/tags", get(tags))
 }
 
@@ -79,6 +88,8 @@ struct Wanted {
 struct Catalog {
     jobs: BTreeMap<(String, String), Value>,
     datasets: BTreeMap<(String, String), Value>,
+    /// The newest version of each dataset, with its place in the ledger.
+    versions: BTreeMap<(String, String), (u64, Hash)>,
 }
 
 /// A run of a job, and the data that it read and wrote.
@@ -87,6 +98,10 @@ struct JobRun {
     state: RunState,
     began: TimestampUs,
     changed: TimestampUs,
+    /// When it began, if another system said so. Some report a run long after it ran.
+    earliest: Option<TimestampUs>,
+    /// When it got its state, if another system said so.
+    since: Option<TimestampUs>,
     inputs: BTreeSet<Hash>,
     outputs: BTreeSet<Hash>,
 }
@@ -103,7 +118,7 @@ impl Catalog {
             let Some(run) = job_run(app, run)? else { continue };
             let time = app.node().time_of(run.changed).to_string();
             let mut name = |ids: &BTreeSet<Hash>| -> Vec<Value> {
-                let names: BTreeSet<_> = ids.iter().filter_map(|id| dataset_name(app, id)).collect();
+                let names: BTreeSet<_> = ids.iter().filter_map(|id| catalog.add_version(app, *id)).collect();
                 let named = |(namespace, name): (String, String)| {
                     let shown = dataset_json(&namespace, &name, &time);
                     let id = json!({"namespace": namespace, "name": name});
@@ -120,12 +135,39 @@ impl Catalog {
         }
         Ok(catalog)
     }
+
+    /// Notes a version of a dataset. Returns the namespace and the name.
+    fn add_version(&mut self, app: &App, id: Hash) -> Option<(String, String)> {
+        let name = dataset_name(app, &id)?;
+        let version = (app.node().meta().read().ledger().entry(&id)?.seq, id);
+        let newest = self.versions.entry(name.clone()).or_insert(version);
+        *newest = version.max(*newest);
+        Some(name)
+    }
+
+    /// Returns a dataset with the fields and facets of its newest version. Not for async tasks: it reads from disk.
+    fn described(&self, id: &(String, String), describer: &mut Describer<'_>) -> Result<Option<Value>> {
+        let Some((shown, (_, version))) = self.datasets.get(id).zip(self.versions.get(id)) else {
+            return Ok(None);
+        };
+        let mut described = shown.clone();
+        describer.describe(*version, &mut described)?;
+        Ok(Some(described))
+    }
 }
 
 impl JobRun {
     fn json(&self, app: &App) -> Value {
         let [began, changed] = [self.began, self.changed].map(|time| app.node().time_of(time).to_string());
-        run_json(&RunRef::Uuid(self.uuid).to_string(), state(self.state), &began, &changed)
+        let mut shown = run_json(&RunRef::Uuid(self.uuid).to_string(), state(self.state), &began, &changed);
+        let started = self.earliest.unwrap_or_else(|| app.node().time_of(self.began));
+        let ended = self.since.unwrap_or_else(|| app.node().time_of(self.changed)).max(started);
+        shown["startedAt"] = json!(started.to_string());
+        if !matches!(self.state, RunState::Started | RunState::Running) {
+            shown["endedAt"] = json!(ended.to_string());
+            shown["durationMs"] = json!(ended.0.saturating_sub(started.0) / 1_000);
+        }
+        shown
     }
 }
 
@@ -138,8 +180,19 @@ fn newest_runs(app: &App) -> BTreeMap<(Name, Name), Hash> {
     named.filter(|((project, _), _)| app.may_use(project)).collect()
 }
 
+/// The runs of a job that the caller may see, in log order.
+fn runs_of(app: &App, namespace: &str, name: &str) -> Vec<Hash> {
+    let meta = app.node().meta().read();
+    let ledger = meta.ledger();
+    let nodes = ledger.entries_of(Kind::Run).filter_map(|entry| ledger.graph().node(entry.record));
+    let named = nodes.filter_map(|run| Some((run.project?, run.name?, run.id)));
+    let of_job = named.filter(|(project, job, _)| project.as_str() == namespace && job.as_str() == name);
+    of_job.filter(|(project, _, _)| app.may_use(project)).map(|(_, _, run)| run).collect()
+}
+
 fn job_run(app: &App, run: Hash) -> Result<Option<JobRun>> {
-    let Progress { state, read: inputs, not_read: outputs, last, .. } = Progress::read(app, run)?;
+    let Progress { state, read: inputs, not_read: outputs, last, earliest, since, .. } =
+        Progress::read(app, run)?;
     let meta = app.node().meta().read();
     let ledger = meta.ledger();
     let times = ledger.entry(&run).zip(last.and_then(|last| ledger.entry(&last)));
@@ -147,7 +200,7 @@ fn job_run(app: &App, run: Hash) -> Result<Option<JobRun>> {
         return Ok(None);
     };
     let (began, changed) = (first.commit_time, last.commit_time);
-    Ok(Some(JobRun { uuid: record.run, state, began, changed, inputs, outputs }))
+    Ok(Some(JobRun { uuid: record.run, state, began, changed, earliest, since, inputs, outputs }))
 }
 
 /// The namespace and the name of data, as in events of OpenLineage.
@@ -253,21 +306,7 @@ async fn runs(
     Query(wanted): Query<Wanted>,
 ) -> Answer {
     let read = move || {
-        let mut runs: Vec<Hash> = {
-            let meta = app.node().meta().read();
-            let ledger = meta.ledger();
-            let nodes = ledger.entries_of(Kind::Run).filter_map(|entry| ledger.graph().node(entry.record));
-            let is_wanted = |project: &Name, job: &Name| {
-                project.as_str() == namespace && job.as_str() == name && app.may_use(project)
-            };
-            let of_job = nodes.filter(|node| {
-                node.project
-                    .as_ref()
-                    .zip(node.name.as_ref())
-                    .is_some_and(|(project, job)| is_wanted(project, job))
-            });
-            of_job.map(|node| node.id).collect()
-        };
+        let mut runs = runs_of(&app, &namespace, &name);
         runs.reverse();
         let total = runs.len();
         let some = runs.into_iter().skip(wanted.offset).take(wanted.limit.unwrap_or(PAGE));
@@ -292,12 +331,26 @@ async fn datasets(
     Path(namespace): Path<String>,
     Query(wanted): Query<Wanted>,
 ) -> Answer {
-    Ok(page("datasets", within(Catalog::read(&app).await?.datasets, &namespace), &wanted))
+    let read = move || {
+        let (catalog, mut describer) = (Catalog::of(&app)?, Describer::new(&app));
+        let all: Vec<&(String, String)> =
+            catalog.datasets.keys().filter(|(of, _)| *of == namespace).collect();
+        let mut shown = Vec::new();
+        for id in all.iter().skip(wanted.offset).take(wanted.limit.unwrap_or(PAGE)) {
+            shown.extend(catalog.described(id, &mut describer)?);
+        }
+        Ok(json!({"totalCount": all.len(), "datasets": shown}))
+    };
+    Ok(Json(blocking(read).await?))
 }
 
 async fn dataset(Extension(app): Extension<App>, Path(id): Path<(String, String)>) -> Answer {
-    let found = Catalog::read(&app).await?.datasets.remove(&id);
-    found.map(Json).ok_or_else(|| unknown("dataset", &id.1))
+    let name = id.1.clone();
+    let read = move || {
+        let (catalog, mut describer) = (Catalog::of(&app)?, Describer::new(&app));
+        catalog.described(&id, &mut describer)
+    };
+    blocking(read).await?.map(Json).ok_or_else(|| unknown("dataset", &name))
 }
 
 /// No job or dataset has tags of Marquez, since they cannot be added.
@@ -317,7 +370,7 @@ fn last_changes(all: impl IntoIterator<Item = ((String, String), Value)>) -> BTr
 }
 
 async fn all_namespaces(app: &App) -> Result<BTreeMap<String, Value>> {
-    let Catalog { jobs, datasets } = Catalog::read(app).await?;
+    let Catalog { jobs, datasets, .. } = Catalog::read(app).await?;
     let shown = |(name, time): (String, String)| {
         let namespace = json!({
             "name": name, "createdAt": time, "updatedAt": time, "ownerName": "lineate", "description": null,
@@ -355,9 +408,31 @@ async fn graph(Extension(app): Extension<App>, Query(wanted): Query<Wanted>) -> 
         }
         // The newest run of a job is shown.
         events.sort_by(|one, other| one["eventTime"].as_str().cmp(&other["eventTime"].as_str()));
-        Ok(events)
+        let mut graph = nodes(&events);
+        describe(&app, &events, &mut graph)?;
+        Ok(graph)
     };
-    Ok(Json(json!({"graph": nodes(&blocking(trace).await?)})))
+    Ok(Json(json!({"graph": blocking(trace).await?})))
+}
+
+/// Adds fields and facets to the datasets of a graph: those of the last version that its events name.
+fn describe(app: &App, events: &[Value], graph: &mut [Value]) -> Result<()> {
+    let name = |dataset: &Value| ["namespace", "name"].map(|key| dataset[key].to_string());
+    let mut versions: BTreeMap<[String; 2], Hash> = BTreeMap::new();
+    for event in events {
+        let lists = ["inputs", "outputs"].into_iter().filter_map(|list| event[list].as_array());
+        for dataset in lists.flatten().chain(event.get("dataset")) {
+            let version = dataset["facets"]["version"]["datasetVersion"].as_str();
+            versions.extend(version.and_then(|id| id.parse::<Hash>().ok()).map(|id| (name(dataset), id)));
+        }
+    }
+    let mut describer = Describer::new(app);
+    for node in graph.iter_mut().filter(|node| node["type"] == "DATASET") {
+        if let Some(version) = versions.get(&name(&node["data"])) {
+            describer.describe(*version, &mut node["data"])?;
+        }
+    }
+    Ok(())
 }
 
 /// The events that a trace was drawn as.

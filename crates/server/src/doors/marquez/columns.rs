@@ -76,7 +76,7 @@ pub(super) async fn lineage(Extension(app): Extension<App>, Query(wanted): Query
         _ => (rest, None),
     };
     let (newest, all) = if kind == "job" {
-        // Jobs have no versions here.
+        // Columns are not followed from a version of a job.
         let outputs = if version.is_some() { Vec::new() } else { outputs_of(&app, name).await? };
         (outputs.clone(), outputs)
     } else {

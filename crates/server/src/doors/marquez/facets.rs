@@ -4,7 +4,7 @@ use axum::{
     Extension, Json,
     extract::{Path, Query},
 };
-use lineate_ledger::Record;
+use lineate_ledger::{Commitment, Record};
 use lineate_types::Hash;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -36,13 +36,18 @@ pub(super) async fn of_run(
     Ok(Json(json!({"runId": id, "facets": facets})))
 }
 
-/// Merges the facets of one part of all events of a run. Not for async tasks: it reads from disk.
-fn newest(app: &App, run: Hash, part: &str) -> Result<Map<String, Value>> {
-    let records: Vec<Hash> = {
-        let meta = app.node().meta().read();
-        let last = meta.ledger().last_of_run(&run).unwrap_or(run);
-        meta.back_from(last).collect()
-    };
+/// The records of a run and of its events, newest first.
+pub(super) fn records_of(app: &App, run: Hash) -> Vec<Hash> {
+    let meta = app.node().meta().read();
+    let last = meta.ledger().last_of_run(&run).unwrap_or(run);
+    meta.back_from(last).collect()
+}
+
+/// Returns what tools sent with some of [`records_of`], oldest first. Not for async tasks: it reads from disk.
+///
+/// # Errors
+/// A record is lost or damaged.
+pub(super) fn in_order_of_time(app: &App, records: &[Hash]) -> Result<Vec<Commitment>> {
     let mut events = Vec::new();
     for id in records.iter().rev() {
         let record = app.node().meta().read().ledger().record(id)?;
@@ -51,8 +56,14 @@ fn newest(app: &App, run: Hash, part: &str) -> Result<Map<String, Value>> {
     }
     // Events can arrive in any order.
     events.sort_by_key(|(time, _)| *time);
+    Ok(events.into_iter().map(|(_, event)| event).collect())
+}
+
+/// Merges the facets of one part of all events of a run. Not for async tasks: it reads from disk.
+fn newest(app: &App, run: Hash, part: &str) -> Result<Map<String, Value>> {
+    let events = in_order_of_time(app, &records_of(app, run))?;
     let mut facets = Map::new();
-    for text in events.into_iter().filter_map(|(_, event)| app.node().text(event)) {
+    for text in events.into_iter().filter_map(|event| app.node().text(event)) {
         // Other tools send other texts.
         let Ok(event) = serde_json::from_str::<Value>(&text) else { continue };
         facets.extend(event[part]["facets"].as_object().cloned().unwrap_or_default());

@@ -24,7 +24,7 @@ pub(super) async fn find(
     Query(search): Query<Search>,
     Query(wanted): Query<Wanted>,
 ) -> Answer {
-    let Catalog { jobs, datasets } = Catalog::read(&app).await?;
+    let Catalog { jobs, datasets, .. } = Catalog::read(&app).await?;
     let part = search.q.to_lowercase();
     let mut results = Vec::new();
     for (kind, all) in [("job", jobs), ("dataset", datasets)] {

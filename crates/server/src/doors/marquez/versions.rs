@@ -10,7 +10,7 @@ use lineate_ledger::{graph::Node, record::Kind, render};
 use lineate_types::{Hash, RunRef};
 use serde_json::{Value, json};
 
-use super::{Answer, PAGE, Wanted, dataset_json, job_run, unknown};
+use super::{Answer, PAGE, Wanted, dataset_json, fields::Describer, job_run, unknown};
 use crate::{
     Result,
     app::App,
@@ -29,9 +29,11 @@ pub(super) async fn all(
         return Err(unknown("dataset", &name));
     }
     let read = move || {
-        let mut shown = Vec::new();
+        let (mut shown, mut describer) = (Vec::new(), Describer::new(&app));
         for version in versions.iter().skip(wanted.offset).take(wanted.limit.unwrap_or(PAGE)) {
-            shown.push(version_json(&app, &namespace, &name, version)?);
+            let mut one = version_json(&app, &namespace, &name, version)?;
+            describer.describe(version.id, &mut one)?;
+            shown.push(one);
         }
         Ok(json!({"totalCount": versions.len(), "versions": shown}))
     };
@@ -46,7 +48,12 @@ pub(super) async fn one(
     let versions = newest_first(&app, &namespace, &name).await?;
     let found = versions.into_iter().find(|version| uuid(&version.id).eq_ignore_ascii_case(&id));
     let version = found.ok_or_else(|| unknown("version", &id))?;
-    Ok(Json(blocking(move || version_json(&app, &namespace, &name, &version)).await?))
+    let read = move || {
+        let mut shown = version_json(&app, &namespace, &name, &version)?;
+        Describer::new(&app).describe(version.id, &mut shown)?;
+        Ok(shown)
+    };
+    Ok(Json(blocking(read).await?))
 }
 
 /// Returns the versions that the caller may read.
@@ -73,7 +80,7 @@ async fn newest_first(app: &App, namespace: &str, name: &str) -> Result<Vec<Node
 fn version_json(app: &App, namespace: &str, name: &str, version: &Node) -> Result<Value> {
     let run = writer(app.node().meta().read().ledger().graph(), version.id);
     let run = run.filter(|run| app.may_see(run)).map(|run| job_run(app, run.id)).transpose()?.flatten();
-    let mut shown = dataset_json(namespace, name, &app.node().time_of(version.commit_time).to_string());
+    let mut shown = dataset_json(namespace, name, &version.commit_time.to_string());
     shown["version"] = json!(uuid(&version.id));
     shown["createdByRun"] = json!(run.map(|run| run.json(app)));
     Ok(shown)

@@ -27,7 +27,9 @@ pub(super) type Runs = RecentRuns<Mutex<Progress>>;
 pub(in crate::doors) struct Progress {
     pub(in crate::doors) state: RunState,
     /// When that state began, if an event said so.
-    pub(super) since: Option<TimestampUs>,
+    pub(in crate::doors) since: Option<TimestampUs>,
+    /// The earliest time that another system reported of it.
+    pub(in crate::doors) earliest: Option<TimestampUs>,
     /// The versions that it read.
     pub(in crate::doors) read: BTreeSet<Hash>,
     /// The versions that it wrote itself. In an event, also those that others wrote after it began: it cannot have read them either.
@@ -44,6 +46,7 @@ impl Default for Progress {
         Self {
             state: RunState::Started,
             since: None,
+            earliest: None,
             read: BTreeSet::new(),
             not_read: BTreeSet::new(),
             clarified: BTreeSet::new(),
@@ -109,16 +112,18 @@ impl Progress {
     }
 
     fn add(&mut self, record: Record) {
+        let claimed = record.foreign().and_then(|foreign| foreign.claimed_time);
+        self.earliest = self.earliest.into_iter().chain(claimed).min();
         let inputs = match record {
             Record::Run(run) => {
                 self.state = run.state;
                 run.inputs
             }
-            Record::RunEvent(RunEvent { state, foreign, inputs, outputs, .. }) => {
+            Record::RunEvent(RunEvent { state, inputs, outputs, .. }) => {
                 self.has_events = true;
                 self.not_read.extend(outputs);
                 if let Some(state) = state {
-                    (self.state, self.since) = (state, foreign.and_then(|foreign| foreign.claimed_time));
+                    (self.state, self.since) = (state, claimed);
                 }
                 inputs
             }
