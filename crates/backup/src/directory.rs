@@ -185,6 +185,17 @@ impl BackupDirectory {
         )))
     }
 
+    /// The name of the last backup that can be read.
+    ///
+    /// # Errors
+    /// Those of [`Self::list`].
+    pub(crate) fn last_name(&self) -> Result<Option<String>> {
+        let readable = Self::list(&self.path)?.into_iter().filter(|found| found.manifest.is_ok());
+        // The name will be signed. One with a line feed would add lines to the manifest.
+        let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        Ok(readable.map(|found| found.name).rfind(is_plain))
+    }
+
     /// Adds a backup, whose files must be durable. Returns its name.
     ///
     /// # Errors
@@ -366,7 +377,8 @@ mod tests {
     fn add(directory: &BackupDirectory, until: i64, files: &[&str]) -> String {
         let put = |file: &&str| directory.blobs().put(file.as_bytes()).expect("writes");
         let files: BTreeMap<Hash, u64> = files.iter().map(put).map(|blob| (blob.hash, blob.bytes)).collect();
-        let manifest = Manifest { until: TimestampUs(until), log: Vec::new(), files, ..manifest() };
+        let previous = directory.last_name().expect("lists");
+        let manifest = Manifest { until: TimestampUs(until), previous, log: Vec::new(), files, ..manifest() };
         directory.add(&manifest).expect("is added")
     }
 
@@ -405,7 +417,7 @@ mod tests {
         let [older, last] = [1_000_000, 2_000_000].map(|until| add(&directory, until, &["shared"]));
         drop(directory);
         let damaged = || -> Vec<String> {
-            let problems = crate::verify(path, &Any, drop).expect("checks").problems;
+            let problems = crate::verify(path, &Any, &[], drop).expect("checks").problems;
             problems.into_iter().flat_map(|problem| problem.backups).collect()
         };
         assert!(damaged().is_empty());
@@ -417,6 +429,32 @@ mod tests {
 
         fs::write(path.join(STORE), format!("{STORE_HEAD}{}\n", Uuid::from_u128(8))).expect("writes");
         assert_eq!(damaged(), [older, last]);
+    }
+
+    #[test]
+    fn a_removed_backup_is_missed_unless_it_was_pruned() {
+        let place = tempfile::tempdir().expect("a directory");
+        let path = place.path();
+        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        let names = [1, 2, 3, 4].map(|second| add(&directory, second * 1_000_000, &["shared"]));
+        drop(directory);
+        let missed = |expected: &[String]| -> Vec<String> {
+            let problems = crate::verify(path, &Any, expected, drop).expect("checks").problems;
+            problems.into_iter().flat_map(|problem| problem.backups).collect()
+        };
+        let remove = |name: &str| fs::remove_file(path.join(BACKUPS).join(name)).expect("removes");
+        assert!(missed(&names).is_empty());
+
+        remove(&names[1]);
+        assert_eq!(missed(&[]), names[1..2]);
+        assert_eq!(missed(&names), names[1..2]);
+        BackupDirectory::open_to_prune(path).expect("opens").prune(2).expect("removes");
+        assert!(missed(&[]).is_empty());
+
+        // Nothing in the directory names the last one.
+        remove(&names[3]);
+        assert!(missed(&[]).is_empty());
+        assert_eq!(missed(&names[2..]), names[3..]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::{Erased, Error, Result, Signature};
 
 const MAGIC: &str = "lineate backup";
 /// The latest supported version. A manifest is written in the earliest one that has all its lines, which earlier releases may read, too.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// What a backup consists of.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct Manifest {
     pub(crate) end: u64,
     /// The record of the log, which names the checkpoint.
     pub(crate) log_record: Bytes,
+    /// The name of the last backup in the directory when this one was made.
+    pub(crate) previous: Option<String>,
     /// The entries of the log, in order.
     pub(crate) log: Vec<BlobInfo>,
     /// The other files with their sizes, among them the checkpoint.
@@ -83,7 +85,8 @@ impl Manifest {
 
     pub(crate) fn encode(&self) -> String {
         let version = match &self.signature {
-            Some(_) => VERSION,
+            _ if self.previous.is_some() => VERSION,
+            Some(_) => 3,
             None if self.missing.is_empty() => 1,
             None => 2,
         };
@@ -111,6 +114,7 @@ impl Manifest {
         line("cut", &format!("{} {}", self.cut.index, self.cut.term));
         line("end", &self.end);
         line("log_record", &hex(&self.log_record));
+        self.previous.iter().for_each(|name| line("previous", name));
         self.log.iter().for_each(|part| line("log", &format!("{} {}", part.hash, part.bytes)));
         self.files.iter().for_each(|(hash, bytes)| line("file", &format!("{hash} {bytes}")));
         self.missing.iter().for_each(|file| line("missing", file));
@@ -158,6 +162,7 @@ impl Manifest {
             },
             end: parsed(lines, "end")?,
             log_record: unhex(field(lines, "log_record")?)?.into(),
+            previous: None,
             log: Vec::new(),
             files: BTreeMap::new(),
             missing: BTreeSet::new(),
@@ -167,6 +172,7 @@ impl Manifest {
         for line in lines {
             let (name, value) = line.split_once(' ')?;
             match name {
+                "previous" => manifest.previous = Some(value.to_owned()),
                 "log" => manifest.log.push(part(value)?),
                 "file" => {
                     let BlobInfo { hash, bytes } = part(value)?;
@@ -237,6 +243,7 @@ pub(crate) mod tests {
             cut: Cut { index: 1, term: 2 },
             end: 9,
             log_record: Bytes::from_static(&[0, 255]),
+            previous: None,
             log: vec![BlobInfo { hash: hash(3), bytes: 4 }],
             files: BTreeMap::from([(hash(1), 5), (hash(2), 0)]),
             missing: BTreeSet::new(),
@@ -307,6 +314,16 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn the_previous_backup_is_named_in_the_lines_that_are_signed() {
+        let later = Manifest { previous: Some("19700101T000001Z-2".to_owned()), ..manifest() };
+        let text = later.encode();
+        assert!(text.starts_with("lineate backup\nformat 4\n"), "{text}");
+        assert!(text.contains("\nlog_record 00ff\nprevious 19700101T000001Z-2\nlog b3:"), "{text}");
+        assert_ne!(later.signed_hash(), manifest().signed_hash());
+        assert_eq!(Manifest::decode("it", &text).expect("reads"), later);
+    }
+
+    #[test]
     fn a_changed_or_cut_manifest_is_damaged() {
         let good = manifest().encode();
         for at in 0..good.len() {
@@ -317,7 +334,7 @@ pub(crate) mod tests {
             assert!(Manifest::decode("it", &good[..at]).is_err(), "cut to {at} bytes");
         }
         assert!(Manifest::decode("it", &format!("{good}file")).is_err());
-        let later = Manifest::decode("it", &good.replace("format 1", "format 4")).expect_err("is unknown");
-        assert!(later.to_string().contains("version 4"), "{later}");
+        let later = Manifest::decode("it", &good.replace("format 1", "format 5")).expect_err("is unknown");
+        assert!(later.to_string().contains("version 5"), "{later}");
     }
 }

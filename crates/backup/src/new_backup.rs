@@ -121,6 +121,7 @@ pub async fn back_up<S: Source>(
         cut: start.cut,
         end: start.end,
         log_record: start.log_record,
+        previous: directory.last_name()?,
         log,
         files: contents.files().iter().map(|(hash, bytes)| (*hash, bytes.unwrap_or_default())).collect(),
         missing: missing.keys().copied().collect(),

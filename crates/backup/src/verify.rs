@@ -1,4 +1,4 @@
-//! Reads all files of all backups again, and compares their hashes with their names.
+//! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed (ADR 0084).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,16 +37,22 @@ pub struct Problem {
     pub backups: Vec<String>,
 }
 
-/// Checks all backups in a directory.
+/// Checks all backups in a directory. `expected` are the names of backups that must be there.
 ///
 /// # Errors
 /// There are none, or a file cannot be read. Damage is not an error, but a [`Problem`].
-pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progress)) -> Result<Verified> {
+pub fn verify(
+    path: &Path,
+    trust: &dyn Trust,
+    expected: &[String],
+    mut on_progress: impl FnMut(Progress),
+) -> Result<Verified> {
     let directory = BackupDirectory::open_to_read(path)?;
-    let mut verified = Verified::default();
+    let found = BackupDirectory::list_checked(path, trust)?;
+    let mut verified = Verified { problems: removed(&found, expected), ..Verified::default() };
     let mut users: BTreeMap<Hash, (u64, Vec<String>)> = BTreeMap::new();
     let mut missing: BTreeMap<Hash, Vec<String>> = BTreeMap::new();
-    for Found { name, manifest } in BackupDirectory::list_checked(path, trust)? {
+    for Found { name, manifest } in found {
         verified.backups += 1;
         match manifest {
             Ok(manifest) => {
@@ -72,7 +78,7 @@ pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progre
         backups,
     }));
     let total = Some(users.values().map(|(bytes, _)| bytes).sum());
-    for (file, (expected, backups)) in users {
+    for (file, (bytes, backups)) in users {
         on_progress(Progress {
             phase: "checking files",
             done: verified.bytes,
@@ -81,8 +87,8 @@ pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progre
             rows: 0,
         });
         let what = match directory.blobs().verify(&file) {
-            Ok(found) if found.bytes == expected => None,
-            Ok(found) => Some(format!("file {file} has {} bytes instead of {expected}", found.bytes)),
+            Ok(found) if found.bytes == bytes => None,
+            Ok(found) => Some(format!("file {file} has {} bytes instead of {bytes}", found.bytes)),
             Err(error @ (StorageError::Corrupt { .. } | StorageError::NotFound { .. })) => {
                 Some(error.to_string())
             }
@@ -91,7 +97,30 @@ pub fn verify(path: &Path, trust: &dyn Trust, mut on_progress: impl FnMut(Progre
         let what = what.map(|what| format!("{}: {what}", directory.blobs().path(&file).display()));
         verified.problems.extend(what.map(|what| Problem { what, backups }));
         verified.files += 1;
-        verified.bytes += expected;
+        verified.bytes += bytes;
     }
     Ok(verified)
+}
+
+/// The backups that are gone although they are expected, or although an older one is still there. Pruning removes the oldest first.
+fn removed(found: &[Found], expected: &[String]) -> Vec<Problem> {
+    let mut gone: BTreeMap<&str, String> =
+        expected.iter().map(|name| (name.as_str(), "it was expected".to_owned())).collect();
+    let readable = || found.iter().filter_map(|found| Some((&found.name, found.manifest.as_ref().ok()?)));
+    for (name, manifest) in readable() {
+        let Some(previous) = &manifest.previous else { continue };
+        // The name alone does not tell: that of a pruned backup can be used again in the same second.
+        let older = readable().find(|(other, its)| *other < previous && its.until < manifest.until);
+        if let Some((older, _)) = older {
+            gone.insert(previous, format!("{name} follows it, and {older} before it was not pruned"));
+        }
+    }
+    for Found { name, .. } in found {
+        gone.remove(name.as_str());
+    }
+    let problem = |(name, why): (&str, String)| Problem {
+        what: format!("backup {name} is missing: {why}"),
+        backups: vec![name.to_owned()],
+    };
+    gone.into_iter().map(problem).collect()
 }

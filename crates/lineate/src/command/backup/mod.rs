@@ -76,6 +76,9 @@ enum Action {
         /// The directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
+        /// A backup that must be there, such as the last one that `lineate backup` printed; can be repeated
+        #[arg(long, value_name = "NAME")]
+        expect: Vec<String>,
         #[command(flatten)]
         verifiers: Verifiers,
     },
@@ -169,10 +172,10 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
             let found = progress::blocking(move |_| BackupDirectory::list(&directory)).await??;
             output.report(&Listing { found })?;
         }
-        Some(Action::Verify { directory, verifiers }) => {
+        Some(Action::Verify { directory, expect, verifiers }) => {
             let trust = verifiers.clone();
             let checking = progress::blocking(move |show| {
-                lineate_backup::verify(&directory, &trust, |step| show(shown(step)))
+                lineate_backup::verify(&directory, &trust, &expect, |step| show(shown(step)))
             });
             let verified = checking.await??;
             let checked = Checked { caveat: verifiers.caveat(!verified.verifiers.is_empty()), verified };
