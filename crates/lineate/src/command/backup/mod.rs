@@ -76,7 +76,7 @@ enum Action {
         /// The directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
-        /// A backup that must be there, such as the last one that `lineate backup` printed; can be repeated
+        /// A backup that must be there, such as the last one that was made; can be repeated
         #[arg(long, value_name = "NAME")]
         expect: Vec<String>,
         #[command(flatten)]
