@@ -269,7 +269,7 @@ impl Inner {
         let pending = PendingBlobs::open(&dir.blobs_dir())?;
         let blobs = Blobs::new(all, copies, pending, reserve.clone(), open_segments, changed.clone());
         let checkpoints = blobs.lease();
-        let files = StoredFiles::new(log.clone(), &kv, &dir, membership.peer, reserve.clone());
+        let files = StoredFiles::new(log.clone(), &kv, &dir, membership.clone(), reserve.clone());
         let rewriting = Rewriting::new(kv.clone(), dir.tmp_dir(), reserve.clone())?;
         let rewritten = rewriting.done();
         let state_writer = StateWriter::start(

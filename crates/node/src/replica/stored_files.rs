@@ -26,7 +26,7 @@ pub(crate) struct StoredFiles {
     directory: PathBuf,
     tmp: PathBuf,
     store_id: Uuid,
-    peer: PeerId,
+    membership: Membership,
     reserve: DiskReserve,
 }
 
@@ -36,11 +36,11 @@ impl StoredFiles {
         log: Arc<FileLog>,
         kv: &Arc<RewritableKv>,
         dir: &DataDir,
-        peer: PeerId,
+        membership: Membership,
         reserve: DiskReserve,
     ) -> Self {
         let (directory, tmp, store_id) = (dir.path().to_owned(), dir.tmp_dir(), dir.store_id());
-        Self { log, kv: Arc::downgrade(kv), directory, tmp, store_id, peer, reserve }
+        Self { log, kv: Arc::downgrade(kv), directory, tmp, store_id, membership, reserve }
     }
 
     /// The log.
@@ -54,13 +54,21 @@ impl StoredFiles {
     /// Returns an error if they are missing, damaged or those of another node.
     pub(crate) fn verify_identity(&self) -> Result<()> {
         verify_format(&self.directory, self.store_id)?;
-        let Membership { peer, .. } = Membership::read(&self.directory, self.peer != PeerId::LONE)?;
-        if peer != self.peer {
-            let file = self.directory.join("MEMBER");
+        let (expected, file) = (&self.membership, self.directory.join("MEMBER"));
+        let found = Membership::read(&self.directory, expected.peer != PeerId::LONE)?;
+        if found.peer != expected.peer {
             return Err(Error::Corrupt(format!(
-                "{} is that of peer {peer} and not of {}; restore that file",
+                "{} is that of peer {} and not of {}; restore that file",
                 file.display(),
-                self.peer
+                found.peer,
+                expected.peer
+            )));
+        }
+        let cluster = |membership: &Membership| membership.founding().map(|founding| founding.store_id);
+        if cluster(&found) != cluster(expected) || found.voters != expected.voters {
+            return Err(Error::Corrupt(format!(
+                "{} names another cluster or other first voters than when the node started; restore that file",
+                file.display()
             )));
         }
         Ok(())
