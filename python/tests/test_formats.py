@@ -2,6 +2,7 @@
 
 import importlib.util
 import re
+import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -59,6 +60,16 @@ def test_a_vector_that_does_not_hold_is_found(form, tmp_path):
     vectors.write_text(text.replace(line, wrong))
     ran = script("verify_record.py", vectors)
     assert ran.returncode == 1 and "all hold" not in ran.stdout, (form, ran.stdout)
+
+
+def test_the_vectors_of_the_raft_log_hold():
+    log = runpy.run_path(str(FORMATS / "verify_log.py"))
+    blocks = (FORMATS / "raft-log.md").read_text().split("```")[1::2]
+    header, unit = (bytes.fromhex("".join(re.findall(r"[0-9a-f]{8,}", block))) for block in blocks)
+    records = unit[60:-8]
+    assert log["sealed"](2, 0, header[:96]).to_bytes(4, "little") == header[96:]
+    assert log["sealed"](2, 1024 + 60, records[:28] + records[32:]).to_bytes(4, "little") == records[28:32]
+    assert log["unit"](2, 1024, 8, log["first_chain"](header), 2, 1, records)[0] == unit.ljust(512, b"\0")
 
 
 def test_the_vectors_of_logical_hashes_hold():

@@ -5,7 +5,10 @@ What an intruder changes as a whole, such as by putting back an older copy, is f
 
 import base64
 import json
+import runpy
 import shutil
+import struct
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -15,12 +18,14 @@ import pytest
 import stock
 from blake3 import blake3
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-from program import Lineate, copied, environment, serving
+from program import ROOT, Lineate, clustered, copied, environment, serving
 from scitt_cose import verify_consistency
 
 LABELS = "sku,site,event_timestamp\nsku0,7,2013-06-02T00:00:00Z\n"
 MADE = ("dataset:shop/first@v1", "model:shop/m@v1", "dataset:shop/later@v1")
 MODEL = "the files of a model can have any content"
+OUTSIDE = runpy.run_path(str(ROOT / "docs/formats/verify_log.py"))
+"""A script that was written by the documents alone."""
 
 
 @dataclass
@@ -51,6 +56,14 @@ class Copies:
         error = json.loads(run.stderr.splitlines()[-1])["error"]
         assert error["kind"] == "corrupt", error
         return error["message"]
+
+    def outside(self) -> str:
+        """What the script finds in FORMAT, the log and HIGH_WATER; nothing if they are intact."""
+        try:
+            OUTSIDE["check"](self.directory / "store")
+        except (ValueError, OSError) as error:
+            return str(error).replace(str(self.directory), "")
+        return ""
 
     def continues(self) -> bool:
         """Whether `scitt-cose` accepts the store's proof that its ledger begins with the one of the head."""
@@ -158,18 +171,18 @@ def test_a_file_beside_the_blobs(copies, file, tamper):
     copies.restored()
     (path,) = (copies.directory / "store").glob(file)
     tamper(path)
-    found = copies.verify()
-    if file in HEALS:
-        assert found == ""
-    else:
-        assert "log" in found if file.startswith("log") else file in found
+    for found in (copies.outside(), copies.verify()):
+        if file in HEALS:
+            assert found == ""
+        else:
+            assert "log" in found if file.startswith("log") else file in found
 
 
 @pytest.mark.parametrize("tamper", [flip, cut, empty, reorder])
 def test_the_mark_of_the_last_entry(copies, tamper):
     copies.restored()
     tamper(copies.directory / "store/HIGH_WATER")
-    assert "HIGH_WATER" in copies.verify()
+    assert "HIGH_WATER" in copies.outside() and "HIGH_WATER" in copies.verify()
 
 
 def swap(copies: Copies, part: str, source: str) -> None:
@@ -203,6 +216,7 @@ def swap(copies: Copies, part: str, source: str) -> None:
 def test_parts_of_another_copy(copies, part, source, expected):
     copies.restored()
     swap(copies, part, source)
+    assert bool(copies.outside()) == (bool(expected) and part != "blobs")
     found = copies.verify()
     assert expected in found and bool(expected) == bool(found), found
     assert found or copies.continues()
@@ -220,7 +234,50 @@ def test_entries_of_the_log_in_another_order(copies):
     copies.restored()
     (path,) = (copies.directory / "store/log").glob("*.log")
     reorder_entries(path)
+    assert "and all later ones are affected" in copies.outside()
     assert "log" in copies.verify()
+
+
+def forge(store: Path, old: bytes, new: bytes) -> None:
+    """Replaces bytes in the entries of the log, and computes all its checksums and hashes again."""
+    (path,) = (store / "log").glob("*.log")
+    content, file, offset = bytearray(path.read_bytes()), int(path.stem, 16), 512
+    chain = OUTSIDE["first_chain"](bytes(content[:offset]))
+    assert old in content
+    while content.startswith(b"LNFR", offset + 16):
+        _, size, count, kind, frame, *_ = OUTSIDE["FRAME_HEADER"].unpack_from(content, offset + 16)
+        records, at = content[offset + 60 : offset + 60 + size].replace(old, new), 0
+        while at < size:
+            end = at + 32 + struct.unpack_from("<I", records, at + 24)[0]
+            checksum = OUTSIDE["sealed"](file, offset + 60 + at, records[at : at + 28] + records[at + 32 : end])
+            struct.pack_into("<I", records, at + 28, checksum)
+            at = end
+        unit, chain = OUTSIDE["unit"](file, offset, frame, chain, kind, count, bytes(records))
+        content[offset : offset + len(unit)] = unit
+        offset += len(unit)
+    write(path, content)
+    mark = struct.pack("<8sIQ32s", b"LINEHIGH", 1, frame, chain)
+    write(store / "HIGH_WATER", mark + struct.pack("<I", OUTSIDE["crc"](mark)))
+
+
+def test_a_log_that_was_rewritten_with_its_hashes(tmp_path):
+    """Its hashes have no key. Only a kept head finds this, and only in what the ledger has: not in rows that are not sealed yet."""
+    store = Lineate(tmp_path)
+    stock.prepare(store)
+    store.write("labels.csv", LABELS)
+    store.json("dataset", "create", "honest", "--spine", "labels.csv", "--service", "shelf")
+    store.json("push", "sales", stdin='{"sku": "sku0", "site": 7, "at": "2013-06-09T00:00:00Z", "sold": 1234567}\n')
+    copies = Copies(tmp_path, store.json("verify")["head"])
+
+    forge(tmp_path / "store", struct.pack("<q", 1234567), struct.pack("<q", 7654321))
+    assert copies.outside() == copies.verify() == ""
+    store.json("export", "sales", "--output", "sales.csv")
+    assert "7654321" in (tmp_path / "sales.csv").read_text()
+
+    forge(tmp_path / "store", b"honest", b"forged")
+    assert copies.outside() == ""
+    assert "the ledger was changed" in copies.verify()
+    assert not copies.continues()
 
 
 def test_an_older_copy_and_a_fork_are_not_the_ledger_that_was_there(copies):
@@ -326,10 +383,12 @@ def test_a_file_under_a_running_server(copies, file, tmp_path):
     copies.restored()
     with serving(copies.directory) as server:
         server.client.verified()
+        assert copies.outside() == ""
         (path,) = (copies.directory / "store").glob(file)
         for way in (*harmless.split(), *harmful.split()):
             with tampered(path, ways[way], tmp_path / "kept"):
                 damaged = path.exists() and path.read_bytes()
+                assert file not in FOUND or file.split("/")[0] in copies.outside(), way
                 found = [finding["subject"] for finding in server.client.run("verify", "--format", "json").findings()]
                 # The server writes some of these files by itself, which can repair them.
                 is_rewritten = damaged != (path.exists() and path.read_bytes())
@@ -339,6 +398,24 @@ def test_a_file_under_a_running_server(copies, file, tmp_path):
         server.kill()
     if file in HEALS:
         assert copies.verify() == "" and copies.continues()
+
+
+def test_the_file_that_says_which_node_of_a_cluster_it_is(tmp_path):
+    def of_another_cluster(path: Path) -> None:
+        lines = path.read_text().splitlines(keepends=True)
+        path.write_text("".join(f"store {uuid.uuid4()}\n" if line.startswith("store ") else line for line in lines))
+
+    def without_a_voter(path: Path) -> None:
+        path.write_text("".join(path.read_text().splitlines(keepends=True)[:-1]))
+
+    with clustered(tmp_path) as addresses:
+        node, member = Lineate(tmp_path, ("--addr", addresses[0])), tmp_path / "cluster/node-1/MEMBER"
+        node.verified()
+        for tamper in (*TAMPERING, replacing(tmp_path / "cluster/node-2/MEMBER"), of_another_cluster, without_a_voter):
+            with tampered(member, tamper, tmp_path / "kept"):
+                found = node.run("verify", "--format", "json").findings()
+            assert [finding["subject"] for finding in found] == ["the data directory"], tamper
+        node.verified()
 
 
 @pytest.fixture(scope="module")
@@ -381,7 +458,6 @@ def test_every_blob_of_a_backup(backups):
 
 
 def test_the_manifests_of_backups(backups):
-    """One that is deleted looks like a backup that was never finished."""
     older, last = sorted((backups / "backups").iterdir())
     (foreign,) = (backups.parent / "other-backups/backups").iterdir()
     for path, other in ((older, last), (last, older)):
@@ -435,6 +511,32 @@ def test_an_outside_tool_checks_the_signature_of_a_backup(signed):
     assert store.json("backup", "verify", "backups", "--verifier", verifier)["verifiers"] == [verifier]
     new = Lineate(store.directory, ("--data-dir", "new"))
     assert new.json("restore", "backups", "--no-later-erasures", "--verifier", verifier)["verifier"] == verifier
+
+
+def test_a_manifest_that_was_removed(signed):
+    store, first, verifier = signed
+    middle, last = (first.with_name(back_up(store, "backups", "key.pem")["backup"]) for _ in range(2))
+    kept = store.directory / "kept"
+
+    def missed(*options: str) -> list[str]:
+        run = store.run("backup", "verify", "backups", "--verifier", verifier, *options, "--format", "json")
+        return [name for problem in json.loads(run.stdout)["problems"] for name in problem["backups"]]
+
+    # An outside tool needs no more than these lines.
+    assert f"\nprevious {first.name}\n" in middle.read_text() and f"\nprevious {middle.name}\n" in last.read_text()
+    with tampered(middle, delete, kept):
+        assert missed() == [middle.name]
+        # The line is signed, so it cannot be changed to hide the gap.
+        intact = last.read_bytes()
+        rewrite(last, without("previous"))
+        assert missed() == [last.name]
+        write(last, intact)
+    # The directory looks as it does after pruning, or as it did before the last backup.
+    for end in (first, last):
+        with tampered(end, delete, kept):
+            assert missed() == [] and missed("--expect", end.name) == [end.name]
+    store.json("backup", "prune", "backups", "--keep", "2")
+    assert missed("--expect", middle.name, "--expect", last.name) == []
 
 
 def test_a_backup_that_was_rewritten_with_its_hashes(signed):
