@@ -409,9 +409,13 @@ def test_the_file_that_says_which_node_of_a_cluster_it_is(tmp_path):
         path.write_text("".join(path.read_text().splitlines(keepends=True)[:-1]))
 
     with clustered(tmp_path) as addresses:
-        node, member = Lineate(tmp_path, ("--addr", addresses[0])), tmp_path / "cluster/node-1/MEMBER"
-        node.verified()
-        for tamper in (*TAMPERING, replacing(tmp_path / "cluster/node-2/MEMBER"), of_another_cluster, without_a_voter):
+        nodes = [Lineate(tmp_path, ("--addr", address)) for address in addresses]
+        nodes[0].verified()
+        # The other nodes pass `verify` on to the leader.
+        (leader,) = (place for place, node in enumerate(nodes) if node.json("cluster", "status")["log"]["leads"])
+        node, members = nodes[leader], sorted(tmp_path.glob("cluster/node-*/MEMBER"))
+        member = members.pop(leader)
+        for tamper in (*TAMPERING, replacing(members[0]), of_another_cluster, without_a_voter):
             with tampered(member, tamper, tmp_path / "kept"):
                 found = node.run("verify", "--format", "json").findings()
             assert [finding["subject"] for finding in found] == ["the data directory"], tamper
