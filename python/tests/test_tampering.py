@@ -410,16 +410,14 @@ def test_the_file_that_says_which_node_of_a_cluster_it_is(tmp_path):
 
     with clustered(tmp_path) as addresses:
         nodes = [Lineate(tmp_path, ("--addr", address)) for address in addresses]
-        nodes[0].verified()
-        # The other nodes pass `verify` on to the leader.
-        (leader,) = (place for place, node in enumerate(nodes) if node.json("cluster", "status")["log"]["leads"])
-        node, members = nodes[leader], sorted(tmp_path.glob("cluster/node-*/MEMBER"))
-        member = members.pop(leader)
-        for tamper in (*TAMPERING, replacing(members[0]), of_another_cluster, without_a_voter):
-            with tampered(member, tamper, tmp_path / "kept"):
-                found = node.run("verify", "--format", "json").findings()
-            assert [finding["subject"] for finding in found] == ["the data directory"], tamper
-        node.verified()
+        members = sorted(tmp_path.glob("cluster/node-*/MEMBER"))
+        for place, node in enumerate(nodes):
+            node.verified()
+            for tamper in (*TAMPERING, replacing(members[place - 1]), of_another_cluster, without_a_voter):
+                with tampered(members[place], tamper, tmp_path / "kept"):
+                    found = node.run("verify", "--format", "json").findings()
+                assert [finding["subject"] for finding in found] == ["the data directory"], (place, tamper)
+            node.verified()
 
 
 @pytest.fixture(scope="module")

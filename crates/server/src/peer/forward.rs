@@ -1,7 +1,7 @@
 //! Decides which node answers a request, so that a client can use any of them.
 //!
-//! - Lookups, stored training sets, exports and backups are answered where they arrive. So they spread over the nodes. The same
-//!   holds for definitions and records if the answer may be old.
+//! - Lookups, stored training sets, exports, backups and verifications are answered where they arrive. So they spread over the nodes.
+//!   The same holds for definitions and records if the answer may be old.
 //! - Everything else is passed on to the leader.
 //!
 //! Invariant: an answer includes everything that was acknowledged before the request, unless the request allows an older
@@ -43,12 +43,13 @@ const LOOKUPS: [&str; 3] = [
 ];
 /// The path suffix of Feast lookups.
 const FEAST_LOOKUP: &str = "/get-online-features";
-/// Reads of data that does not change any more.
-const STORED: [&str; 4] = [
+/// Reads of data that does not change any more, and checks of the files of the node that is asked.
+const STORED: [&str; 5] = [
     "/arrow.flight.protocol.FlightService/DoGet",
     "/lineate.v1.Backups/Copy",
     "/lineate.v1.Datasets/Download",
     "/lineate.v1.Datasets/Verify",
+    "/lineate.v1.Lineage/Verify",
 ];
 /// Reads of definitions and records. Their answers may be old if the request says so.
 const RECORDS: [&str; 10] = [
