@@ -1,6 +1,6 @@
 //! The columns of a table: their types in the Delta protocol and in its Parquet files.
 //!
-//! Nothing is lost. A uuid becomes text, because Delta has no type for it, and a vector becomes an array.
+//! Nothing is lost. Delta has no type for a uuid, so it is text in a copy, and bytes in a segment. A vector becomes an array.
 
 use std::sync::Arc;
 
@@ -30,8 +30,7 @@ impl Columns {
     /// Delta has nothing like one of the types.
     pub(crate) fn of(schema: &Schema) -> Result<Self> {
         let written = written_fields(schema.fields())?;
-        let described = json!({"type": "struct", "fields": described_fields(&written)?});
-        Ok(Self { written: Arc::new(Schema::new(written)), described: described.to_string() })
+        Ok(Self { described: described(&written)?, written: Arc::new(Schema::new(written)) })
     }
 
     /// Converts rows to what is written.
@@ -45,6 +44,14 @@ impl Columns {
         let columns = columns.collect::<Result<Vec<_>>>()?;
         Ok(RecordBatch::try_new_with_options(self.written.clone(), columns, &options)?)
     }
+}
+
+/// Describes the columns of Parquet files as the log does: JSON.
+///
+/// # Errors
+/// Delta has nothing like one of the types.
+pub(crate) fn described(fields: &Fields) -> Result<String> {
+    Ok(json!({"type": "struct", "fields": described_fields(fields)?}).to_string())
 }
 
 fn written_fields(fields: &Fields) -> Result<Fields> {
@@ -82,7 +89,7 @@ fn described_type(data_type: &ArrowType) -> Result<Value> {
         ArrowType::Float32 => "float",
         ArrowType::Float64 => "double",
         ArrowType::Utf8 => "string",
-        ArrowType::Binary => "binary",
+        ArrowType::Binary | ArrowType::FixedSizeBinary(16) => "binary",
         ArrowType::Date32 => "date",
         ArrowType::Timestamp(TimeUnit::Microsecond, Some(_)) => "timestamp",
         ArrowType::Decimal128(precision, scale) => return Ok(format!("decimal({precision},{scale})").into()),

@@ -8,13 +8,17 @@
 //!   their number, whatever removed them;
 //! - a file is only deleted if the log says that it was removed, or if no export is running that could still add it.
 //!
-//! Deliberately absent: checkpoints of the log, partitions, and where the rows come from.
+//! [`Links`] is the other kind of table: it has the same log, and its files are hard links to the segments of a store.
+//!
+//! Deliberately absent: checkpoints and partitions in copies, and where the rows come from.
 
 mod action;
+mod checkpoint;
 mod columns;
 mod data_file;
 mod directory;
 mod error;
+mod linked;
 mod log;
 mod new_version;
 mod plan;
@@ -25,6 +29,7 @@ mod vacuum;
 
 pub use data_file::{DataFile, WrittenFile};
 pub use error::{Error, Result};
+pub use linked::{LinkedFile, Links, unlink_all};
 pub use new_version::NewVersion;
 pub use plan::{Plan, Replacement};
 pub use row_range::RowRange;

@@ -17,23 +17,27 @@ const BOUNDS: [&str; 2] = ["minValues", "maxValues"];
 /// The digits of a version in the name of its file.
 const DIGITS: usize = 20;
 
-/// Passes the entries of each version to `take`, oldest first. Returns the number of versions.
+/// The oldest version that has an entry; 0 if there is none.
+///
+/// # Errors
+/// The log cannot be read.
+pub(crate) fn first_version(table: &Path) -> Result<u64> {
+    Ok(names(table)?.iter().filter_map(|name| version_of(name)).min().unwrap_or_default())
+}
+
+/// Passes the entries of each version to `take`, oldest first. The oldest one must be `first`. Returns the number of the next version.
 ///
 /// # Errors
 /// A version is missing or damaged, or `take` fails.
-pub(crate) fn replay(table: &Path, mut take: impl FnMut(Vec<Action>) -> Result<()>) -> Result<u64> {
+pub(crate) fn replay(
+    table: &Path,
+    first: u64,
+    mut take: impl FnMut(Vec<Action>) -> Result<()>,
+) -> Result<u64> {
     let log = table.join(DIRECTORY);
-    let entries = match fs::read_dir(&log) {
-        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(0),
-        entries => entries.map_err(Error::file("read", &log))?,
-    };
-    let mut versions = Vec::new();
-    for entry in entries {
-        let name = entry.map_err(Error::file("read", &log))?.file_name();
-        versions.extend(name.to_str().and_then(version_of));
-    }
+    let mut versions: Vec<u64> = names(table)?.iter().filter_map(|name| version_of(name)).collect();
     versions.sort_unstable();
-    for (expected, version) in (0..).zip(&versions) {
+    for (expected, version) in (first..).zip(&versions) {
         if *version != expected {
             let why = format!("removed version {expected} from its log");
             return Err(Error::Unsupported { path: table.to_owned(), why });
@@ -44,7 +48,30 @@ pub(crate) fn replay(table: &Path, mut take: impl FnMut(Vec<Action>) -> Result<(
         let actions: serde_json::Result<Vec<Action>> = lines.map(serde_json::from_str).collect();
         take(actions.map_err(|cause| Error::Damaged { path, why: cause.to_string() })?)?;
     }
-    Ok(versions.len() as u64)
+    Ok(first + versions.len() as u64)
+}
+
+/// Deletes the entries and checkpoints before a version, oldest first, so that the others have no gap.
+///
+/// # Errors
+/// The log cannot be written.
+pub(crate) fn delete_before(table: &Path, version: u64) -> Result<()> {
+    let is_earlier = |name: &String| {
+        let number: Option<u64> = name.get(..DIGITS).and_then(|digits| digits.parse().ok());
+        number.is_some_and(|number| number < version)
+    };
+    let mut earlier: Vec<String> = names(table)?.into_iter().filter(is_earlier).collect();
+    earlier.sort_unstable();
+    for name in earlier {
+        let path = table.join(DIRECTORY).join(name);
+        fs::remove_file(&path).map_err(Error::file("remove", &path))?;
+    }
+    Ok(())
+}
+
+/// The name of the checkpoint of a version.
+pub(crate) fn checkpoint_name(version: u64) -> String {
+    format!("{version:0DIGITS$}.checkpoint.parquet")
 }
 
 /// Adds a version, as a whole or not at all. Returns false if it exists.
@@ -122,6 +149,21 @@ fn without_bounds(line: &str, is_forgotten: &impl Fn(&str) -> bool) -> Option<St
     Some(action.to_string())
 }
 
+/// The names of all files of the log.
+fn names(table: &Path) -> Result<Vec<String>> {
+    let log = table.join(DIRECTORY);
+    let entries = match fs::read_dir(&log) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(Error::file("read", &log))?,
+    };
+    let mut names = Vec::new();
+    for entry in entries {
+        let name = entry.map_err(Error::file("read", &log))?.file_name();
+        names.push(name.to_string_lossy().into_owned());
+    }
+    Ok(names)
+}
+
 fn name_of(version: u64) -> String {
     format!("{version:0DIGITS$}.json")
 }
@@ -158,7 +200,7 @@ mod tests {
         assert!(!put(table.path(), 0, &entry("second")).expect("is refused"));
         assert!(put(table.path(), 2, &entry("third")).expect("writes"));
         let mut found = Vec::new();
-        let read = replay(table.path(), |actions| {
+        let read = replay(table.path(), 0, |actions| {
             found.extend(actions.into_iter().filter_map(|action| action.commit_info));
             Ok(())
         });

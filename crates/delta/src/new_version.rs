@@ -103,37 +103,50 @@ impl NewVersion {
 
     /// What the log says about the version, besides its files.
     fn description(&self) -> Vec<Action> {
-        let (now, mode) = (now_ms(), if self.is_anew { "Overwrite" } else { "Append" });
-        let commit_info = json!({
-            "timestamp": now,
-            "operation": "WRITE",
-            "operationParameters": {"mode": mode},
-            "engineInfo": concat!("Lineate/", env!("CARGO_PKG_VERSION")),
-            "upTo": TimestampUs(self.up_to_us).to_string(),
-        });
-        let mut actions = vec![Action { commit_info: Some(commit_info), ..Action::default() }];
-        if self.table.versions == 0 {
-            actions.push(Action { protocol: Some(PROTOCOL), ..Action::default() });
-        }
-        if self.is_anew {
-            actions.push(Action { meta_data: Some(self.meta_data(now)), ..Action::default() });
-        }
-        let txn =
-            Transaction { app_id: APPLICATION.to_owned(), version: self.up_to_us, last_updated: Some(now) };
-        actions.push(Action { txn: Some(txn), ..Action::default() });
-        actions
+        let now = now_ms();
+        let anew =
+            self.is_anew.then(|| meta_data(&self.table, &self.source, self.columns.described.clone(), now));
+        description(self.table.versions == 0, anew, self.up_to_us, now)
     }
+}
 
-    fn meta_data(&self, now: i64) -> MetaData {
-        MetaData {
-            id: self.table.id.clone().unwrap_or_else(|| Uuid::new_v4().to_string()),
-            name: self.source.view.rsplit('/').next().map(ToOwned::to_owned),
-            format: Format { provider: "parquet".to_owned(), options: BTreeMap::new() },
-            schema_string: self.columns.described.clone(),
-            partition_columns: Vec::new(),
-            configuration: self.source.configuration(),
-            created_time: Some(now),
-        }
+/// What the log says about a version, besides its files. A version with `meta_data` adds all files of the table.
+pub(crate) fn description(
+    has_protocol: bool,
+    meta_data: Option<MetaData>,
+    up_to_us: i64,
+    now: i64,
+) -> Vec<Action> {
+    let mode = if meta_data.is_some() { "Overwrite" } else { "Append" };
+    let commit_info = json!({
+        "timestamp": now,
+        "operation": "WRITE",
+        "operationParameters": {"mode": mode},
+        "engineInfo": concat!("Lineate/", env!("CARGO_PKG_VERSION")),
+        "upTo": TimestampUs(up_to_us).to_string(),
+    });
+    let mut actions = vec![Action { commit_info: Some(commit_info), ..Action::default() }];
+    if has_protocol {
+        actions.push(Action { protocol: Some(PROTOCOL), ..Action::default() });
+    }
+    if meta_data.is_some() {
+        actions.push(Action { meta_data, ..Action::default() });
+    }
+    let txn = Transaction { app_id: APPLICATION.to_owned(), version: up_to_us, last_updated: Some(now) };
+    actions.push(Action { txn: Some(txn), ..Action::default() });
+    actions
+}
+
+/// Describes a table without partitions. `schema_string` describes its columns.
+pub(crate) fn meta_data(table: &Table, source: &Source, schema_string: String, now: i64) -> MetaData {
+    MetaData {
+        id: table.id.clone().unwrap_or_else(|| Uuid::new_v4().to_string()),
+        name: source.view.rsplit('/').next().map(ToOwned::to_owned),
+        format: Format { provider: "parquet".to_owned(), options: BTreeMap::new() },
+        schema_string,
+        partition_columns: Vec::new(),
+        configuration: source.configuration(),
+        created_time: Some(now),
     }
 }
 

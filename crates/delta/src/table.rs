@@ -68,6 +68,12 @@ impl Table {
     /// # Errors
     /// The directory has something else, another program changed the table so that it cannot be written, or the log is damaged.
     pub fn open(directory: &Path) -> Result<Self> {
+        Self::open_from(directory, 0)
+    }
+
+    /// Like [`Self::open`], for a log that begins with version `first`. The result is only complete if one of its entries describes the
+    /// whole table.
+    pub(crate) fn open_from(directory: &Path, first: u64) -> Result<Self> {
         let mut table = Self {
             directory: directory.to_owned(),
             versions: 0,
@@ -78,7 +84,7 @@ impl Table {
             up_to_us: 0,
             is_changed: false,
         };
-        let versions = log::replay(directory, |actions| {
+        let versions = log::replay(directory, first, |actions| {
             table.note_changes(&actions);
             actions.into_iter().try_for_each(|action| table.apply(action))
         })?;
@@ -161,10 +167,15 @@ impl Table {
         Err(Error::OtherRows { path: self.directory.clone(), what })
     }
 
+    /// Whether the content is the same, and no other program added or removed files.
+    pub(crate) fn has_only_rows_of(&self, source: &Source) -> bool {
+        !self.is_changed && self.source.as_ref() == Some(source)
+    }
+
     /// The data files in the order of their ranges. `None` if their rows cannot be kept, because the content differs or because
     /// another program added or removed some.
     pub fn files_of(&self, source: &Source) -> Option<Vec<HeldFile>> {
-        if self.is_changed || self.source.as_ref() != Some(source) {
+        if !self.has_only_rows_of(source) {
             return None;
         }
         let mut files = self.files.values().map(HeldFile::of).collect::<Option<Vec<_>>>()?;

@@ -1,5 +1,7 @@
 //! Tables in a temporary directory, written as an export writes them.
 
+mod linked;
+
 use std::{
     fs::{self, File},
     path::Path,
