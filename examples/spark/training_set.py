@@ -38,6 +38,9 @@ def with_features(
     mode = mode or default
     if mode not in MODES:
         raise ValueError(f"`{mode}` is not a mode; expected one of {', '.join(MODES)}")
+    if "__load_time" in rows.columns:
+        # A table in place has the commit times of loads in a column of their own.
+        rows = rows.withColumn("__commit_time", F.coalesce("__commit_time", "__load_time"))
     # When a row counts: it happened, its producer knew it, and in mode `served` it was also in the store.
     moments = [F.col(event_time)]
     if created_time and mode != "event":

@@ -36,6 +36,8 @@ services: [{name: at_origin, features: [weather.temp]}]
 TIME = pa.timestamp("us", "UTC")
 MINUTE_US = 60_000_000
 TABLE = ("export", "weather", "--as", "delta", "--output", "tables/weather")
+IN_PLACE = ("export", "weather", "--as", "delta", "--in-place")
+LINKED = "store/delta/flights.weather.v1"
 # The release of DuckDB that has an extension for Delta; `cargo xtask python` installs it there.
 DUCKDB = Path(sys.prefix) / "duckdb"
 
@@ -82,6 +84,34 @@ def exported(tmp_path_factory) -> Lineate:
         report = place.json(*TABLE)
         assert (report["version"], report["rows"], report["written_rows"]) == (load, 300 * (load + 1), 300)
         times += [now_us()] * 30
+    write_labels(place, times)
+    return place
+
+
+@pytest.fixture(scope="module")
+def linked(tmp_path_factory) -> Lineate:
+    """A store with a table in place. It was made after one load, and has followed a push and another load."""
+    place = Lineate(tmp_path_factory.mktemp("linked"))
+    place.json("apply", place.write("weather.yaml", DEFINITIONS))
+    start_us = now_us()
+    times = [start_us - step * 5 * MINUTE_US for step in range(90)]
+    for step in range(3):
+        rows = history(step, start_us)
+        if step == 1:
+            lines = (json.dumps(row, default=str) + "\n" for row in rows.drop_columns("station").to_pylist())
+            place.json("push", "weather", stdin="".join(lines))
+        else:
+            pq.write_table(rows, place.directory / f"{step}.parquet")
+            place.json("ingest", "weather", f"{step}.parquet")
+        # The last load must reach the table by itself.
+        if step < 2:
+            assert place.json(*IN_PLACE)["rows"] == 300 * (step + 1)
+        times += [now_us()] * 30
+    write_labels(place, times)
+    return place
+
+
+def write_labels(place: Lineate, times: list[int]) -> None:
     choose = random.Random(7)
     labels = pa.table(
         {
@@ -91,7 +121,6 @@ def exported(tmp_path_factory) -> Lineate:
         }
     )
     pq.write_table(labels, place.directory / "labels.parquet")
-    return place
 
 
 def expected(place: Lineate, mode: str) -> pa.Table:
@@ -123,10 +152,43 @@ def test_every_row_is_in_the_table_once(exported: Lineate):
     assert found["__commit_time"].max().timestamp() * 1e6 <= up_to_us + 1
 
 
-def test_duckdb_makes_the_same_training_set(exported: Lineate):
+def test_a_table_in_place_has_the_rows_of_a_copy_in_the_files_of_the_store(linked: Lineate):
+    found = pl.read_delta(str(linked.directory / LINKED))
+    assert (found["__commit_time"].null_count(), found["__load_time"].null_count()) == (600, 300)
+    found = found.with_columns(pl.coalesce("__commit_time", "__load_time")).drop("__load_time")
+    stations = [value and str(UUID(bytes=value)) for value in found["station"]]
+    found = found.with_columns(station=pl.Series(stations, dtype=pl.String))
+    linked.json(*TABLE)
+    copied = pl.read_delta(str(linked.directory / "tables/weather"))
+    assert found.sort("__commit_time", "__ordinal").equals(copied.sort("__commit_time", "__ordinal"))
+
+    blobs = {path.stat().st_ino for path in (linked.directory / "store/blobs").glob("*/*")}
+    links = {path.stat().st_ino for path in (linked.directory / LINKED).glob("__load_time=*/*")}
+    assert links and links <= blobs
+    linked.verified()
+
+
+def test_readers_start_from_the_checkpoint_of_a_table_in_place(place: Lineate):
+    place.json("apply", place.write("weather.yaml", DEFINITIONS))
+    row = {"origin": "A", "event_timestamp": "2024-01-01T00:00:00Z", "created_timestamp": None, "temp": 1.0}
+    with serving(place.directory) as server:
+        for _ in range(101):
+            server.client.json("push", "weather", stdin=json.dumps(row) + "\n")
+            report = server.client.json(*IN_PLACE)
+    assert report["version"] >= 100
+    for version in range(100):
+        (place.directory / LINKED / f"_delta_log/{version:020}.json").unlink(missing_ok=True)
+    assert pl.read_delta(str(place.directory / LINKED))["__commit_time"].n_unique() == 101
+
+
+@pytest.mark.parametrize("kind", ["exported", "linked"])
+def test_duckdb_makes_the_same_training_set(kind: str, request: pytest.FixtureRequest):
     if not DUCKDB.exists():
         pytest.skip("skip[no-duckdb-delta]: `cargo xtask python` did not make this environment")
-    (statements,) = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/delta.md").read_text(), re.DOTALL)
+    store: Lineate = request.getfixturevalue(kind)
+    statements, in_place = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/delta.md").read_text(), re.DOTALL)
+    if kind == "linked":
+        statements = in_place + statements.split("\n", 1)[1]
     script = """
 import sys, duckdb, duckdb_extension_delta
 from pathlib import Path
@@ -135,18 +197,21 @@ with duckdb.connect() as connection:
     connection.execute(f"LOAD '{extension}'")
     connection.execute(sys.argv[1])
 """
-    python(sys.executable, script, statements, path=DUCKDB, directory=exported.directory)
-    result = compare(expected(exported, "known"), pq.read_table(exported.directory / "training.parquet"))
+    python(sys.executable, script, statements, path=DUCKDB, directory=store.directory)
+    result = compare(expected(store, "known"), pq.read_table(store.directory / "training.parquet"))
     assert result.equal, result.differences
 
 
-def test_spark_makes_the_same_training_sets(exported: Lineate):
+@pytest.mark.parametrize(("kind", "table"), [("exported", "tables/weather"), ("linked", LINKED)])
+def test_spark_makes_the_same_training_sets(kind: str, table: str, request: pytest.FixtureRequest):
     interpreter = os.environ.get("LINEATE_SPARK_PYTHON")
     if not interpreter:
         pytest.skip("skip[no-spark]: LINEATE_SPARK_PYTHON names no Python with PySpark")
+    store: Lineate = request.getfixturevalue(kind)
     script = """
 import json, sys
 from pyspark.sql import SparkSession
+from pyspark.sql.types import StructType
 from training_set import MODES, with_features
 options = {
     "spark.driver.host": "127.0.0.1",
@@ -155,7 +220,9 @@ options = {
     "spark.ui.enabled": "false",
 }
 spark = SparkSession.builder.master("local[2]").config(map=options).getOrCreate()
-rows, labels = spark.read.parquet(*json.loads(sys.argv[1])), spark.read.parquet("labels.parquet")
+table, schema, files = json.loads(sys.argv[1])
+rows = spark.read.schema(StructType.fromJson(schema)).option("basePath", table).parquet(*files)
+labels = spark.read.parquet("labels.parquet")
 for mode in MODES:
     found = with_features(
         labels, rows, view="weather", keys={"origin": "origin"}, event_time="event_timestamp",
@@ -163,12 +230,14 @@ for mode in MODES:
     )
     found.orderBy("flight").coalesce(1).write.parquet(f"spark/{mode}")
 """
-    # Its packages for Delta come from Maven, so it gets the files that another reader of the log lists.
-    files = json.dumps(DeltaTable(str(exported.directory / "tables/weather")).file_uris())
-    python(interpreter, script, files, path=ROOT / "examples/spark", directory=exported.directory)
+    # Its packages for Delta come from Maven, so it gets the columns and the files that another reader of the log lists.
+    path = str(store.directory / table)
+    log = DeltaTable(path)
+    listed = json.dumps([path, json.loads(log.schema().to_json()), log.file_uris()])
+    python(interpreter, script, listed, path=ROOT / "examples/spark", directory=store.directory)
     for mode in ("known", "event", "served"):
-        found = pq.read_table(exported.directory / "spark" / mode)
-        result = compare(expected(exported, mode), found)
+        found = pq.read_table(store.directory / "spark" / mode)
+        result = compare(expected(store, mode), found)
         assert result.equal, (mode, result.differences)
 
 

@@ -29,7 +29,7 @@ const LAYERS: &[Layer] = &[
     Layer { name: "consensus", may_import: &["types", "storage"] },
     Layer {
         name: "node",
-        may_import: &["types", "os", "storage", "ledger", "segment", "intake", "state", "consensus"],
+        may_import: &["types", "os", "storage", "ledger", "segment", "intake", "state", "consensus", "delta"],
     },
     Layer {
         name: "training",

@@ -1,10 +1,12 @@
-//! Some rows of a view, for a copy of it elsewhere.
+//! Some rows of a view, for a copy of it elsewhere, and tables that need no copy.
 
 use std::sync::Arc;
 
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow_flight::{IpcMessage, Ticket};
-use lineate_proto::v1::{CountRowsRequest, RowCounts, RowRange, ViewTicket};
+use lineate_proto::v1::{
+    CountRowsRequest, LinkDeltaTableRequest, LinkedDeltaTable, RowCounts, RowRange, ViewTicket,
+};
 use prost::Message;
 
 use crate::{Client, DatasetRows, Error, Result, connect::service, download::Part};
@@ -28,6 +30,21 @@ impl Client {
             true => Ok(counted),
             false => Err(Error::answer(format!("there are {counts} counts for {ranges} ranges"))),
         }
+    }
+
+    /// Makes a Delta table of the segments of a view in the data directory of the server, brings it up to date, or deletes it.
+    ///
+    /// # Errors
+    /// The view does not exist or cannot have such a table, or the server is unavailable.
+    pub async fn link_delta_table(&self, request: &LinkDeltaTableRequest) -> Result<LinkedDeltaTable> {
+        let request = LinkDeltaTableRequest { view: self.reference(&request.view), stop: request.stop };
+        // A retry changes nothing.
+        self.retry()
+            .read(|attempt| {
+                let (mut store, request) = (service!(attempt, store_client::StoreClient), request.clone());
+                async move { store.link_delta_table(request).await }
+            })
+            .await
     }
 
     /// Opens the rows in a range of a view that was counted, with their ordinals. They are sorted by key.

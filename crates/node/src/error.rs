@@ -117,6 +117,9 @@ pub enum Error {
     /// The ledger rejected a record or found damage.
     #[error(transparent)]
     Ledger(#[from] lineate_ledger::Error),
+    /// A Delta table cannot be written.
+    #[error(transparent)]
+    Delta(#[from] lineate_delta::Error),
     /// A bug.
     #[error("internal: {0}")]
     Internal(String),
@@ -150,6 +153,7 @@ impl HasKind for Error {
             Self::Storage(error) => error.kind(),
             Self::Segment(error) => error.kind(),
             Self::Ledger(error) => error.kind(),
+            Self::Delta(error) => error.kind(),
             Self::Cancelled
             | Self::NotReady
             | Self::NoCopies { .. }

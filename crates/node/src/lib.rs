@@ -6,7 +6,7 @@
 //! - `replica`: the state that the log produces, and the way to change it;
 //! - `read`, `write`, `meta`: history and services; pushes and bulk loads; definitions and records;
 //! - `online`: online lookups;
-//! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log.
+//! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing here changes the state directly;
@@ -34,7 +34,7 @@ pub mod sql;
 mod work;
 mod write;
 
-pub use background::{CompactionBounds, CompactionSize, RowEraser, SegmentsErased};
+pub use background::{CompactionBounds, CompactionSize, LinkedTable, RowEraser, SegmentsErased};
 pub use blobs::{DiskSpace, NewBlobs, OpenedText, SystemDisk};
 pub use error::{Error, Result};
 pub use low_priority::{lower_priority, spawn_low_priority};

@@ -4,6 +4,7 @@
 mod backups;
 mod cluster;
 mod definitions;
+mod delta_tables;
 mod lookups;
 mod opening;
 mod queries;

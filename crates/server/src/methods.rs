@@ -75,6 +75,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Store/CountRows",
     "/lineate.v1.Store/Fill",
     "/lineate.v1.Store/Ingest",
+    "/lineate.v1.Store/LinkDeltaTable",
     "/lineate.v1.Store/OpenSession",
     "/lineate.v1.Store/Push",
     "/lineate.v1.Store/Upload",

@@ -1,5 +1,5 @@
 //! The data directory of a store: `DIR/{LOCK,FORMAT,CLOCK,MEMBER,HIGH_WATER,log,kv,blobs,tmp}`, and `quarantine-N` for
-//! each `kv` that could not be trusted.
+//! each `kv` that could not be trusted. `delta` has the Delta tables, if any were requested.
 //!
 //! Invariants:
 //! - One process at a time uses the directory. It holds an `flock` on `LOCK`, and on `log`, so that no other process
@@ -36,6 +36,7 @@ const LOG: &str = "log";
 const KV: &str = "kv";
 const BLOBS: &str = "blobs";
 const TMP: &str = "tmp";
+const DELTA: &str = "delta";
 pub(crate) const CLOCK: &str = "CLOCK";
 pub(crate) const MEMBER: &str = "MEMBER";
 pub(crate) const MEMBER_UNFINISHED: &str = "MEMBER.tmp";
@@ -275,6 +276,11 @@ impl DataDir {
     /// The directory of the blobs.
     pub fn blobs_dir(&self) -> PathBuf {
         self.path.join(BLOBS)
+    }
+
+    /// The directory of Delta tables. It only exists if one was requested.
+    pub fn delta_dir(&self) -> PathBuf {
+        self.path.join(DELTA)
     }
 
     /// The directory of temporary files.

@@ -166,6 +166,13 @@ impl store_server::Store for FakeStore {
         Err(Status::unimplemented("no test counts rows"))
     }
 
+    async fn link_delta_table(
+        &self,
+        _: Request<v1::LinkDeltaTableRequest>,
+    ) -> Result<Response<v1::LinkedDeltaTable>, Status> {
+        Err(Status::unimplemented("no test links tables"))
+    }
+
     async fn open_session(
         &self,
         request: Request<v1::OpenSessionRequest>,

@@ -82,7 +82,8 @@ impl Unfinished {
                 "the store may be incomplete; run it again, which completes it and keeps existing data",
             ),
             Command::Infer(_) => always("no definition was printed, and nothing was changed"),
-            Command::Export(_) | Command::Evidence(_) | Command::Dataset(dataset::Command::Certify(_)) => {
+            Command::Export(arguments) => always(arguments.if_interrupted()),
+            Command::Evidence(_) | Command::Dataset(dataset::Command::Certify(_)) => {
                 always("no file was written")
             }
             Command::Verify(_) | Command::Dataset(dataset::Command::Verify(_)) => {

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -46,6 +47,40 @@ fn only_what_changed_is_written() {
 
     let text = place.embedded(&EXPORT.split(' ').collect::<Vec<_>>()).text();
     assert!(text.contains("5 rows of weather in table  up to date"), "{text}");
+}
+
+#[test]
+fn a_table_in_place_is_of_one_version_and_can_be_stopped() {
+    let place = Place::new();
+    place.prepare();
+    let linked = place.json("export weather --as delta --in-place");
+    let directory = PathBuf::from(linked["directory"].as_str().expect("a path"));
+    assert!(directory.is_absolute() && directory.join("_delta_log").is_dir(), "{linked}");
+    assert_eq!((&linked["version"], &linked["rows"]), (&json!(0), &json!(4)));
+
+    let renamed = place.read("weather.yaml").replace("{name: note,", "{name: remark, was: note,");
+    place.write("renamed.yaml", &renamed);
+    place.json("apply renamed.yaml --yes");
+    let (kind, message) =
+        place.embedded(&["export", "weather", "--as", "delta", "--in-place", "--format", "json"]).error();
+    assert!(kind == "invalid" && message.contains("`remark`") && message.contains("--output"), "{message}");
+    assert_eq!(place.json("export weather@v1 --as delta --in-place")["version"], 0);
+
+    for _ in 0..2 {
+        assert_eq!(place.json("export weather@v1 --as delta --in-place --stop")["stopped"], true);
+        assert!(!directory.exists());
+    }
+    assert_eq!(place.json("verify")["verified"], true);
+}
+
+#[test]
+fn a_table_in_place_goes_with_its_view() {
+    let place = Place::new();
+    place.prepare();
+    place.json("export weather --as delta --in-place");
+    place.json("remove service:delay_model --yes");
+    place.json("remove view:weather --yes");
+    assert_eq!(fs::read_dir(place.path().join("store/delta")).expect("lists").count(), 0);
 }
 
 #[test]

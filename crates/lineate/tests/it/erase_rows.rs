@@ -117,6 +117,30 @@ fn an_erased_person_leaves_a_delta_table_and_its_history() {
 }
 
 #[test]
+fn an_erased_person_leaves_a_table_in_place_before_the_erasure_ends() {
+    let place = stored();
+    let export = "export v --as delta --in-place";
+    assert_eq!(place.json(export)["rows"], 3);
+    assert_eq!(kept(&place, "store/delta"), PERSON);
+
+    let serving = serve(place.path());
+    let arguments: Vec<&str> =
+        ERASE.split(' ').chain(["--yes", "--addr", &serving.address, "--format", "json"]).collect();
+    run_in(place.path(), &arguments, "").json();
+    assert_eq!(kept(&place, "store/delta"), NOTHING);
+    assert!(is_kept(&place.path().join("store/delta"), "fine"), "other rows stay");
+}
+
+#[test]
+fn an_erasure_without_a_server_also_reaches_a_table_in_place() {
+    let place = stored();
+    place.json("export v --as delta --in-place");
+    place.json(&format!("{ERASE} --yes"));
+    assert_eq!(kept(&place, "store"), NOTHING);
+    assert_eq!(place.json("verify")["verified"], true);
+}
+
+#[test]
 fn rows_are_erased_only_if_it_is_clear_whose_and_why() {
     let place = stored();
     let refused = |arguments: &[&str]| {

@@ -1,11 +1,12 @@
 //! Background tasks: sealing, compaction, removing old rows, log truncation, garbage collection of blobs and texts, the search for damaged
-//! files, and moving old ones to an object store.
+//! files, moving old ones to an object store, and keeping Delta tables up to date.
 //!
 //! Of all requests, only removals and erasures wait for them. They can be interrupted at any point and repeated. Compaction and the removal
 //! of old rows have their own tasks, so that they do not delay the others.
 
 mod compaction;
 mod copies;
+mod delta_tables;
 mod objects;
 mod pause;
 mod retention;
@@ -23,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use compaction::Compactor;
 pub use compaction::{CompactionBounds, CompactionSize};
+pub use delta_tables::LinkedTable;
+pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub(crate) use objects::ObjectMover;
 pub(crate) use retention::OldRowRemover;
 pub use row_eraser::{RowEraser, SegmentsErased};
@@ -67,6 +70,7 @@ pub(crate) struct Background {
     pub(crate) row_eraser: RowEraser,
     pub(crate) scrubber: Scrubber,
     pub(crate) object_mover: ObjectMover,
+    pub(crate) delta_tables: DeltaTables,
     log_space: LogSpace,
 }
 
@@ -76,13 +80,24 @@ impl Background {
         log_space: LogSpace,
         files: StoredFiles,
         objects: Option<ObjectOptions>,
+        delta_tables: DeltaTables,
     ) -> Self {
         let (sealer, compactor) = (Sealer::new(replica.clone()), Compactor::new(replica.clone()));
         let old_row_remover = OldRowRemover::new(replica.clone(), sealer.clone(), compactor.clone());
         let row_eraser = RowEraser::new(replica.clone(), sealer.clone(), compactor.clone());
         let scrubber = Scrubber::new(replica.clone(), files);
         let object_mover = ObjectMover::new(replica.clone(), objects);
-        Self { replica, sealer, compactor, old_row_remover, row_eraser, scrubber, object_mover, log_space }
+        Self {
+            replica,
+            sealer,
+            compactor,
+            old_row_remover,
+            row_eraser,
+            scrubber,
+            object_mover,
+            delta_tables,
+            log_space,
+        }
     }
 
     /// Runs until the node stops.
@@ -92,7 +107,8 @@ impl Background {
         let removing = self.old_row_remover.clone().run(&changes.definitions, stop.clone());
         let scrubbing = self.scrubber.clone().run(stop.clone());
         let moving = self.object_mover.clone().run(stop.clone());
-        tokio::join!(self.run_maintenance(&changes, &stop), compacting, removing, scrubbing, moving);
+        let linking = self.delta_tables.clone().run(stop.clone());
+        tokio::join!(self.run_maintenance(&changes, &stop), compacting, removing, scrubbing, moving, linking);
     }
 
     /// Copies missing files to this node of a cluster until it stops. `named` are the files that the stored state
@@ -101,17 +117,18 @@ impl Background {
         FileBalancer::new(self.replica, named).run(stop).await;
     }
 
-    /// Truncates the log if it contains erased data, so that this does not wait for the next start.
+    /// Updates the Delta tables, and truncates the log if it contains erased data, so that this does not wait for the next start.
     ///
     /// # Errors
     /// The log cannot be written.
     pub(crate) async fn finish(&self) -> Result<()> {
+        self.delta_tables.update_all().await;
         self.log_space.forget_erased(&self.replica).await
     }
 
-    /// Whether neither the log nor the files of the stored state hold anything from before an erasure.
+    /// Whether neither the log, nor the files of the stored state, nor a Delta table hold anything from before an erasure.
     pub(crate) fn has_forgotten(&self, erased_at: u64) -> bool {
-        self.log_space.has_forgotten(erased_at)
+        self.log_space.has_forgotten(erased_at) && self.delta_tables.has_forgotten(erased_at)
     }
 
     async fn run_maintenance(&self, changes: &Changes, stop: &CancellationToken) {

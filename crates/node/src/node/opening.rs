@@ -25,7 +25,7 @@ use super::{Inner, Node};
 use crate::{
     Result,
     api::{Options, Progress},
-    background::Background,
+    background::{Background, DeltaTables, SegmentPlace},
     blobs::{AllBlobs, Blobs, Copies, DiskReserve, DiskUse},
     meta,
     online::{LookupCaches, Online},
@@ -217,7 +217,8 @@ impl Inner {
         // Opened first: nothing may be changed before the log is known to belong to this store.
         let log = Arc::new(open_log(&dir, log_bytes)?);
         dir.empty_tmp()?;
-        let local: Arc<dyn BlobStore> = Arc::new(DirBlobs::open(&dir.blobs_dir(), &dir.tmp_dir())?);
+        let on_disk = DirBlobs::open(&dir.blobs_dir(), &dir.tmp_dir())?;
+        let local: Arc<dyn BlobStore> = Arc::new(on_disk.clone());
         let (reserve, work) = (DiskReserve::new(dir.path().to_owned(), options.disk), Work::default());
         let copies = peers.as_ref().map(|peers| {
             let Membership { peer, voters, .. } = &membership;
@@ -329,6 +330,11 @@ impl Inner {
             written: WrittenSegments::default(),
             expressions: options.expressions,
         };
+        let place = match (&peers, &options.objects) {
+            (Some(_), _) => SegmentPlace::Cluster,
+            (None, Some(_)) => SegmentPlace::ObjectStore,
+            (None, None) => SegmentPlace::DataDirectory,
+        };
         Ok(Self {
             disk_use: DiskUse::default(),
             background: Background::new(
@@ -336,6 +342,7 @@ impl Inner {
                 LogSpace::new(log, log_bytes, checkpoints, rewritten),
                 files.clone(),
                 options.objects,
+                DeltaTables::new(replica.clone(), &dir, on_disk, place),
             ),
             online: Online::new(replica.clone(), caches, peers),
             uploads: Uploads::new(dir.tmp_dir(), reserve),

@@ -189,6 +189,9 @@ async fn a_store_used_a_year_ahead_is_corrected_without_data_loss() {
     let accepted = node.accept_clock(&tester(), TimestampUs(now())).await.expect("is right");
     assert!(accepted.ahead.is_some_and(|ahead| (ahead.0 - YEAR).abs() < SOON), "{accepted:?}");
 
+    let refused = node.link_delta_table(view(&node)).await.expect_err("its files have other commit times");
+    assert!(refused.to_string().contains("was corrected"), "{refused}");
+
     assert_eq!(value(&node).await, (Some(2), Status::Present), "no row is lost, or expired");
     let committed = write(&node, 3).await.expect("is written");
     assert!((committed.0 - now()).abs() < SOON, "committed at {committed}");

@@ -9,6 +9,7 @@ mod concurrent_lookups;
 mod contracts;
 mod cut_off;
 mod definitions;
+mod delta_tables;
 mod divided_lookups;
 mod hot_table;
 mod ledger_files;

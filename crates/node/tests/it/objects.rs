@@ -105,6 +105,22 @@ async fn old_files_are_read_in_the_object_store_until_nothing_needs_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_table_in_place_is_deleted_when_the_store_gets_an_object_store() {
+    let (directory, objects) = (tempfile::tempdir().expect("a directory"), UnreliableObjects::default());
+    let node = open(directory.path(), None).await;
+    load(&node, line("a", 1)).await;
+    let (linked, _) = node.link_delta_table(view(&node)).await.expect("links");
+    node.shutdown().await.expect("stops");
+    drop(node);
+
+    let node = open(directory.path(), Some(objects.options(LONG))).await;
+    let refused = node.link_delta_table(view(&node)).await.expect_err("its files move");
+    assert!(refused.to_string().contains("object store"), "{refused}");
+    node.shutdown().await.expect("stops");
+    assert!(!linked.directory.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_the_object_store_files_stay_and_errors_contain_no_credentials() {
     let (directory, objects) = (tempfile::tempdir().expect("a directory"), UnreliableObjects::default());
     // From the beginning, because a node also moves files by itself.

@@ -108,6 +108,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Store/CountRows", READ),
     ("/lineate.v1.Store/Fill", WRITE),
     ("/lineate.v1.Store/Ingest", WRITE),
+    ("/lineate.v1.Store/LinkDeltaTable", OPERATE),
     ("/lineate.v1.Store/OpenSession", WRITE),
     ("/lineate.v1.Store/Push", WRITE),
     ("/lineate.v1.Store/Upload", WRITE),

@@ -7,6 +7,7 @@ mod backups;
 pub(crate) mod catalog;
 mod codec;
 pub(crate) mod datasets;
+mod delta_tables;
 mod diff;
 mod erase;
 mod erase_rows;

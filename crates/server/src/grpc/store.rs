@@ -10,14 +10,15 @@ use lineate_node::{
 };
 use lineate_proto::v1::{
     self, CountRowsRequest, FillEvent, FillReport, FillRequest, IngestEvent, IngestRequest,
-    OpenSessionRequest, PushAck, PushRequest, RowCounts, Session, UploadReply, UploadRequest, fill_event,
-    fill_report, ingest_event::Event, load_report::Source, notice::Kind, store_server::Store,
+    LinkDeltaTableRequest, LinkedDeltaTable, OpenSessionRequest, PushAck, PushRequest, RowCounts, Session,
+    UploadReply, UploadRequest, fill_event, fill_report, ingest_event::Event, load_report::Source,
+    notice::Kind, store_server::Store,
 };
 use lineate_types::{NameError, SessionId, VersionedName, limits};
 use tonic::{Code, Streaming};
 
 use super::{
-    Service, push, row_counts,
+    Service, delta_tables, push, row_counts,
     work::{self, Events},
 };
 use crate::{Error, Result, app::App, reader, service::service, trace};
@@ -41,6 +42,8 @@ service! {
             let CountRowsRequest { view, ranges } = request.into_inner();
             row_counts::count(app, &view, &ranges).await?
         };
+        fn link_delta_table(LinkDeltaTableRequest) -> LinkedDeltaTable =
+            delta_tables::link(app, request.into_inner()).await?;
     }
 }
 

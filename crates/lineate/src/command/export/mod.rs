@@ -1,6 +1,7 @@
 //! `lineate export`.
 
 mod delta;
+mod in_place;
 
 use std::{
     path::PathBuf,
@@ -8,7 +9,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use lineate_client::Client;
+use lineate_client::{Client, v1::LinkDeltaTableRequest};
 use lineate_types::DurationUs;
 use serde_json::{Value, json};
 
@@ -26,12 +27,16 @@ Examples:
   lineate export weather --output weather.parquet
   lineate export weather@v1 --output weather.csv
   lineate export weather --as delta --output tables/weather    all rows, then what changed
+  lineate export weather --as delta --in-place                 no copy, in the data directory
 
 The file has every row of the view, also corrected and late ones: the keys, the event time, the created time if \
 the view has one, the features, `__deleted` and `__commit_time`. `lineate ingest` can read it.
 
 A Delta table has the column `__ordinal`, too, so that Spark, DuckDB, Polars and others can compute the same training sets from it \
 (docs/delta.md). Run the command again to bring it up to date. Rows that were removed from the store are removed from it, too.
+
+With --in-place, the table consists of the store's own files, and the store keeps it up to date. This needs a single node. Pushed rows \
+appear when they are sealed, or when you run the command again. The commit time of a row is `coalesce(__commit_time, __load_time)`.
 
 From Python: pyarrow.flight.connect('grpc://127.0.0.1:7401'), then get_flight_info with the path ['view', 'weather'] and \
 do_get for each endpoint.";
@@ -44,8 +49,8 @@ pub(crate) struct Arguments {
     #[arg(value_name = "VIEW")]
     view: String,
     /// The file: .parquet, .arrow, .csv or .ndjson; for a table, its directory
-    #[arg(long, value_name = "PATH")]
-    output: PathBuf,
+    #[arg(long, value_name = "PATH", required_unless_present = "in_place")]
+    output: Option<PathBuf>,
     /// Write a table: delta
     #[arg(long = "as", value_name = "FORMAT", hide_possible_values = true)]
     table: Option<TableFormat>,
@@ -55,6 +60,22 @@ pub(crate) struct Arguments {
     /// Delete files that the table has not used for this long, such as 7d; its earlier versions need them
     #[arg(long, value_name = "AGE", requires = "table")]
     vacuum: Option<DurationUs>,
+    /// Make the table of the store's own files, in its data directory, without copying rows
+    #[arg(long, requires = "table", conflicts_with_all = ["output", "force", "vacuum"])]
+    in_place: bool,
+    /// Delete the table that --in-place made; the rows stay in the store
+    #[arg(long, requires = "in_place", conflicts_with = "output")]
+    stop: bool,
+}
+
+impl Arguments {
+    /// What an interruption leaves behind.
+    pub(crate) fn if_interrupted(&self) -> &'static str {
+        match self.in_place {
+            true => "the store may have changed the table; it is safe to run it again",
+            false => "no file was written",
+        }
+    }
 }
 
 /// The format of a table.
@@ -68,7 +89,10 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { view, output: path, table, force, vacuum } = arguments;
+    let Arguments { view, output: path, table, force, vacuum, in_place, stop } = arguments;
+    let Some(path) = path.filter(|_| !in_place) else {
+        return in_place::run(client, LinkDeltaTableRequest { view, stop }, output).await;
+    };
     if let Some(TableFormat::Delta) = table {
         return delta::run(client, &delta::Export { view, directory: path, force, vacuum }, output).await;
     }

@@ -1,0 +1,33 @@
+//! Delta tables in the data directory, whose files are the segments.
+
+use std::path::PathBuf;
+
+use lineate_types::{TimestampUs, ViewDefinition};
+use tokio::task::spawn_blocking;
+
+use super::Node;
+use crate::{LinkedTable, Result};
+
+impl Node {
+    /// Seals the rows of a view, and creates its table or brings it up to date. From then on the table follows the segments, also after a
+    /// restart. Also returns the commit time up to which it has all rows.
+    ///
+    /// # Errors
+    /// Returns an error if the segments of the view cannot be read as a table, if one is lost, or if the disk is full.
+    pub async fn link_delta_table(&self, view: ViewDefinition) -> Result<(LinkedTable, TimestampUs)> {
+        let tables = self.inner.background.delta_tables.clone();
+        tables.check(&view)?;
+        let up_to = self.snapshot(None, &[view.history]).await?.at();
+        let table = self.change(|_| async move { spawn_blocking(move || tables.link(&view)).await? }).await?;
+        Ok((table, up_to))
+    }
+
+    /// Deletes the table of a view, if it has one. Returns its directory.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be written.
+    pub async fn unlink_delta_table(&self, view: ViewDefinition) -> Result<PathBuf> {
+        let tables = self.inner.background.delta_tables.clone();
+        self.change(|_| async move { spawn_blocking(move || tables.unlink(&view)).await? }).await
+    }
+}
