@@ -98,7 +98,7 @@ def linked(tmp_path_factory) -> Lineate:
     for step in range(3):
         rows = history(step, start_us)
         if step == 1:
-            lines = (json.dumps(row, default=str) + "\n" for row in rows.drop_columns("station").to_pylist())
+            lines = (json.dumps(row | {"station": None}, default=str) + "\n" for row in rows.to_pylist())
             place.json("push", "weather", stdin="".join(lines))
         else:
             pq.write_table(rows, place.directory / f"{step}.parquet")
@@ -170,7 +170,8 @@ def test_a_table_in_place_has_the_rows_of_a_copy_in_the_files_of_the_store(linke
 
 def test_readers_start_from_the_checkpoint_of_a_table_in_place(place: Lineate):
     place.json("apply", place.write("weather.yaml", DEFINITIONS))
-    row = {"origin": "A", "event_timestamp": "2024-01-01T00:00:00Z", "created_timestamp": None, "temp": 1.0}
+    row = {"origin": "A", "event_timestamp": "2024-01-01T00:00:00Z", "temp": 1.0}
+    row |= dict.fromkeys(["created_timestamp", "station", "gusts"])
     with serving(place.directory) as server:
         for _ in range(101):
             server.client.json("push", "weather", stdin=json.dumps(row) + "\n")
