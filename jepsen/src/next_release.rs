@@ -9,7 +9,9 @@ use std::{
 
 use clap::Args;
 use lineate_jepsen::{Error, Result, scenario::cluster::TOO_EARLY};
-use lineate_server::{Bounds, ClusterOptions, ListenAddress, Release, ServeOptions, Server, SigningOptions};
+use lineate_server::{
+    Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, Server, SigningOptions,
+};
 use lineate_types::limits;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -51,7 +53,7 @@ pub(crate) async fn serve(arguments: Arguments) -> Result<()> {
         nodes: nodes.into_iter().collect(),
         listen: None,
         copies: limits::FILE_COPIES,
-        remote_joins: true,
+        remote_joins: RemoteJoins::IfFilesAreMissing,
         release,
     };
     let options = ServeOptions {
@@ -67,6 +69,7 @@ pub(crate) async fn serve(arguments: Arguments) -> Result<()> {
         cluster: Some(cluster),
         signing: SigningOptions::default(),
         sql: None,
+        tasks: None,
         objects: None,
     };
     let failed = |error: lineate_server::Error| Error::Harness(format!("the server failed: {error}"));

@@ -20,8 +20,9 @@ use crate::{
     server,
 };
 
-/// Nodes of a cluster, and whether they join for each other.
-const CLUSTERS: [(u16, bool); 4] = [(1, true), (3, true), (5, false), (5, true)];
+/// Nodes of a cluster, and their settings in the section `cluster`.
+const CLUSTERS: [(u16, &str); 5] =
+    [(1, ""), (3, ""), (3, "spread_joins: true"), (5, "remote_joins: false"), (5, "")];
 /// How long files may take to be on all nodes that are to hold them.
 const PATIENCE: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(100);
@@ -48,8 +49,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     ];
     let mut table = Table::new("W1 on clusters", &columns);
     let (mut all_seconds, mut hashes) = (Vec::<Spread>::new(), None::<Vec<String>>);
-    for (nodes, remote_joins) in CLUSTERS {
-        let made = take(bench, &job, nodes, remote_joins).await?;
+    for (nodes, joins) in CLUSTERS {
+        let made = take(bench, &job, nodes, joins).await?;
         if made.iter().any(|made| *hashes.get_or_insert_with(|| made.hashes.clone()) != made.hashes) {
             return Err(Error::Wrong(format!("a cluster of {nodes} nodes made another training set")));
         }
@@ -76,7 +77,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         title: "Training sets on clusters".into(),
         paragraphs: vec![
             "Creating the set on the node that leads, after its labels were uploaded. All nodes are on this machine, and share its \
-             processors and its disk. Three of them hold each segment. With five nodes, the leader reads the others over the loopback \
+             processors and its disk. Three of them hold each segment. With three nodes, the leader joins alone, or shares the work \
+             (`spread_joins`). With five, it reads the segments that it lacks over the loopback \
              device, or lets the nodes that hold them join their ranges of buckets."
                 .into(),
         ],
@@ -86,10 +88,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     })
 }
 
-async fn take(bench: &Bench, job: &Job, nodes: u16, remote_joins: bool) -> Result<Vec<Made>> {
+async fn take(bench: &Bench, job: &Job, nodes: u16, joins: &str) -> Result<Vec<Made>> {
     tell(&format!("training sets on {nodes} nodes, loading"));
     let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
-    let mut cluster = start(bench, directory.path(), nodes, remote_joins)?;
+    let mut cluster = start(bench, directory.path(), nodes, joins)?;
     let client = Client::connect(&cluster.addresses()).await?;
     client.found_cluster().await?;
     server::define(&client, &job.definitions).await?;
@@ -103,9 +105,9 @@ async fn take(bench: &Bench, job: &Job, nodes: u16, remote_joins: bool) -> Resul
     Ok(made)
 }
 
-fn start(bench: &Bench, directory: &Path, nodes: u16, remote_joins: bool) -> Result<Cluster> {
+fn start(bench: &Bench, directory: &Path, nodes: u16, joins: &str) -> Result<Cluster> {
     let settings = directory.join("settings.yaml");
-    let text = format!("cluster: {{remote_joins: {remote_joins}}}\n");
+    let text = format!("cluster: {{{joins}}}\n");
     fs::write(&settings, text).map_err(Error::file(&settings))?;
     let mut cluster = Cluster::new(&bench.lineate, directory, nodes)?;
     for node in cluster.numbers() {

@@ -35,7 +35,7 @@ mod work;
 mod write;
 
 pub use background::{CompactionBounds, CompactionSize, RowEraser, SegmentsErased};
-pub use blobs::{DiskSpace, NewBlobs, OpenedText, SystemDisk};
+pub use blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk};
 pub use error::{Error, Result};
 pub use low_priority::{lower_priority, spawn_low_priority};
 pub use meta::{

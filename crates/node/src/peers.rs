@@ -53,11 +53,12 @@ pub trait Peers: Send + Sync {
     /// Asks a peer for rows that it has in memory ([`Node::look_up_part`](crate::Node::look_up_part)).
     fn look_up(&self, on: PeerId, part: LookupPart) -> Answer<Vec<Bytes>>;
 
-    /// Asks a peer to match labels with the rows of a view. It returns the rows part by part.
-    fn match_labels(&self, on: PeerId, labels: RemoteLabels) -> BoxStream<'static, Result<MatchedRows>>;
+    /// Runs tasks on peers, all at the same time. Returns the parts of their outputs as they arrive, each with the position of its task.
+    /// The output of a task that fails is incomplete. The others continue.
+    fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)>;
 
-    /// Whether other nodes match labels of training sets if they hold the segments and this one does not.
-    fn remote_joins(&self) -> bool;
+    /// When other nodes match labels for the training sets of this one.
+    fn remote_joins(&self) -> RemoteJoins;
 
     /// On how many nodes of the cluster each large file is kept. It should be the same on all nodes.
     fn file_copies(&self) -> usize;
@@ -114,9 +115,20 @@ pub struct LookupPart {
     pub keys: Vec<(HistoryId, Vec<Bytes>)>,
 }
 
+/// When other nodes match labels for the training sets of this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RemoteJoins {
+    /// This node reads the segments that it lacks over the network.
+    Never,
+    /// If they need to read less than half as much over the network.
+    IfFilesAreMissing,
+    /// Also if this node has the segments: the nodes that hold them share the work.
+    Always,
+}
+
 /// Labels of a training set that another node matches with the rows of a view. Their keys are in one range of buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RemoteLabels {
+pub struct MatchTask {
     /// The version of the point-in-time contract by which they are matched.
     pub contract_version: u32,
     /// The project of the service.
@@ -139,9 +151,11 @@ pub struct RemoteLabels {
     pub keys: Vec<(Bytes, u32)>,
     /// The times of the labels, key after key.
     pub times: Vec<TimestampUs>,
+    /// Whether the training set is being verified. Then the segments are read, even if the output of an equal task is kept.
+    pub is_verification: bool,
 }
 
-/// A part of the rows that answer [`RemoteLabels`]. The first one only has the two numbers, and the others have the rest.
+/// A part of the output of a [`MatchTask`]. The first one only has the two numbers, and the others have the rest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MatchedRows {
     /// How many labels have a row.
@@ -156,8 +170,12 @@ pub struct MatchedRows {
     pub features: Bytes,
 }
 
-/// An answer to [`RemoteLabels`], which is waited for on this thread.
-pub type MatchedParts<'a> = &'a mut dyn Iterator<Item = Result<MatchedRows>>;
+impl MatchedRows {
+    /// Its size, without what every part has.
+    pub fn memory_bytes(&self) -> usize {
+        (self.labels.len() + self.rows.len()) * size_of::<u32>() + self.features.len()
+    }
+}
 
 /// The nodes of a cluster, and the change of their votes that is under way.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! SQL over a node: the rows of views now, at another time and in all versions, training sets, lineage, and the store itself. The
-//! expressions of on-demand features are compiled here, too.
+//! expressions of on-demand features are compiled here, too, and the [`tasks`] of joins are moved to other nodes.
 //!
 //! The query engine is `DataFusion`. This crate gives it tables that read the node, and bounds what it uses.
 //!
@@ -26,6 +26,7 @@ mod session;
 mod settings;
 mod statement;
 mod tables;
+pub mod tasks;
 mod threads;
 mod type_limits;
 

@@ -18,7 +18,7 @@ use crate::{
     app::{App, node_options},
     grpc::progress_message,
     listener::{Connections, Listener},
-    peer::{ClusterOptions, Network, PeerServer, wait_for_cluster},
+    peer::{ClusterOptions, Network, PeerServer, TaskPlugin, wait_for_cluster},
     resp::{self, Sessions},
     serving::ServingThreads,
 };
@@ -58,6 +58,8 @@ pub struct ServeOptions {
     pub signing: SigningOptions,
     /// The engine for queries in SQL and on-demand features; without one they are refused.
     pub sql: Option<SqlPlugin>,
+    /// Moves the tasks of joins between the nodes of a cluster. Without it, this node joins everything itself.
+    pub tasks: Option<TaskPlugin>,
     /// The object store for old files, if there is one.
     pub objects: Option<ObjectOptions>,
 }
@@ -114,6 +116,7 @@ impl Server {
             cluster,
             signing,
             sql,
+            tasks,
             objects,
         } = options;
         let signer = Arc::new(Signer::new(&signing)?);
@@ -137,7 +140,7 @@ impl Server {
             }
             Some(cluster) => {
                 let between_nodes = tls.as_ref().map(|tls| tls.between_nodes(cluster.node)).transpose()?;
-                let network = Network::new(cluster, between_nodes, data_dir)?;
+                let network = Network::new(cluster, between_nodes, tasks, data_dir)?;
                 let peers = PeerServer::start(network.clone(), insecure).await?;
                 Store::Member { network, peers, options }
             }

@@ -155,7 +155,7 @@ async fn make_of(
     let snapshot = node.snapshot(request.snapshot, &histories(&plan)).await?;
     let (mode, labels) = (request.mode, ErasedLabels::erased(&plan, &erased));
     let (node, corrections) = (node.clone(), node.clock_corrections());
-    let worker = Worker { node, plan, snapshot, mode, corrections, progress, caller };
+    let worker = Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, caller };
     let working = tokio::task::spawn_blocking(move || {
         let blobs = worker.node.lease_blobs();
         let draft = worker.draft(request, &intake, &upload, labels, &worker.node.new_blobs(&blobs))?;
@@ -262,6 +262,8 @@ pub(crate) struct Worker {
     pub(crate) mode: Option<MatchMode>,
     /// How commit times are read.
     pub(crate) corrections: ClockCorrections,
+    /// Whether a training set is verified. Then nothing is used that was computed before.
+    pub(crate) is_verification: bool,
     pub(crate) progress: OnProgress,
     pub(crate) caller: Caller,
 }

@@ -117,6 +117,7 @@ async fn check(
         snapshot,
         mode: dataset.draft.mode,
         corrections,
+        is_verification: true,
         progress,
         caller,
     };

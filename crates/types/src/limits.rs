@@ -121,6 +121,12 @@ pub const TRAINING_THREADS: usize = 16;
 pub const REMOTE_JOINS_WAITING: usize = 16;
 /// Bytes of the labels that another node matches at a time. If there are more, they are matched where the training set is made.
 pub const REMOTE_LABEL_BYTES: usize = 32 * 1024 * 1024;
+/// Outputs of other nodes' tasks that a node keeps, so that it need not run them again.
+pub const KEPT_OUTPUTS: usize = 4_096;
+/// Bytes of all these outputs.
+pub const KEPT_OUTPUTS_BYTES: usize = 256 * 1024 * 1024;
+/// Bytes of one of them. A larger one is not kept.
+pub const KEPT_OUTPUT_BYTES: usize = 32 * 1024 * 1024;
 /// Rows of the entities that late rows belong to, when training sets are compared with them.
 pub const RECALLED_ROWS: usize = 1_048_576;
 /// Segments that are not full and cover the same buckets of a history. If there are more, some are compacted. Also the

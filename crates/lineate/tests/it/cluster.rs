@@ -2,6 +2,7 @@
 
 mod disks;
 mod hostile;
+mod joins;
 
 use std::{
     collections::BTreeMap,

@@ -84,6 +84,9 @@ impl FileBalancer {
         let mut retry_pause = FIRST_RETRY_PAUSE;
         loop {
             let mut pause = PAUSE;
+            if let Some(outputs) = self.replica.blobs.kept_outputs() {
+                outputs.expire(Instant::now());
+            }
             if !self.has_searched {
                 tokio::select! {
                     () = stop.cancelled() => return,
@@ -215,6 +218,9 @@ impl FileBalancer {
         if erased_at > self.erased_at {
             self.erased_at = erased_at;
             replica.blobs.doubt_promises();
+            if let Some(outputs) = replica.blobs.kept_outputs() {
+                outputs.forget(erased_at);
+            }
         }
         let named = tokio::task::spawn_blocking(move || replica.placed_files()).await?;
         let unnamed: Vec<Hash> =

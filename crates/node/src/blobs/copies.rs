@@ -4,9 +4,11 @@
 //!   command that names it ([`spread`]). The others get it as well unless they are slow. Only commands that replace files wait for them.
 //! - What a node lacks, it reads on another one ([`remote_file`]), or that one matches labels with it ([`remote_join`]). A background task
 //!   copies what it is to hold. If a connection breaks, the copy is continued from there, from any node that has the blob.
+//! - A node that matched labels for another one keeps the result for a while ([`kept_outputs`]).
 //! - Before a command names it, a node only keeps it because of a promise ([`promises`]).
 //! - Before a node removes a blob, it asks the others ([`uses`]).
 
+mod kept_outputs;
 mod promises;
 mod remote_file;
 mod remote_join;
@@ -40,9 +42,11 @@ use crate::{
     Error, Result,
     peers::{BlobPart, Members, Peers},
 };
+pub use kept_outputs::{KeptOutputs, OutputCounts};
 pub(crate) use promises::Review;
 use promises::{CopiedCheckpoint, Promised};
 use remote_file::{Failures, RemoteFile, RemoteReads};
+pub(crate) use remote_join::RangeSegments;
 pub(crate) use spread::Space;
 use spread::{FilesOnTheWay, SendLimits};
 pub(super) use uses::OPENING;
@@ -75,6 +79,7 @@ pub(crate) struct Copies {
     failed_joins: Failures,
     /// Counts the ranges whose labels other nodes matched.
     pub(super) remote_joins: AtomicU64,
+    pub(super) kept_outputs: KeptOutputs,
     /// Cancelled when this node stops.
     stop: CancellationToken,
 }
@@ -105,6 +110,7 @@ impl Copies {
             remote: RemoteReads::new(),
             failed_joins: Failures::default(),
             remote_joins: AtomicU64::new(0),
+            kept_outputs: KeptOutputs::default(),
             stop,
         }
     }

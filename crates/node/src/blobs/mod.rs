@@ -29,11 +29,12 @@ use lineate_storage::{
         BlobFile, BlobInfo, BlobStore, BlobWriter, GarbageCollector, KeptBlobs, Lease, PendingBlobs, Pin,
     },
 };
-use lineate_types::{BucketRange, ErrorKind, HasKind, Hash, PeerId};
+use lineate_types::{BucketRange, BucketRanges, ErrorKind, HasKind, Hash, PeerId};
 use tokio::sync::{Notify, watch};
 
 use copies::OPENING;
-pub(crate) use copies::{Copies, Review, Space};
+pub(crate) use copies::{Copies, RangeSegments, Review, Space};
+pub use copies::{KeptOutputs, OutputCounts};
 pub(crate) use disk_reserve::DiskReserve;
 pub use disk_reserve::{DiskSpace, NewBlobs, SystemDisk};
 pub(crate) use disk_use::DiskUse;
@@ -46,7 +47,7 @@ use segments::Segments;
 use crate::{
     Error, Result,
     api::Answered,
-    peers::{MatchedParts, Members, Promise, PromisedBlob, RemoteLabels},
+    peers::{MatchTask, MatchedRows, Members, Promise, PromisedBlob},
 };
 
 /// The blobs of a node. Clones share them.
@@ -420,7 +421,7 @@ impl Blobs {
         self.copies.as_ref().map(|copies| copies.watch_placement())
     }
 
-    /// Whether nodes hold different segments, and match labels for each other.
+    /// Whether other nodes can match labels for this one at all.
     pub(crate) fn has_remote_joins(&self) -> bool {
         self.copies.as_ref().is_some_and(|copies| copies.has_remote_joins())
     }
@@ -430,17 +431,35 @@ impl Blobs {
         self.copies.as_ref().map_or(0, |copies| copies.remote_joins.load(Ordering::Relaxed))
     }
 
-    /// Asks another node to match labels, if it is better placed ([`Copies::match_elsewhere`]).
+    /// The ranges whose labels other nodes are to match ([`Copies::route`]).
+    pub(crate) fn ranges_elsewhere(&self, segments: RangeSegments) -> BucketRanges {
+        let Some(copies) = &self.copies else { return BucketRanges::default() };
+        let segments = self.without_objects(segments).into_iter();
+        segments.filter_map(|(range, segments)| copies.route(range, &segments).map(|_| range)).collect()
+    }
+
+    /// Lets other nodes match labels ([`Copies::match_elsewhere`]).
     pub(crate) fn match_elsewhere<T>(
         &self,
-        range: BucketRange,
-        mut segments: Vec<SegmentInfo>,
-        labels: impl Fn() -> Option<RemoteLabels>,
-        take: impl Fn(MatchedParts<'_>) -> Result<T>,
-    ) -> Option<T> {
-        // All nodes read what is in the object store equally well.
-        segments.retain(|segment| !self.objects.has(&segment.segment));
-        self.copies.as_ref()?.match_elsewhere(range, &segments, labels, take)
+        segments: RangeSegments,
+        task: impl Fn(BucketRange) -> Option<MatchTask>,
+        take: impl Fn(BucketRange, Vec<MatchedRows>) -> Result<T>,
+    ) -> BTreeMap<BucketRange, T> {
+        let Some(copies) = &self.copies else { return BTreeMap::new() };
+        copies.match_elsewhere(self.without_objects(segments), task, take)
+    }
+
+    /// Leaves out what is in the object store, because all nodes read that equally well.
+    fn without_objects(&self, mut segments: RangeSegments) -> RangeSegments {
+        for of_range in segments.values_mut() {
+            of_range.retain(|segment| !self.objects.has(&segment.segment));
+        }
+        segments
+    }
+
+    /// The outputs of the tasks that this node ran for others. `None` if the store is not a cluster.
+    pub(crate) fn kept_outputs(&self) -> Option<&KeptOutputs> {
+        self.copies.as_ref().map(|copies| &copies.kept_outputs)
     }
 
     /// Notes which named files this node has and intends to keep. All others may rely on that.

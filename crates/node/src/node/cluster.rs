@@ -9,6 +9,7 @@ use super::Node;
 use crate::{
     Result,
     api::{Follower, Freshness, LogCounts, StateHash},
+    blobs::KeptOutputs,
     peers::Members,
     replica::{keeps_up, system},
 };
@@ -104,6 +105,11 @@ impl Node {
     /// How many ranges of buckets other nodes joined for the training sets of this one, since it was opened.
     pub fn remote_joins(&self) -> u64 {
         self.inner.replica.blobs.remote_joins()
+    }
+
+    /// The outputs of the tasks that this node ran for others. `None` if the store is not a cluster.
+    pub fn kept_outputs(&self) -> Option<&KeptOutputs> {
+        self.inner.replica.blobs.kept_outputs()
     }
 
     /// Counts events of the log since the node was opened.

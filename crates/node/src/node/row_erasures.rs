@@ -24,7 +24,7 @@ impl Node {
     pub fn forgotten_index(&self) -> u64 {
         let Inner { replica, background, online, .. } = self.inner.as_ref();
         let erased_at = replica.meta().erased_at();
-        // A follower only finds unneeded files at its next comparison. Then it also doubts its promises.
+        // A follower only finds unneeded files at its next comparison. Then it also doubts its promises, and drops the outputs of tasks.
         let has_compared = self.peer() == PeerId::LONE || replica.blobs.holdings().copied_index >= erased_at;
         // In this order, because files whose promises are void become garbage.
         let are_files_gone = has_compared && !replica.blobs.has_doubts() && !replica.blobs.is_waiting();

@@ -1,18 +1,19 @@
 //! A snapshot of the history at a commit time. It always returns the same rows, even if they are sealed or compacted
 //! later.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_segment::{
     run::RowSource,
     segment::{Segment, SegmentInfo},
 };
-use lineate_types::{BucketRange, HistoryId, TimestampUs};
+use lineate_types::{BucketRange, BucketRanges, HistoryId, TimestampUs};
 
 use super::{HistoryReads, ViewPlan};
 use crate::{
     Error, Result,
-    peers::{MatchedParts, RemoteLabels},
+    blobs::RangeSegments,
+    peers::{MatchTask, MatchedRows},
     replica::{LongRead, Replica},
 };
 
@@ -66,23 +67,45 @@ impl Snapshot {
         self.open(plan.view.history, range, latest, |segment| reads.of(&segment, &plan.features))
     }
 
-    /// Asks another node to match labels with the rows of a view, if it lacks far fewer of the segments than this one. [`Self::runs`] says
-    /// which rows these are. `labels` builds the request, or returns `None` if it would be too large. `take` reads the answer. If it fails,
-    /// another node is asked.
+    /// Returns the ranges whose labels other nodes are to match with the rows of a history. `latest` returns the time of the latest label
+    /// of a range, or `None` to leave the range out.
+    pub fn ranges_elsewhere(
+        &self,
+        history: HistoryId,
+        latest: impl Fn(BucketRange) -> Option<TimestampUs>,
+    ) -> BucketRanges {
+        self.replica.blobs.ranges_elsewhere(self.segments_of_tasks(history, latest))
+    }
+
+    /// Runs a task on another node for each range that [`Self::ranges_elsewhere`] returns. `task` builds one, or returns `None` if it
+    /// would be too large. `take` reads its output. If that fails, the task is run again on another node.
     ///
-    /// Returns `None` if the labels must be matched here.
+    /// The ranges that the result lacks must be matched here.
     pub fn match_elsewhere<T>(
         &self,
         history: HistoryId,
-        range: BucketRange,
-        latest: TimestampUs,
-        labels: impl Fn() -> Option<RemoteLabels>,
-        take: impl Fn(MatchedParts<'_>) -> Result<T>,
-    ) -> Option<T> {
-        let blobs = &self.replica.blobs;
-        // An error comes again when the segments are opened here.
-        let segments = blobs.has_remote_joins().then(|| self.segments(history, range, latest))?.ok()?;
-        blobs.match_elsewhere(range, segments, labels, take)
+        latest: impl Fn(BucketRange) -> Option<TimestampUs>,
+        task: impl Fn(BucketRange) -> Option<MatchTask>,
+        take: impl Fn(BucketRange, Vec<MatchedRows>) -> Result<T>,
+    ) -> BTreeMap<BucketRange, T> {
+        self.replica.blobs.match_elsewhere(self.segments_of_tasks(history, latest), task, take)
+    }
+
+    /// The segments of each range that can be a task of another node.
+    fn segments_of_tasks(
+        &self,
+        history: HistoryId,
+        latest: impl Fn(BucketRange) -> Option<TimestampUs>,
+    ) -> RangeSegments {
+        if !self.replica.blobs.has_remote_joins() {
+            return RangeSegments::new();
+        }
+        let of_range = |range| {
+            // An error comes again when the segments are opened here.
+            let segments = self.segments(history, range, latest(range)?).ok()?;
+            (!segments.is_empty()).then_some((range, segments))
+        };
+        BucketRange::all().filter_map(of_range).collect()
     }
 
     fn open(
@@ -98,8 +121,11 @@ impl Snapshot {
         self.segments(history, range, latest)?.iter().map(open).collect()
     }
 
-    /// The segments with wanted rows.
-    fn segments(
+    /// Describes the segments that [`Self::runs`] opens.
+    ///
+    /// # Errors
+    /// Returns an error if the snapshot does not include the history.
+    pub fn segments(
         &self,
         history: HistoryId,
         range: BucketRange,

@@ -20,8 +20,8 @@ use lineate_node::{
     Error, Node, SystemClock, SystemDisk,
     api::{ObjectOptions, Options},
     peers::{
-        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchedRows, Members, Outbox, PeerView, Peers,
-        Promise, PromisedBlob, RemoteLabels,
+        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Members, Outbox, PeerView,
+        Peers, Promise, PromisedBlob, RemoteJoins,
     },
 };
 use lineate_storage::{Founding, Member, blob::BlobFile};
@@ -65,6 +65,8 @@ struct Reachable {
     asked_in_vain: AtomicUsize,
     /// How often one was asked to match labels.
     asked_to_match: AtomicUsize,
+    /// Whether nodes share the work of joins even if they have all files.
+    spread_joins: AtomicBool,
     fault: Mutex<Option<Fault>>,
 }
 
@@ -76,7 +78,7 @@ impl Reachable {
     }
 
     /// Returns what arrives of a part of an answer. Only the first part has no labels.
-    fn pass_on(&self, from: PeerId, mut rows: MatchedRows) -> Result<MatchedRows, Error> {
+    fn pass_on(&self, from: PeerId, mut rows: MatchedRows) -> Option<MatchedRows> {
         let mut fault = self.fault.lock().expect("locks");
         match *fault {
             Some(Fault::Dies) if !rows.labels.is_empty() => {
@@ -87,7 +89,7 @@ impl Reachable {
             _ => {}
         }
         let is_there = self.nodes.lock().expect("locks").contains_key(&from);
-        if is_there { Ok(rows) } else { Err(gone(from)) }
+        is_there.then_some(rows)
     }
 }
 
@@ -103,6 +105,19 @@ impl Wire {
         }
         let inbox = inboxes.get(&node).filter(|_| inboxes.contains_key(&self.from)).cloned();
         inbox.ok_or_else(|| gone(node))
+    }
+
+    /// Returns what arrives of the output of a task.
+    fn run(&self, on: PeerId, task: MatchTask) -> BoxStream<'static, MatchedRows> {
+        self.reachable.asked_to_match.fetch_add(1, Ordering::Relaxed);
+        let node = self.reachable.nodes.lock().expect("locks").get(&on).cloned();
+        let Some(node) = node else { return stream::empty().boxed() };
+        let (sender, mut parts) = mpsc::unbounded_channel();
+        let send = move |rows| sender.send(rows).map_err(|_| Error::Cancelled);
+        self.runtime.spawn(async move { lineate_training::match_labels(&node, task, send).await });
+        let reachable = self.reachable.clone();
+        let parts = stream::poll_fn(move |context| parts.poll_recv(context));
+        parts.filter_map(move |rows| future::ready(reachable.pass_on(on, rows))).boxed()
     }
 
     fn read(&self, from: PeerId, blob: &Hash, offset: u64, length: u64) -> Result<BlobPart, Error> {
@@ -171,29 +186,17 @@ impl Peers for Wire {
         Box::pin(async move { node?.look_up_part(part).await })
     }
 
-    fn match_labels(
-        &self,
-        on: PeerId,
-        labels: RemoteLabels,
-    ) -> BoxStream<'static, Result<MatchedRows, Error>> {
-        self.reachable.asked_to_match.fetch_add(1, Ordering::Relaxed);
-        let node = self.reachable.nodes.lock().expect("locks").get(&on).cloned();
-        let (sender, mut parts) = mpsc::unbounded_channel();
-        self.runtime.spawn(async move {
-            let Some(node) = node else { return drop(sender.send(Err(gone(on)))) };
-            let parts = sender.clone();
-            let send = move |rows| parts.send(Ok(rows)).map_err(|_| Error::Cancelled);
-            if let Err(error) = lineate_training::match_labels(&node, labels, send).await {
-                drop(sender.send(Err(Error::Peer { node: on.node(), why: error.to_string() })));
-            }
-        });
-        let reachable = self.reachable.clone();
-        let parts = stream::poll_fn(move |context| parts.poll_recv(context));
-        parts.map(move |rows| reachable.pass_on(on, rows?)).boxed()
+    fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)> {
+        let outputs = tasks.into_iter().enumerate();
+        let outputs = outputs.map(|(number, (on, task))| self.run(on, task).map(move |rows| (number, rows)));
+        stream::select_all(outputs).boxed()
     }
 
-    fn remote_joins(&self) -> bool {
-        true
+    fn remote_joins(&self) -> RemoteJoins {
+        match self.reachable.spread_joins.load(Ordering::Relaxed) {
+            true => RemoteJoins::Always,
+            false => RemoteJoins::IfFilesAreMissing,
+        }
     }
 
     fn file_copies(&self) -> usize {
@@ -331,6 +334,11 @@ impl Cluster {
     /// Lets nodes that match labels for others do something wrong from now on.
     pub(crate) fn set_fault(&self, fault: Fault) {
         *self.reachable.fault.lock().expect("locks") = Some(fault);
+    }
+
+    /// Lets nodes share the work of joins from now on, even if they have all files.
+    pub(crate) fn spread_joins(&self) {
+        self.reachable.spread_joins.store(true, Ordering::Relaxed);
     }
 
     /// How often nodes asked others to match labels.

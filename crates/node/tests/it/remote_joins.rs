@@ -185,6 +185,35 @@ async fn training_sets_are_the_same_from_any_number_of_nodes_and_when_one_dies()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn outputs_are_reused_only_for_the_same_rows_and_never_to_verify() {
+    let cluster = Cluster::of(2, limits::CACHE_BYTES, None).await;
+    fill(&cluster).await;
+    let reused =
+        || cluster.nodes.iter().filter_map(Node::kept_outputs).map(|kept| kept.counts().reused).sum();
+    let mut expected = Vec::new();
+    for mode in MODES {
+        expected.push(create(&cluster, mode).await.1);
+    }
+    assert_eq!(cluster.asked_to_match(), 0, "both nodes have all files");
+
+    cluster.spread_joins();
+    for (mode, expected) in MODES.into_iter().zip(&expected) {
+        assert_eq!(create(&cluster, mode).await.1, *expected, "{mode:?}");
+    }
+    let before: u64 = reused();
+    assert_eq!(create(&cluster, None).await.1, expected[0]);
+    assert!(reused() > before, "a later snapshot has the same rows");
+
+    cluster.load((0..KEYS).map(|key| line(&id(key), 20)).collect()).await;
+    let (name, hashes) = create(&cluster, None).await;
+    assert_ne!(hashes, expected[0]);
+    let before = reused();
+    verify_everywhere(&cluster, &[name]).await;
+    assert_eq!(reused(), before);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_node_is_asked_to_match_labels_as_before_a_correction_of_the_clock() {
     let cluster = Cluster::of(4, limits::CACHE_BYTES, None).await;
     fill(&cluster).await;

@@ -77,6 +77,8 @@ pub(super) const FIGURES: &[Figure] = figures![
     Bytes "cache" "Memory from which lookups are answered" |reading| reading.cache.bytes;
     Bytes "cache_capacity" "Maximum of that memory" |reading| reading.cache.capacity_bytes;
     Count "remote_joins" "Ranges of buckets that other nodes joined for training sets of this one" |reading| reading.remote_joins;
+    Count "reused_joins" "Ranges of buckets that this node did not join again for another one, because it had kept the output" |reading| reading.kept_outputs.reused;
+    Bytes "kept_joins" "Size of the outputs that this node keeps of its joins for other nodes" |reading| reading.kept_outputs.bytes;
     Count "follower_reads" "Reads answered while another node of the cluster led" |reading| reading.log.follower_reads;
     Count "refused_messages" "Messages of other nodes rejected" |reading| reading.log.refused_messages + reading.refused_by_network;
 ];

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use lineate_node::{
-    Node,
+    KeptOutputs, Node, OutputCounts,
     api::{CacheStats, FileStatus, Follower, LogCounts, NodeStatus, ObjectStatus, Status},
 };
 use lineate_state::rows::History;
@@ -25,6 +25,7 @@ pub(crate) struct Reading {
     pub(super) objects: ObjectStatus,
     /// Ranges of training sets that other nodes joined.
     pub(super) remote_joins: u64,
+    pub(super) kept_outputs: OutputCounts,
     /// Nodes whose state differed at the last comparison by this one.
     pub(super) differing_nodes: u64,
     /// What the port for other nodes refused before it reached the log.
@@ -62,6 +63,7 @@ impl Reading {
             files: node.file_status(),
             objects: node.object_status(),
             remote_joins: node.remote_joins(),
+            kept_outputs: node.kept_outputs().map(KeptOutputs::counts).unwrap_or_default(),
             differing_nodes,
             refused_by_network: network.map_or(0, Network::refused),
             followers: followers(node, commit_times),

@@ -161,7 +161,7 @@ impl Forwarder {
         let mut headers = metadata.into_headers();
         // The leader checks what the sender may do.
         extensions.get::<Origin>().map(Sender::at).unwrap_or_default().write(&mut headers);
-        let (channel, envelope) = self.network.to_leader(leader)?;
+        let (channel, envelope) = self.network.channel_to(leader)?;
         let mut request = tonic::Request::new(messages);
         *request.metadata_mut() = MetadataMap::from_headers(headers);
         envelope.write(request.metadata_mut());
@@ -177,7 +177,7 @@ impl Forwarder {
         let lost = |why: String| {
             Status::unavailable(format!("node {} leads and cannot be reached: {why}", leader.node()))
         };
-        let (mut channel, envelope) = self.network.to_leader(leader)?;
+        let (mut channel, envelope) = self.network.channel_to(leader)?;
         let mut request = request.map(tonic::body::Body::new);
         let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
         envelope.write(&mut metadata);

@@ -2,12 +2,14 @@
 //!
 //! - [`Network`] reaches them: messages of the Raft log, copies of blobs, and requests that only the leader can answer;
 //! - `service` answers them; `forward` passes requests of clients on to the leader;
+//! - `tasks` runs parts of joins on them, and theirs here;
 //! - `founding` makes a cluster of new nodes, and `membership` changes which ones belong to it.
 //!
 //! Invariants:
 //! - a request says which peers it is from and for, so that a node whose disk was replaced is never mistaken for its earlier self;
 //! - all of this has threads of its own, so that a busy server does not look dead;
-//! - a bad message from another node is rejected, and never crashes the process;
+//! - a bad message from another node is rejected, and never crashes the process. The plug-in for tasks is an exception: it trusts the
+//!   sizes that a member of the cluster asks for (ADR 0082);
 //! - with certificates, both ends of a connection present one, and a node can send requests only as itself. Without them, nodes
 //!   listen on loopback only, unless told otherwise.
 
@@ -18,16 +20,18 @@ mod founding;
 mod full_disk;
 mod identity;
 mod join_limiter;
-mod labels;
 mod link;
+mod match_messages;
 mod membership;
 mod network;
 mod runtime;
 mod service;
+mod tasks;
 mod waiting;
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
+use lineate_node::peers::RemoteJoins;
 use lineate_state::level::Release;
 use lineate_types::limits;
 
@@ -36,6 +40,7 @@ pub(crate) use full_disk::Retriable;
 pub(crate) use membership::Vote;
 pub(crate) use network::Network;
 pub(crate) use service::PeerServer;
+pub use tasks::TaskPlugin;
 pub(crate) use waiting::{found, wait_for_cluster};
 
 use crate::{Error, Result};
@@ -51,8 +56,8 @@ pub struct ClusterOptions {
     pub listen: Option<SocketAddr>,
     /// On how many nodes each large file is kept. It should be the same on all nodes.
     pub copies: usize,
-    /// Whether other nodes match labels of training sets if they hold the segments and this one does not.
-    pub remote_joins: bool,
+    /// When other nodes match labels for the training sets of this one.
+    pub remote_joins: RemoteJoins,
     /// The release that this node runs. Only tests have another one than [`Release::THIS`].
     pub release: Release,
 }

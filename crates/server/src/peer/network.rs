@@ -12,8 +12,8 @@ use futures::{StreamExt, stream::BoxStream};
 use lineate_node::{
     Error as NodeError, Result as NodeResult,
     peers::{
-        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchedRows, Outbox, PeerView, Peers, PromisedBlob,
-        RemoteLabels,
+        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerView, Peers,
+        PromisedBlob, RemoteJoins,
     },
 };
 use lineate_proto::peer::{
@@ -34,11 +34,11 @@ use tonic::{Code, Request, Status, transport::Channel};
 use uuid::Uuid;
 
 use super::{
-    ClusterOptions,
+    ClusterOptions, TaskPlugin,
     identity::Envelope,
-    labels,
     link::{Link, reason},
     runtime::PeerRuntime,
+    tasks,
 };
 use crate::{
     Error, Result,
@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub(super) options: ClusterOptions,
     /// None if the nodes connect in plain text.
     pub(super) tls: Option<NodeTls>,
+    /// Without it, this node neither sends nor runs tasks.
+    pub(super) tasks: Option<TaskPlugin>,
     pub(super) data_dir: PathBuf,
     /// The identity of this node. Changes once, when it becomes a member of a cluster.
     pub(super) member: Arc<watch::Sender<Member>>,
@@ -91,7 +93,12 @@ impl Network {
     ///
     /// # Errors
     /// The directory belongs to another node or to a store that is not a cluster, an address is wrong, or the disk fails.
-    pub(crate) fn new(options: ClusterOptions, tls: Option<NodeTls>, data_dir: PathBuf) -> Result<Self> {
+    pub(crate) fn new(
+        options: ClusterOptions,
+        tls: Option<NodeTls>,
+        tasks: Option<TaskPlugin>,
+        data_dir: PathBuf,
+    ) -> Result<Self> {
         options.check()?;
         let member = identify(&options, &data_dir)?;
         let no_threads = |cause: std::io::Error| Error::Invalid(format!("cannot start threads: {cause}"));
@@ -115,6 +122,7 @@ impl Network {
         let shared = Shared {
             options,
             tls,
+            tasks,
             data_dir,
             member,
             links,
@@ -157,12 +165,12 @@ impl Network {
         }
     }
 
-    /// A connection to the leader for requests of clients, and the envelope for them.
-    pub(super) fn to_leader(&self, leader: PeerId) -> std::result::Result<(Channel, Envelope), Status> {
-        let (_, envelope) = self.shared.reach(leader)?;
-        let link = self.shared.links.get(&leader.node());
-        let link = link
-            .ok_or_else(|| Status::not_found(format!("the address of node {} is unknown", leader.node())))?;
+    /// A connection to a peer for other services than that of the nodes, and the envelope for their requests.
+    pub(super) fn channel_to(&self, peer: PeerId) -> std::result::Result<(Channel, Envelope), Status> {
+        let (_, envelope) = self.shared.reach(peer)?;
+        let link = self.shared.links.get(&peer.node());
+        let link =
+            link.ok_or_else(|| Status::not_found(format!("the address of node {} is unknown", peer.node())))?;
         Ok((link.channel(), envelope))
     }
 
@@ -363,20 +371,15 @@ impl Peers for Network {
         Box::pin(async move { asking.await? })
     }
 
-    fn match_labels(&self, on: PeerId, labels: RemoteLabels) -> BoxStream<'static, NodeResult<MatchedRows>> {
-        let (parts, matched) = mpsc::channel(PIECES_AHEAD);
-        let network = self.clone();
-        self.shared.runtime.handle().spawn(async move {
-            if let Err(status) = match_labels(&network, on, labels, &parts).await {
-                // The receiver is gone if the caller has given up.
-                drop(parts.send(Err(unreachable(on, &status))).await);
-            }
-        });
-        ReceiverStream::new(matched).boxed()
+    fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)> {
+        tasks::send(self, tasks)
     }
 
-    fn remote_joins(&self) -> bool {
-        self.shared.options.remote_joins
+    fn remote_joins(&self) -> RemoteJoins {
+        match self.shared.tasks {
+            Some(_) => self.shared.options.remote_joins,
+            None => RemoteJoins::Never,
+        }
     }
 
     fn file_copies(&self) -> usize {
@@ -539,23 +542,6 @@ async fn fetch_blob(
     Ok(())
 }
 
-async fn match_labels(
-    network: &Network,
-    on: PeerId,
-    labels: RemoteLabels,
-    parts: &mpsc::Sender<NodeResult<MatchedRows>>,
-) -> std::result::Result<(), Status> {
-    let (mut client, envelope) = network.shared.reach(on)?;
-    let asked = client.match_labels(addressed(&envelope, labels::request(labels)));
-    let mut matched = answered(asked).await?.into_inner();
-    while let Some(rows) = answered(matched.message()).await? {
-        if parts.send(Ok(labels::rows(rows))).await.is_err() {
-            return Ok(());
-        }
-    }
-    Ok(())
-}
-
 /// The next piece of a blob.
 pub(super) async fn read(file: &Arc<dyn BlobFile>, offset: u64) -> std::result::Result<Bytes, Status> {
     let left = usize::try_from(file.len() - offset).unwrap_or(usize::MAX);
@@ -580,11 +566,11 @@ mod tests {
             nodes: BTreeMap::from([(1, "127.0.0.1:1".to_owned()), (2, address)]),
             listen: None,
             copies: limits::FILE_COPIES_MIN,
-            remote_joins: false,
+            remote_joins: RemoteJoins::Never,
             release: Release::THIS,
         };
         let directory = tempfile::tempdir().expect("a directory");
-        let network = Network::new(options, None, directory.path().join("node")).expect("starts");
+        let network = Network::new(options, None, None, directory.path().join("node")).expect("starts");
         let founding = Founding { store_id: Uuid::nil(), voters: Vec::new(), is_done: true };
         network.shared.member.send_modify(|member| member.cluster = Some(founding));
 

@@ -23,8 +23,8 @@ use lineate_node::{
 use lineate_proto::peer::{
     CancelQueryReply, CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidReply,
     FindVoidRequest, FoundReply, Founding, Frame, IdentifyRequest, Identity, KeepReply, KeepRequest,
-    LookUpReply, LookUpRequest, MatchLabelsRequest, MatchedRows, Piece, PromiseReply, PromiseRequest,
-    ReadReply, ReadRequest, ReplicateReply, ReportReply, ReportRequest,
+    LookUpReply, LookUpRequest, Piece, PromiseReply, PromiseRequest, ReadReply, ReadRequest, ReplicateReply,
+    ReportReply, ReportRequest,
     peers_server::{Peers, PeersServer},
 };
 use lineate_types::{Hash, HistoryId, PeerId, Principal, TimestampUs, limits};
@@ -37,12 +37,12 @@ use tower::ServiceExt;
 use uuid::Uuid;
 
 use super::{
-    Forwarded, Network, certificate,
+    Forwarded, Network, TaskPlugin, certificate,
     founding::Joining,
     identity::Envelope,
     join_limiter::JoinLimiter,
-    labels,
-    network::{PIECES_AHEAD, SILENCE, names, read},
+    network::{SILENCE, names, read},
+    tasks,
 };
 use crate::{
     Bounds, Error, Result,
@@ -65,8 +65,6 @@ struct Served {
     /// The stream of each peer. A new one ends the one before, so that no old message comes after a newer one.
     streams: Arc<Mutex<BTreeMap<PeerId, CancellationToken>>>,
     open: Arc<RwLock<Option<Open>>>,
-    /// Limits the labels that are matched for other nodes.
-    matching: JoinLimiter,
 }
 
 /// An open node, which also takes requests of clients that others pass on.
@@ -90,12 +88,7 @@ impl PeerServer {
         if !address.ip().is_loopback() && !insecure && tls.is_none() {
             return Err(Error::Exposed(address));
         }
-        let served = Served {
-            network: network.clone(),
-            streams: Arc::default(),
-            open: Arc::default(),
-            matching: JoinLimiter::new(limits::TRAINING_THREADS, limits::REMOTE_JOINS_WAITING),
-        };
+        let served = Served { network: network.clone(), streams: Arc::default(), open: Arc::default() };
         let peers = PeersServer::new(served.clone())
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES + limits::CHUNK_BYTES)
             .max_encoding_message_size(limits::PEER_MESSAGE_BYTES + limits::CHUNK_BYTES);
@@ -105,6 +98,9 @@ impl PeerServer {
         let router = Routes::new(peers).into_axum_router();
         let router = router.layer(middleware::from_fn_with_state(refused.clone(), count_refusal));
         let mut router = router.fallback(move |request: HttpRequest| others.clone().pass_on(request));
+        if let Some(plugin) = network.shared.tasks {
+            router = router.merge(served.task_routes(plugin));
+        }
         if tls.is_some() {
             router = router.layer(middleware::from_fn_with_state(refused.clone(), certificate::require));
         }
@@ -141,6 +137,18 @@ impl PeerServer {
 }
 
 impl Served {
+    /// The service that runs tasks for other nodes.
+    fn task_routes(&self, plugin: TaskPlugin) -> Router {
+        let served = self.clone();
+        let limiter = JoinLimiter::new(limits::TRAINING_THREADS, limits::REMOTE_JOINS_WAITING);
+        let routes = (plugin.serve)(Arc::new(move |task| {
+            let Open { node, .. } = served.open().ok_or(lineate_node::Error::Cancelled)?;
+            tasks::accept(node, &limiter, task)
+        }));
+        let router = routes.into_axum_router().reset_fallback();
+        router.route_layer(middleware::from_fn_with_state(self.clone(), require_member))
+    }
+
     /// Answers a request of a client that another node passed on.
     async fn pass_on(self, mut request: HttpRequest) -> Result<HttpResponse, Infallible> {
         let metadata = tonic::metadata::MetadataMap::from_headers(request.headers().clone());
@@ -236,7 +244,6 @@ service! {
     impl Peers for Served, |served, request| {
         type ReplicateStream = ReceiverStream<Result<ReplicateReply, Status>>;
         type FetchStream = Replies<Piece>;
-        type MatchLabelsStream = Replies<MatchedRows>;
 
         fn identify(IdentifyRequest) -> Identity = served.network.identity();
         fn found(Founding) -> FoundReply = {
@@ -256,7 +263,6 @@ service! {
         fn read(ReadRequest) -> ReadReply = served.read(request).await?;
         fn fetch(FetchRequest) -> Replies<Piece> = served.fetch(request).await?;
         fn look_up(LookUpRequest) -> LookUpReply = served.look_up(request).await?;
-        fn match_labels(MatchLabelsRequest) -> Replies<MatchedRows> = served.match_labels(request)?;
         fn cancel_query(CancelQueryRequest) -> CancelQueryReply = served.cancel_query(request)?;
         fn report(ReportRequest) -> ReportReply = served.report(request).await?;
     }
@@ -397,33 +403,6 @@ impl Served {
         Ok(LookUpReply { rows })
     }
 
-    fn match_labels(&self, request: Request<MatchLabelsRequest>) -> Result<Replies<MatchedRows>, Status> {
-        self.check(request.metadata())?;
-        let Open { node, .. } = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
-        let queued = self.matching.enqueue()?;
-        let labels = labels::labels(request.into_inner()).map_err(Error::from)?;
-        let (parts, replies) = mpsc::channel::<Result<MatchedRows, Status>>(PIECES_AHEAD);
-        let runtime = Handle::current();
-        tokio::spawn(async move {
-            let _permit = tokio::select! {
-                biased;
-                // The other node gave up while the join was queued.
-                () = parts.closed() => return,
-                permit = queued.acquire() => permit,
-            };
-            let sender = parts.clone();
-            let send = move |rows| {
-                let sending = sender.send_timeout(Ok(labels::reply(rows)), SILENCE);
-                runtime.block_on(sending).map_err(|_| lineate_node::Error::Cancelled)
-            };
-            if let Err(error) = lineate_training::match_labels(&node, labels, send).await {
-                // The receiver is gone if the other node has given up.
-                drop(parts.send(Err(Error::from(error).into())).await);
-            }
-        });
-        Ok(Box::pin(ReceiverStream::new(replies)))
-    }
-
     fn cancel_query(&self, request: Request<CancelQueryRequest>) -> Result<CancelQueryReply, Status> {
         self.check(request.metadata())?;
         let Open { queries, .. } = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
@@ -437,6 +416,17 @@ impl Served {
         self.check(request.metadata())?;
         let open = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
         Ok(members::report(&open.node).await?)
+    }
+}
+
+/// Rejects and counts a request unless it comes from another node of the cluster, and is meant for this one.
+async fn require_member(State(served): State<Served>, request: HttpRequest, next: Next) -> HttpResponse {
+    match served.check(&tonic::metadata::MetadataMap::from_headers(request.headers().clone())) {
+        Ok(_) => next.run(request).await,
+        Err(status) => {
+            served.network.shared.refused.inc();
+            status.into_http()
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! Labels are joined one window at a time, so that memory is bounded by the window and not by the size of the set. In a window,
 //! they are sorted once for all views with the same keys. Then threads take tasks from one queue (`schedule`):
 //!
-//! 1. match the labels with the rows of a view, one range of buckets at a time (`matches`). In a large cluster, another node may do this,
+//! 1. match the labels with the rows of a view, one range of buckets at a time (`matches`). In a cluster, other nodes may do this,
 //!    and return the rows (`elsewhere`);
 //! 2. determine where the answers of the view go (`placement`, `answers`);
 //! 3. gather, hash and encode one feature at a time;

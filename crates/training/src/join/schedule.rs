@@ -12,8 +12,8 @@ const VIEWS_AT_ONCE: usize = 2;
 /// What a thread does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Task {
-    /// Finds the rows that answer the labels of one range of buckets.
-    Match { view: usize, range: usize },
+    /// Finds the rows that answer a share of the labels: one range of buckets, or all that other nodes match.
+    Match { view: usize, share: usize },
     /// Determines where the values of a view go.
     Place { view: usize },
     /// Gathers, hashes and encodes a column.
@@ -42,7 +42,7 @@ pub(super) struct Schedule {
 /// The tasks of one view.
 #[derive(Debug)]
 struct View {
-    ranges: Progress,
+    shares: Progress,
     place: Progress,
     gather: Progress,
     /// Its columns.
@@ -76,12 +76,12 @@ impl Task {
 }
 
 impl Schedule {
-    /// Plans views, which consist of a number of ranges and of columns. Columns without a range, such as those of the spine, need
+    /// Plans views, which consist of a number of shares and of columns. Columns without a share, such as those of the spine, need
     /// no matches.
     pub(super) fn new(views: impl IntoIterator<Item = (usize, Vec<usize>)>) -> Self {
-        let views = views.into_iter().map(|(ranges, columns)| View {
-            ranges: Progress::new(ranges),
-            place: Progress::new(ranges.min(1)),
+        let views = views.into_iter().map(|(shares, columns)| View {
+            shares: Progress::new(shares),
+            place: Progress::new(shares.min(1)),
             gather: Progress::new(columns.len()),
             columns,
         });
@@ -98,7 +98,7 @@ impl Schedule {
 
     /// The number of all tasks.
     pub(super) fn tasks(&self) -> usize {
-        let of_view = |view: &View| view.ranges.all + view.place.all + view.gather.all;
+        let of_view = |view: &View| view.shares.all + view.place.all + view.gather.all;
         self.views.iter().map(of_view).sum::<usize>() + self.columns.is_encoded.len()
     }
 
@@ -118,7 +118,7 @@ impl Schedule {
     /// Notes that a task is done.
     pub(super) fn finish(&mut self, task: Task) {
         match task {
-            Task::Match { view, .. } => self.view(view).ranges.done += 1,
+            Task::Match { view, .. } => self.view(view).shares.done += 1,
             Task::Place { view } => self.view(view).place.done += 1,
             Task::Column { view, column } => {
                 self.view(view).gather.done += 1;
@@ -140,8 +140,8 @@ impl Schedule {
 
 impl View {
     fn next(&mut self, view: usize) -> Option<Task> {
-        if !self.ranges.is_done() {
-            return self.ranges.begin().map(|range| Task::Match { view, range });
+        if !self.shares.is_done() {
+            return self.shares.begin().map(|share| Task::Match { view, share });
         }
         if !self.place.is_done() {
             return self.place.begin().map(|_| Task::Place { view });
@@ -222,13 +222,13 @@ mod tests {
         let expected = [
             Task::Column { view: 0, column: 0 },
             Task::Write { column: 0 },
-            Task::Match { view: 1, range: 0 },
-            Task::Match { view: 1, range: 1 },
+            Task::Match { view: 1, share: 0 },
+            Task::Match { view: 1, share: 1 },
             Task::Place { view: 1 },
             Task::Column { view: 1, column: 1 },
             Task::Write { column: 1 },
             Task::Column { view: 1, column: 3 },
-            Task::Match { view: 2, range: 0 },
+            Task::Match { view: 2, share: 0 },
             Task::Place { view: 2 },
             Task::Column { view: 2, column: 2 },
             Task::Write { column: 2 },
@@ -259,7 +259,7 @@ mod tests {
     fn columns_that_were_encoded_before_are_only_written() {
         let early = run(Schedule::new([(1, vec![1])]), 2, 0);
         let expected =
-            [Task::Match { view: 0, range: 0 }, Task::Place { view: 0 }, Task::Column { view: 0, column: 1 }];
+            [Task::Match { view: 0, share: 0 }, Task::Place { view: 0 }, Task::Column { view: 0, column: 1 }];
         assert_eq!(early, expected);
         let rest = run(Schedule::new([(0, vec![0])]).and_write(2), 2, 0);
         let expected =

@@ -12,12 +12,12 @@ use std::{
 use arrow::array::ArrayRef;
 use lineate_node::{OnDemandInput, OnDemandPlan, ViewPlan};
 use lineate_segment::{logical_hash::ColumnHasher, run::column_bytes};
-use lineate_types::{BucketRange, limits};
+use lineate_types::{BucketRange, BucketRanges};
 
 use super::{
     Join,
     answers::{Answers, Buffers},
-    elsewhere::{Received, match_elsewhere},
+    elsewhere::{Received, match_elsewhere, ranges_elsewhere},
     labels::SortedLabels,
     matches::{Found, RunMatches, match_range},
     memory::{Room, is_early},
@@ -58,6 +58,7 @@ struct WindowJoin<'j> {
 }
 
 struct ViewState {
+    shares: Vec<Share>,
     matches: Mutex<Vec<RunMatches>>,
     found: Mutex<Found>,
     /// Kept until all features are gathered.
@@ -65,6 +66,14 @@ struct ViewState {
     features_left: AtomicUsize,
     /// Bytes of rows that other nodes returned.
     received: AtomicUsize,
+}
+
+/// The labels that one task of the schedule matches.
+#[derive(Clone, Copy)]
+enum Share {
+    Here(BucketRange),
+    /// Other nodes match these ranges, all at the same time.
+    Elsewhere(BucketRanges),
 }
 
 struct ColumnState {
@@ -95,13 +104,15 @@ pub(super) fn join_window(
     table: Option<&mut TableWriter>,
     report: impl Fn(f64) -> Result<()>,
 ) -> Result<Option<Joined>> {
-    let views = join.worker.plan.views.iter().map(|view| ViewState {
+    let views = join.worker.plan.views.iter().enumerate().map(|(number, view)| ViewState {
+        shares: shares(ranges_elsewhere(join.worker, view, labels.of_view(number))),
         matches: Mutex::default(),
         found: Mutex::default(),
         answers: Mutex::default(),
         features_left: AtomicUsize::new(view.columns.len()),
         received: AtomicUsize::new(0),
     });
+    let views = views.collect();
     let columns =
         hashers.iter().map(|hasher| Mutex::new(ColumnState { hasher: hasher.clone(), encoded: None }));
     let inputs = join.worker.plan.on_demand.iter().flat_map(|on_demand| &on_demand.features);
@@ -109,7 +120,7 @@ pub(super) fn join_window(
         join,
         window,
         labels,
-        views: views.collect(),
+        views,
         columns: columns.collect(),
         inputs: inputs.map(|feature| (*feature, Mutex::default())).collect(),
         is_stored: table.is_some(),
@@ -149,13 +160,14 @@ impl WindowJoin<'_> {
     fn schedule(&self, early: bool) -> Schedule {
         let first_feature = self.join.spine_columns();
         let plan = &self.join.worker.plan;
-        let views = plan.views.iter().map(|view| match is_early(plan, view) == early {
-            true => {
-                let columns = view.columns.iter().map(|column| first_feature + column).collect();
-                (usize::from(limits::BUCKET_RANGES), columns)
-            }
-            false => (0, Vec::new()),
-        });
+        let views =
+            plan.views.iter().zip(&self.views).map(|(view, state)| match is_early(plan, view) == early {
+                true => {
+                    let columns = view.columns.iter().map(|column| first_feature + column).collect();
+                    (state.shares.len(), columns)
+                }
+                false => (0, Vec::new()),
+            });
         // The hashes of a new spine are known, and its columns are copied when they are written.
         let hashed = (0..first_feature).filter(|column| !early && self.column(*column).hasher.is_some());
         let schedule = Schedule::new(views.chain([(0, hashed.collect())]));
@@ -190,10 +202,10 @@ impl WindowJoin<'_> {
 
     fn perform(&self, task: Task, group: Option<&Mutex<RowGroup<'_>>>) -> Result<()> {
         match task {
-            Task::Match { view, range } => {
-                let range = BucketRange::all().nth(range);
-                self.match_range(view, range.expect("invariant: a view has a task for each range"))
-            }
+            Task::Match { view, share } => match *self.view(view).shares.get(share).expect(VIEW) {
+                Share::Here(range) => self.match_here(view, range),
+                Share::Elsewhere(ranges) => self.match_elsewhere(view, ranges),
+            },
             Task::Place { view } => self.place(view),
             Task::Column { column, .. } if column < self.join.spine_columns() => self.hash_labels(column),
             Task::Column { column, .. } if column >= self.first_on_demand() => self.compute(column),
@@ -202,23 +214,32 @@ impl WindowJoin<'_> {
         }
     }
 
-    fn match_range(&self, view: usize, range: BucketRange) -> Result<()> {
+    fn match_here(&self, view: usize, range: BucketRange) -> Result<()> {
         let Join { worker, visibility, costs, .. } = self.join;
         let plan = worker.plan.views.get(view).expect(VIEW);
         let visibility = visibility.get(view).expect(VIEW);
         let (labels, cost) = (self.labels.of_view(view), costs.get(view).expect(VIEW));
-        let state = self.view(view);
-        let (matches, found) = match match_elsewhere(worker, plan, labels, range) {
-            Some(Received { matches, found, bytes }) => {
-                cost.note_elsewhere(range);
-                state.received.fetch_add(bytes, Ordering::Relaxed);
-                self.room(plan).take(bytes)?;
-                (matches, found)
-            }
-            None => match_range(&worker.snapshot, plan, visibility, labels, range, &cost.reads)?,
-        };
-        lock(&state.matches).extend(matches);
-        *lock(&state.found) += found;
+        let (matches, found) = match_range(&worker.snapshot, plan, visibility, labels, range, &cost.reads)?;
+        self.view(view).add(matches, found);
+        Ok(())
+    }
+
+    /// Lets other nodes match some ranges, and matches those here that they fail to.
+    fn match_elsewhere(&self, view: usize, ranges: BucketRanges) -> Result<()> {
+        let Join { worker, costs, .. } = self.join;
+        let (plan, state) = (worker.plan.views.get(view).expect(VIEW), self.view(view));
+        let mut received = match_elsewhere(worker, plan, self.labels.of_view(view), ranges);
+        for range in BucketRange::all().filter(|range| ranges.contains(*range)) {
+            worker.caller.check()?;
+            let Some(Received { matches, found, bytes }) = received.remove(&range) else {
+                self.match_here(view, range)?;
+                continue;
+            };
+            costs.get(view).expect(VIEW).note_elsewhere(range);
+            state.received.fetch_add(bytes, Ordering::Relaxed);
+            self.room(plan).take(bytes)?;
+            state.add(matches, found);
+        }
         Ok(())
     }
 
@@ -337,6 +358,13 @@ impl WindowJoin<'_> {
     }
 }
 
+impl ViewState {
+    fn add(&self, matches: Vec<RunMatches>, found: Found) {
+        lock(&self.matches).extend(matches);
+        *lock(&self.found) += found;
+    }
+}
+
 impl ColumnOutput<'_> {
     fn add(&mut self, values: &ArrayRef) -> Result<()> {
         add(&mut self.hasher, &mut self.encoder, values)?;
@@ -356,6 +384,12 @@ impl ColumnOutput<'_> {
 const VIEW: &str = "invariant: tasks are planned for the views of the service";
 /// Why a column has a state.
 const COLUMN: &str = "invariant: tasks are planned for the columns of the output";
+
+/// Splits the labels of a view. The share of other nodes is first, so that they work while this one does.
+fn shares(elsewhere: BucketRanges) -> Vec<Share> {
+    let here = BucketRange::all().filter(|range| !elsewhere.contains(*range)).map(Share::Here);
+    (!elsewhere.is_empty()).then_some(Share::Elsewhere(elsewhere)).into_iter().chain(here).collect()
+}
 
 /// Hashes and encodes some values.
 fn add(

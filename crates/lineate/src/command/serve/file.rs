@@ -28,7 +28,7 @@ const SETTINGS: [&str; 12] = [
 ];
 const TLS: [&str; 3] = ["certificate", "key", "authority"];
 const BOUNDS: [&str; 5] = ["connections", "idle_timeout", "send_timeout", "query_timeout", "drain_timeout"];
-const CLUSTER: [&str; 5] = ["node", "nodes", "listen", "copies", "remote_joins"];
+const CLUSTER: [&str; 6] = ["node", "nodes", "listen", "copies", "remote_joins", "spread_joins"];
 const SIGNING: [&str; 3] = ["keys", "command", "last_signed"];
 const OBJECTS: [&str; 3] = ["url", "after", "cache_bytes"];
 const TELEMETRY: [&str; 3] = ["endpoint", "log", "log_format"];
@@ -80,6 +80,7 @@ pub(super) struct Cluster {
     pub(super) listen: Option<SocketAddr>,
     pub(super) copies: Option<usize>,
     pub(super) remote_joins: Option<bool>,
+    pub(super) spread_joins: bool,
 }
 
 /// The section `signing`.

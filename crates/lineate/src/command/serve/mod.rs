@@ -41,7 +41,7 @@ Options take precedence over the environment, the environment over the file, and
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
-  cluster:            node --node, nodes --nodes, listen, copies, remote_joins
+  cluster:            node --node, nodes --nodes, listen, copies, remote_joins, spread_joins
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
   objects:            url --objects (LINEATE_OBJECTS), after, cache_bytes
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout

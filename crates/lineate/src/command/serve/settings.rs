@@ -3,7 +3,8 @@
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use lineate_server::{
-    Bounds, ClusterOptions, ListenAddress, Release, ServeOptions, SigningOptions, TlsOptions,
+    Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions, TaskPlugin,
+    TlsOptions,
 };
 use lineate_tls::Identity;
 use lineate_types::limits;
@@ -108,6 +109,7 @@ pub(super) fn resolve(
             cluster: clustered(arguments, cluster)?,
             signing: signing_options(arguments, signing, environment),
             sql: Some(lineate_query::PLUGIN),
+            tasks: Some(TaskPlugin { run: lineate_query::tasks::run, serve: lineate_query::tasks::serve }),
             objects: objects::open(objects)?,
         },
         telemetry: telemetry::Settings {
@@ -172,7 +174,16 @@ fn clustered(arguments: &Arguments, file: file::Cluster) -> Result<Option<Cluste
         (None, true) => Ok(None),
         (Some(node), false) => {
             let copies = file.copies.unwrap_or(limits::FILE_COPIES);
-            let remote_joins = file.remote_joins.unwrap_or(true);
+            let remote_joins = match (file.remote_joins.unwrap_or(true), file.spread_joins) {
+                (true, true) => RemoteJoins::Always,
+                (true, false) => RemoteJoins::IfFilesAreMissing,
+                (false, false) => RemoteJoins::Never,
+                (false, true) => {
+                    let why =
+                        "`cluster.spread_joins` needs `cluster.remote_joins`; remove one of the two settings";
+                    return Err(Error::Usage(why.into()));
+                }
+            };
             let (listen, release) = (file.listen, Release::THIS);
             Ok(Some(ClusterOptions { node, nodes, listen, copies, remote_joins, release }))
         }
@@ -289,6 +300,22 @@ mod tests {
             Some("127.0.0.1:1")
         );
         assert_eq!(resp("lineate serve --data-dir o", &environment).as_deref(), Some("127.0.0.1:2"));
+    }
+
+    #[test]
+    fn joins_are_spread_only_if_other_nodes_may_join() {
+        let joins = |remote_joins, spread_joins| {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            let joins = format!("remote_joins: {remote_joins}, spread_joins: {spread_joins}");
+            let text = format!("cluster: {{node: 1, nodes: {{1: '127.0.0.1:1'}}, {joins}}}");
+            std::fs::write(&file, text).expect("writes");
+            let line = format!("lineate serve --data-dir o --config {}", file.path().display());
+            settings(&line, &[]).ok().map(|settings| settings.serve.cluster.expect("a cluster").remote_joins)
+        };
+        assert_eq!(joins(true, true), Some(RemoteJoins::Always));
+        assert_eq!(joins(true, false), Some(RemoteJoins::IfFilesAreMissing));
+        assert_eq!(joins(false, false), Some(RemoteJoins::Never));
+        assert_eq!(joins(false, true), None);
     }
 
     #[test]

@@ -34,8 +34,8 @@ use crate::{
         placement::{Place, PlacedFiles},
     },
     peers::{
-        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchedParts, MatchedRows, Outbox, PeerView, Promise,
-        PromisedBlob, RemoteLabels,
+        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerView, Promise,
+        PromisedBlob, RemoteJoins,
     },
 };
 
@@ -151,13 +151,12 @@ impl Peers for Others {
         Box::pin(future::ready(Err(Error::Peer { node: on.node(), why: "it does not answer".into() })))
     }
 
-    fn match_labels(&self, on: PeerId, _: RemoteLabels) -> BoxStream<'static, Result<MatchedRows>> {
-        let why = "it does not answer".into();
-        stream::once(future::ready(Err(Error::Peer { node: on.node(), why }))).boxed()
+    fn match_labels(&self, _: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)> {
+        stream::empty().boxed()
     }
 
-    fn remote_joins(&self) -> bool {
-        true
+    fn remote_joins(&self) -> RemoteJoins {
+        RemoteJoins::IfFilesAreMissing
     }
 
     fn file_copies(&self) -> usize {
@@ -383,6 +382,41 @@ fn segment(range: BucketRange) -> SegmentInfo {
     }
 }
 
+/// A task without labels.
+fn task(range: BucketRange) -> MatchTask {
+    MatchTask {
+        contract_version: 1,
+        project: "p".parse().expect("a name"),
+        service: "s".parse().expect("a name"),
+        view: "v".parse().expect("a name"),
+        range,
+        mode: None,
+        snapshot: TimestampUs(0),
+        applied_index: 0,
+        clock_corrections: 0,
+        keys: Vec::new(),
+        times: Vec::new(),
+        is_verification: false,
+    }
+}
+
+#[test]
+fn only_the_tasks_that_failed_are_run_again() {
+    let node = Node::among(5, &[2, 3, 4, 5]);
+    let placement = node.copies.placement();
+    let is_elsewhere = |range: &BucketRange| !placement.is_holder(peer(1), Place::Range(*range));
+    let ranges: Vec<BucketRange> = BucketRange::all().filter(is_elsewhere).collect();
+    let (failing, has_failed, runs) = (ranges[0], Cell::new(false), Cell::new(0));
+    let take = |range: BucketRange, _| {
+        runs.set(runs.get() + 1);
+        if range == failing && !has_failed.replace(true) { Err(Error::Cancelled) } else { Ok(()) }
+    };
+    let segments = ranges.iter().map(|range| (*range, vec![segment(*range)])).collect();
+    let taken = node.copies.match_elsewhere(segments, |range| Some(task(range)), take);
+    assert_eq!(taken.into_keys().collect::<Vec<_>>(), ranges);
+    assert_eq!(runs.get(), ranges.len() + 1);
+}
+
 #[test]
 fn files_are_still_read_on_a_node_that_did_not_match_labels() {
     let node = Node::among(5, &[2, 3, 4, 5]);
@@ -390,26 +424,15 @@ fn files_are_still_read_on_a_node_that_did_not_match_labels() {
     let is_elsewhere = |range: &BucketRange| !placement.is_holder(peer(1), Place::Range(*range));
     let range = BucketRange::all().find(is_elsewhere).expect("others hold some ranges");
     let asked = Cell::new(0);
-    let labels = || {
+    let task = |range| {
         asked.set(asked.get() + 1);
-        Some(RemoteLabels {
-            contract_version: 1,
-            project: "p".parse().expect("a name"),
-            service: "s".parse().expect("a name"),
-            view: "v".parse().expect("a name"),
-            range,
-            mode: None,
-            snapshot: TimestampUs(0),
-            applied_index: 0,
-            clock_corrections: 0,
-            keys: Vec::new(),
-            times: Vec::new(),
-        })
+        Some(task(range))
     };
     // Three nodes hold the segment, of which two are asked at a time. All of them refuse.
     for expected in [2, 3, 3] {
-        let first = |answer: MatchedParts<'_>| answer.next().expect("an answer");
-        assert!(node.copies.match_elsewhere(range, &[segment(range)], labels, first).is_none());
+        let take = |_, output: Vec<MatchedRows>| output.into_iter().next().ok_or(Error::Cancelled);
+        let segments = RangeSegments::from([(range, vec![segment(range)])]);
+        assert!(node.copies.match_elsewhere(segments, task, take).is_empty());
         assert_eq!(asked.get(), expected);
     }
     assert_eq!(node.copies.remote.failed.lately(), BTreeSet::new());

@@ -1,10 +1,12 @@
-//! Asks another node for the rows that answer some labels, and checks what it returns.
+//! Builds the tasks of other nodes, and checks their outputs.
+
+use std::collections::BTreeMap;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use bytes::Bytes;
 use lineate_node::{
     Error, Result, ViewPlan,
-    peers::{MatchedParts, MatchedRows, RemoteLabels},
+    peers::{MatchTask, MatchedRows},
 };
 use lineate_segment::{
     ipc::{IpcLimits, decode_ipc_stream},
@@ -12,7 +14,7 @@ use lineate_segment::{
     run::batch_bytes,
 };
 use lineate_state::meta::CONTRACT_VERSION;
-use lineate_types::{BucketRange, TimestampUs, VersionedName, limits};
+use lineate_types::{BucketRange, BucketRanges, TimestampUs, VersionedName, limits};
 
 use crate::{
     create::Worker,
@@ -30,36 +32,37 @@ pub(in crate::join) struct Received {
     pub(in crate::join) bytes: usize,
 }
 
-/// Lets another node match the labels whose keys are in a range of buckets, if it holds segments that this one lacks. Returns `None` if they
-/// must be matched here.
+/// Returns the ranges of buckets whose labels other nodes are to match with the rows of a view.
+pub(in crate::join) fn ranges_elsewhere(worker: &Worker, plan: &ViewPlan, labels: &Spine) -> BucketRanges {
+    // Verification ignores clock corrections made after the training set. Other nodes match with all of them, and would refuse.
+    if worker.corrections.len() != worker.node.clock_corrections().len() {
+        return BucketRanges::default();
+    }
+    worker.snapshot.ranges_elsewhere(plan.view.history, |range| latest(labels, range))
+}
+
+/// Lets other nodes match the labels of some ranges. Those that the result lacks must be matched here.
 pub(in crate::join) fn match_elsewhere(
     worker: &Worker,
     plan: &ViewPlan,
     labels: &Spine,
-    range: BucketRange,
-) -> Option<Received> {
-    // Verification ignores clock corrections made after the training set. Other nodes match with all of them, and would refuse.
-    if worker.corrections.len() != worker.node.clock_corrections().len() {
-        return None;
-    }
-    let part = labels.buckets(range.buckets());
-    let latest = TimestampUs(part.times().iter().copied().max()?);
+    ranges: BucketRanges,
+) -> BTreeMap<BucketRange, Received> {
     worker.snapshot.match_elsewhere(
         plan.view.history,
-        range,
-        latest,
-        || question(worker, plan, &part, range),
-        |answer| receive(answer, part.rows(), &plan.features),
+        |range| ranges.contains(range).then(|| latest(labels, range))?,
+        |range| task(worker, plan, &labels.buckets(range.buckets()), range),
+        |range, output| receive(output, labels.buckets(range.buckets()).rows(), &plan.features),
     )
 }
 
+/// The time of the latest label of a range, if it has labels.
+fn latest(labels: &Spine, range: BucketRange) -> Option<TimestampUs> {
+    labels.buckets(range.buckets()).times().iter().copied().max().map(TimestampUs)
+}
+
 /// Returns `None` if the labels are too large to be sent.
-fn question(
-    worker: &Worker,
-    plan: &ViewPlan,
-    part: &SpinePart<'_>,
-    range: BucketRange,
-) -> Option<RemoteLabels> {
+fn task(worker: &Worker, plan: &ViewPlan, part: &SpinePart<'_>, range: BucketRange) -> Option<MatchTask> {
     let key_bytes = part.times_of_keys().map(|(key, _)| key.bytes.len()).sum::<usize>();
     // Each key is sent with its label count.
     let numbers = part.keys().len() + part.times().len();
@@ -71,7 +74,7 @@ fn question(
     let mut bytes = Bytes::from(bytes);
     let keys = part.times_of_keys().map(|(key, times)| (bytes.split_to(key.bytes.len()), times.len() as u32));
     let service = &worker.plan.service;
-    Some(RemoteLabels {
+    Some(MatchTask {
         contract_version: CONTRACT_VERSION,
         project: service.project.clone(),
         service: VersionedName { name: service.name.clone(), version: Some(service.version) },
@@ -83,15 +86,17 @@ fn question(
         clock_corrections: worker.corrections.len() as u64,
         keys: keys.collect(),
         times: part.times().iter().copied().map(TimestampUs).collect(),
+        is_verification: worker.is_verification,
     })
 }
 
 /// Reads the answer to some labels, which are given as row numbers in the window. No part of a wrong answer is used.
-fn receive(answer: MatchedParts<'_>, asked: &[u32], features: &SchemaRef) -> Result<Received> {
-    let mut next = || answer.next().unwrap_or_else(|| Err(wrong("it ends too early")));
+fn receive(answer: Vec<MatchedRows>, asked: &[u32], features: &SchemaRef) -> Result<Received> {
+    let mut answer = answer.into_iter();
+    let mut next = || answer.next().ok_or_else(|| wrong("it ends too early"));
     let MatchedRows { filled, expired, .. } = next()?;
     if filled.saturating_add(expired) > asked.len() as u64 {
-        return Err(wrong("it has more labels than the question"));
+        return Err(wrong("it has more labels than the task"));
     }
     let found = Found { filled, expired, ..Found::default() };
     let mut received = Received { matches: Vec::new(), found, bytes: 0 };
@@ -107,7 +112,7 @@ fn receive(answer: MatchedParts<'_>, asked: &[u32], features: &SchemaRef) -> Res
         }
         let answered = labels.iter().map(|label| open.get_mut(*label as usize).and_then(Option::take));
         let answered: Option<Vec<u32>> = answered.collect();
-        let labels = answered.ok_or_else(|| wrong("it has labels twice, or others than the question"))?;
+        let labels = answered.ok_or_else(|| wrong("it has labels twice, or others than the task"))?;
         let more = || wrong("it has more labels than it said first");
         left = left.checked_sub(labels.len() as u64).ok_or_else(more)?;
         received.bytes += batch_bytes(&batch);
@@ -118,7 +123,7 @@ fn receive(answer: MatchedParts<'_>, asked: &[u32], features: &SchemaRef) -> Res
     }
     match answer.next() {
         None => Ok(received),
-        Some(further) => further.and(Err(wrong("it has more parts than labels"))),
+        Some(_) => Err(wrong("it has more parts than labels")),
     }
 }
 
@@ -151,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    /// The labels of the question, as row numbers in the window.
+    /// The labels of the task, as row numbers in the window.
     const ASKED: [u32; 5] = [70, 3, 41, 12, 9];
 
     fn column(name: &str, values: ArrayRef) -> RecordBatch {
@@ -179,7 +184,7 @@ mod tests {
     }
 
     fn read(answer: Vec<MatchedRows>) -> Result<Received> {
-        receive(&mut answer.into_iter().map(Ok::<_, Error>), &ASKED, &numbers(vec![]).schema())
+        receive(answer, &ASKED, &numbers(vec![]).schema())
     }
 
     #[test]
@@ -205,7 +210,7 @@ mod tests {
             ("more labels than it said", |answer| answer[0].filled = 3),
             ("fewer labels than it said", |answer| (answer[0].filled, answer[0].expired) = (5, 0)),
             ("a label twice", |answer| answer[2].labels = vec![1]),
-            ("a label of another question", |answer| answer[2].labels = vec![5]),
+            ("a label of another task", |answer| answer[2].labels = vec![5]),
             ("no labels", |answer| (answer[1].labels, answer[1].rows) = (vec![], vec![])),
             ("a label without a row", |answer| answer[1].rows.truncate(2)),
             ("a row that it lacks", |answer| answer[1].rows[2] = 2),
