@@ -16,12 +16,13 @@ use datafusion_distributed::{
     NetworkCoalesceExec, RouteTasksEvent, RouteTasksEventResponse, RouteTasksHandler, Stage, WorkerChannel,
     grpc::{BoxCloneSyncChannel, create_worker_client},
 };
-use futures::{StreamExt, TryStreamExt, stream, stream::BoxStream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream, stream::BoxStream};
+use tower::{ServiceExt, service_fn};
 use url::Url;
 use uuid::Uuid;
 
 use super::{
-    RoutedTask,
+    RoutedTask, guard,
     leaf::{TaskCodec, TaskExec, read_part},
 };
 use crate::Error;
@@ -47,7 +48,7 @@ fn execute(tasks: Vec<RoutedTask>) -> EngineResult<SendableRecordBatchStream> {
         let url = Url::parse(&format!("lineate://node-{}", node.node()));
         let url = url.map_err(|error| internal_datafusion_err!("{error}"))?;
         routes.push(url.clone());
-        channels.insert(url, channel);
+        channels.insert(url, guarded(channel));
         leaves.push(Arc::new(TaskExec::planned(task)) as Arc<dyn ExecutionPlan>);
     }
     let config = SessionConfig::new()
@@ -57,6 +58,13 @@ fn execute(tasks: Vec<RoutedTask>) -> EngineResult<SendableRecordBatchStream> {
         // It would run on the threads that also receive heartbeats.
         .with_distributed_compression(None)?;
     plan(leaves)?.execute(0, Arc::new(TaskContext::default().with_session_config(config)))
+}
+
+fn guarded(channel: BoxCloneSyncChannel) -> BoxCloneSyncChannel {
+    BoxCloneSyncChannel::new(service_fn(move |request| {
+        let check = guard::response_to(&request);
+        channel.clone().oneshot(request).map_ok(check)
+    }))
 }
 
 /// Returns a plan with one stage. The distributed planner is not used, because it would execute a stage with a single task here.

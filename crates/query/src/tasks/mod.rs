@@ -11,6 +11,7 @@
 //! channels, and the node runs failed tasks again.
 
 mod coordinator;
+mod guard;
 mod leaf;
 mod worker;
 

@@ -8,8 +8,7 @@
 //! Invariants:
 //! - a request says which peers it is from and for, so that a node whose disk was replaced is never mistaken for its earlier self;
 //! - all of this has threads of its own, so that a busy server does not look dead;
-//! - a bad message from another node is rejected, and never crashes the process. The plug-in for tasks is an exception: it trusts the
-//!   sizes that a member of the cluster asks for (ADR 0082);
+//! - a bad message from another node is rejected, and never crashes the process;
 //! - with certificates, both ends of a connection present one, and a node can send requests only as itself. Without them, nodes
 //!   listen on loopback only, unless told otherwise.
 
