@@ -70,7 +70,7 @@ impl Links {
     /// A file is missing or cannot be linked, or the directory cannot be written.
     pub fn update(&self, directory: &Path, keep_unused: DurationUs) -> Result<u64> {
         let mut table = self.open(directory)?;
-        self.link(directory)?;
+        self.link(directory, keep_unused)?;
         let now = now_ms();
         let is_kept = |removed: i64| keep_unused.0 > 0 && now.saturating_sub(removed) < keep_unused.0 / 1_000;
         table.removed.retain(|_, removed| is_kept(*removed));
@@ -101,14 +101,21 @@ impl Links {
     }
 
     /// Makes the missing links. Also replaces those whose target was written again, which is how a damaged file is repaired.
-    fn link(&self, directory: &Path) -> Result<()> {
+    ///
+    /// The link of a lost target stays, unless nothing that the store has dropped may be kept: an erasure does not change lost files.
+    fn link(&self, directory: &Path, keep_unused: DurationUs) -> Result<()> {
         let identity = |path: &Path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?)));
         let new = directory.join(REPLACED);
         let mut changed: BTreeSet<PathBuf> = BTreeSet::new();
         for file in &self.files {
             let partition = directory.join(file.partition());
             let link = partition.join(file.file_name());
-            let target = identity(&file.target).map_err(Error::file("read", &file.target))?;
+            let target = match identity(&file.target) {
+                Err(cause) if cause.kind() == ErrorKind::NotFound && keep_unused.0 > 0 && link.exists() => {
+                    continue;
+                }
+                target => target.map_err(Error::file("read", &file.target))?,
+            };
             if identity(&link).is_ok_and(|linked| linked == target) {
                 continue;
             }

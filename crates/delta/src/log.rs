@@ -43,9 +43,9 @@ pub(crate) fn replay(
             return Err(Error::Unsupported { path: table.to_owned(), why });
         }
         let path = log.join(name_of(*version));
-        let text = fs::read_to_string(&path).map_err(Error::file("read", &path))?;
-        let lines = text.lines().filter(|line| !line.trim().is_empty());
-        let actions: serde_json::Result<Vec<Action>> = lines.map(serde_json::from_str).collect();
+        let bytes = fs::read(&path).map_err(Error::file("read", &path))?;
+        let lines = bytes.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        let actions: serde_json::Result<Vec<Action>> = lines.map(serde_json::from_slice).collect();
         take(actions.map_err(|cause| Error::Damaged { path, why: cause.to_string() })?)?;
     }
     Ok(first + versions.len() as u64)

@@ -171,3 +171,23 @@ fn the_log_keeps_two_checkpoints_and_the_entries_since() {
         |kind: &str| actions.num_rows() - actions.column_by_name(kind).expect("a column").null_count();
     assert_eq!(["protocol", "metaData", "txn", "add", "remove"].map(count), [1, 1, 1, 1, 2]);
 }
+
+#[test]
+fn a_table_keeps_the_link_of_a_lost_file_and_follows_the_others() {
+    let store = Store::new();
+    let (lost, new) = (store.file("lost", None), store.file("new", None));
+    store.update(&[&lost], HOUR);
+    fs::remove_file(&lost.target).expect("removes");
+    assert_eq!(store.update(&[&lost, &new], HOUR), 1);
+    assert_eq!(store.linked(), ["lost", "new"]);
+}
+
+#[test]
+fn a_table_whose_log_is_no_text_starts_over() {
+    let store = Store::new();
+    let file = store.file("a", None);
+    store.update(&[&file], HOUR);
+    fs::write(store.log().join(format!("{:020}.json", 0)), [0xff]).expect("writes");
+    assert_eq!(store.update(&[&file], HOUR), 0);
+    assert_eq!(store.actions(0, "add").len(), 1);
+}

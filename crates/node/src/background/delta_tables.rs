@@ -78,6 +78,8 @@ struct Activity {
     requested: Notify,
     /// The log index of the last erasure of which no table has anything left.
     forgotten: AtomicU64,
+    /// How often the disk had lacked space at the last update.
+    space_refusals: AtomicU64,
     /// Held while tables are changed.
     turn: Mutex<()>,
 }
@@ -165,7 +167,9 @@ impl DeltaTables {
         loop {
             let erased_at = self.replica.meta().erased_at();
             let manifests = Some(self.replica.rows().generation());
-            let pause = if seen == manifests { IDLE_PAUSE } else { CHANGE_PAUSE };
+            let was_full =
+                self.activity.space_refusals.load(Ordering::SeqCst) < self.replica.blobs.space_refusals();
+            let pause = if seen == manifests && !was_full { IDLE_PAUSE } else { CHANGE_PAUSE };
             if seen.is_none() || updated.elapsed() >= pause || !self.has_forgotten(erased_at) {
                 self.update_all().await;
                 (updated, seen) = (Instant::now(), manifests);
@@ -198,7 +202,10 @@ impl DeltaTables {
         let _turn = self.activity.turn.lock();
         // Read before the segments, which then lack everything that was erased up to here.
         let erased_at = self.replica.meta().erased_at();
-        let must_free = !self.has_forgotten(erased_at) || self.replica.commands.check_space().is_err();
+        let is_full = self.replica.commands.check_space().is_err();
+        let refusals = self.replica.blobs.space_refusals();
+        let was_full = self.activity.space_refusals.swap(refusals, Ordering::SeqCst) < refusals;
+        let must_free = !self.has_forgotten(erased_at) || is_full || was_full;
         let mut tables: BTreeMap<String, Option<ViewDefinition>> =
             self.names()?.into_iter().map(|name| (name, None)).collect();
         {

@@ -44,6 +44,7 @@ pub(crate) struct DiskReserve {
     path: PathBuf,
     disk: Arc<dyn DiskSpace>,
     granted: Arc<AtomicU64>,
+    refusals: Arc<AtomicU64>,
 }
 
 /// A grant to write some bytes. Must be held until they are written.
@@ -55,7 +56,12 @@ pub(crate) struct Grant {
 impl DiskReserve {
     /// The reserve of the file system that contains `path`.
     pub(crate) fn new(path: PathBuf, disk: Arc<dyn DiskSpace>) -> Self {
-        Self { path, disk, granted: Arc::default() }
+        Self { path, disk, granted: Arc::default(), refusals: Arc::default() }
+    }
+
+    /// How many grants were refused. Space that is only kept for convenience should be freed when this grows.
+    pub(crate) fn refusals(&self) -> u64 {
+        self.refusals.load(Ordering::Relaxed)
     }
 
     /// Grants space for `bytes` of new data.
@@ -70,6 +76,7 @@ impl DiskReserve {
         if available >= limits::RESERVED_DISK_BYTES.saturating_add(wanted) {
             return Ok(grant);
         }
+        self.refusals.fetch_add(1, Ordering::Relaxed);
         let besides = if wanted == 0 { String::new() } else { format!(" and {wanted} more are needed") };
         Err(Error::ResourceExhausted(format!(
             "the disk of {} has {available} free bytes, but {} are reserved{besides}; free space, no restart is needed",

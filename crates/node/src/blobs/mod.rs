@@ -172,6 +172,11 @@ impl Blobs {
         self.reserve.grant(bytes).map(|_| ())
     }
 
+    /// How often there was no space for new data.
+    pub(crate) fn space_refusals(&self) -> u64 {
+        self.reserve.refusals()
+    }
+
     /// Notes which nodes a cluster has now. The files are distributed over them.
     pub(crate) fn set_members(&self, members: &Members) {
         if let Some(copies) = &self.copies {

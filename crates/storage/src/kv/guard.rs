@@ -4,9 +4,15 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::OnceLock,
+    thread,
+    time::Duration,
 };
 
 use crate::{Error, Result};
+
+/// How long to wait for a free file descriptor: five minutes.
+const DESCRIPTOR_ATTEMPTS: u32 = 3_000;
+const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(100);
 
 /// Guards the calls of one open store.
 #[derive(Debug)]
@@ -70,6 +76,22 @@ pub(super) fn caught<T>(
     }
 }
 
+/// Repeats a step while the process has no free file descriptor. That usually passes, and a failure would poison the store.
+pub(super) fn waiting_for_descriptors<T>(mut step: impl FnMut() -> Result<T>) -> Result<T> {
+    for attempt in 1..DESCRIPTOR_ATTEMPTS {
+        match step() {
+            Err(error @ Error::Descriptors { .. }) => {
+                if attempt == 1 {
+                    tracing::warn!(%error, "the key-value store waits for a file descriptor");
+                }
+                thread::sleep(DESCRIPTOR_PAUSE);
+            }
+            other => return other,
+        }
+    }
+    step()
+}
+
 /// Closes a store. If its files are damaged, the engine may panic, which is ignored.
 pub(super) fn close<T>(store: T) {
     let _ = catch_unwind(AssertUnwindSafe(|| drop(store)));
@@ -89,5 +111,16 @@ mod tests {
         assert!(guard.run(|| Err::<(), _>(Error::invalid("later"))).is_err());
         let refused = guard.check_alive().expect_err("poisoned").to_string();
         assert!(refused.contains("page 7 is gone"), "{refused}");
+    }
+
+    #[test]
+    fn only_a_step_without_a_descriptor_is_repeated() {
+        let source = || std::io::Error::other("a test");
+        let mut errors = vec![
+            Error::Io { doing: "sync", path: "db".into(), source: source() },
+            Error::Descriptors { doing: "open", path: "db".into(), source: source() },
+        ];
+        let outcome = waiting_for_descriptors(|| errors.pop().map_or(Ok(()), Err));
+        assert!(matches!(outcome, Err(Error::Io { .. })), "{outcome:?}");
     }
 }

@@ -22,6 +22,7 @@ use crate::{
     disk::OsDisk,
     kv::{
         envelope::corrupt,
+        guard::waiting_for_descriptors,
         quarantine::{make_directory, sync_directory},
     },
 };
@@ -56,12 +57,14 @@ impl LongValues {
     /// Writes a value to a new file. [`Self::sync`] makes it durable.
     pub(super) fn write(&self, value: &[u8]) -> Result<LongValue> {
         if !self.directory.exists() {
-            make_directory(&OsDisk, &self.directory)?;
+            waiting_for_descriptors(|| make_directory(&OsDisk, &self.directory))?;
         }
         let file = self.next_file.fetch_add(1, Ordering::Relaxed);
         let path = self.path(file);
-        let written = File::create_new(&path).and_then(|mut new| new.write_all(value));
-        written.map_err(|source| Error::io("write", path, source))?;
+        let failed = |source| Error::io("write", &path, source);
+        waiting_for_descriptors(|| File::create_new(&path).map_err(failed))?
+            .write_all(value)
+            .map_err(failed)?;
         Ok(LongValue { file, bytes: value.len() as u64, checksum: crc32c::crc32c(value) })
     }
 
@@ -71,10 +74,12 @@ impl LongValues {
             return Ok(());
         }
         for path in files.iter().map(|file| self.path(*file)) {
-            let synced = lineate_os::open_to_sync(&path).and_then(|file| file.sync_all());
-            synced.map_err(|source| Error::io("sync", path, source))?;
+            let failed = |source| Error::io("sync", &path, source);
+            waiting_for_descriptors(|| lineate_os::open_to_sync(&path).map_err(failed))?
+                .sync_all()
+                .map_err(failed)?;
         }
-        sync_directory(&OsDisk, &self.directory)
+        waiting_for_descriptors(|| sync_directory(&OsDisk, &self.directory))
     }
 
     /// Reads and verifies a value of a tree.

@@ -43,7 +43,7 @@ use self::{
 use super::{
     KvBatch, KvOp, KvReport, OrderedKv, Pair, Visit, add_pair, check_tree,
     envelope::corrupt,
-    guard::{EngineGuard, caught, close},
+    guard::{EngineGuard, caught, close, waiting_for_descriptors},
     quarantine::{open_or_quarantine, sync_directory},
     synced_batches::{self, BatchCounts},
 };
@@ -461,9 +461,9 @@ impl OrderedKv for SledKv {
         // Before the flush, so that it includes the batches that dropped these files.
         let garbage = self.long_values.take_garbage();
         self.guarded(|| self.db.flush())?;
-        self.sync_files().map_err(|error| self.guard.poisoned(error))?;
+        waiting_for_descriptors(|| self.sync_files()).map_err(|error| self.guard.poisoned(error))?;
         if *synced != counts {
-            synced_batches::write(&OsDisk, self.guard.directory(), &counts)
+            waiting_for_descriptors(|| synced_batches::write(&OsDisk, self.guard.directory(), &counts))
                 .map_err(|error| self.guard.poisoned(error))?;
             *synced = counts;
         }
