@@ -177,6 +177,7 @@ impl Run {
         self.begin().await?;
         for round in 1..=self.options.faults {
             let is_full = round % ROUNDS_BETWEEN_FULL_CHECKS == 0;
+            let were_apart = self.apart.clone();
             // Half of the time the others have to do without the one that was lost.
             if self.down.len() + self.apart.len() > 1 || self.random.percent(50) {
                 self.restore()?;
@@ -184,6 +185,10 @@ impl Run {
             let depth = if is_full { Depth::All } else { Depth::Recent };
             answered(&format!("the check after fault {}", round - 1), self.check(depth)).await?;
             self.restore()?;
+            // A node that was cut off for long refuses at once until it hears the others again, and not every client retries.
+            for number in were_apart {
+                nodes::wait_until_ready(&mut self.cluster, number).await?;
+            }
             let broken = self.work_and_break().await?;
             say(&format!("fault {round}: {broken}; {}", self.progress()));
         }
