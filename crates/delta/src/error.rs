@@ -27,6 +27,12 @@ pub enum Error {
         /// What they are.
         what: String,
     },
+    /// The table consists of the segments of a store.
+    #[error("{} was made with --in-place, and only its store may write it; name another directory", path.display())]
+    Linked {
+        /// The directory.
+        path: PathBuf,
+    },
     /// Another program changed the table so that this one cannot write it.
     #[error("{} cannot be updated, because another program {why}; name another directory", path.display())]
     Unsupported {
@@ -79,7 +85,7 @@ impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::NoTable { .. } | Self::OtherRows { .. } => ErrorKind::AlreadyExists,
-            Self::Unsupported { .. } | Self::Rows(_) => ErrorKind::Invalid,
+            Self::Linked { .. } | Self::Unsupported { .. } | Self::Rows(_) => ErrorKind::Invalid,
             Self::Busy { .. } => ErrorKind::Unavailable,
             Self::Damaged { .. } => ErrorKind::Corrupt,
             Self::File { source, .. } => match source.kind() {

@@ -63,6 +63,9 @@ pub struct LinkedFile {
 }
 
 impl Links {
+    /// How [`Source::content`] of such a table begins. A copying export recognises the table by it.
+    pub const CONTENT: &str = "segments of history";
+
     /// Brings the table in an existing directory up to date, and returns the number of its version. Links that it has not used for
     /// `keep_unused` are deleted.
     ///

@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    Error, Result, RowRange,
+    Error, Links, Result, RowRange,
     action::{Action, Add, MetaData, Protocol, Transaction},
     data_file::RANGE_TAG,
     directory, log,
@@ -148,6 +148,17 @@ impl Table {
     /// The names of all data files.
     pub fn paths(&self) -> Vec<String> {
         self.files.keys().cloned().collect()
+    }
+
+    /// Checks that the table does not consist of the segments of a store. Only that store may write such a table.
+    ///
+    /// # Errors
+    /// It does.
+    pub fn check_is_not_linked(&self) -> Result<()> {
+        if self.source.as_ref().is_some_and(|source| source.content.starts_with(Links::CONTENT)) {
+            return Err(Error::Linked { path: self.directory.clone() });
+        }
+        Ok(())
     }
 
     /// Checks that an export of a view does not replace anything else.

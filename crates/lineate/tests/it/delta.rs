@@ -74,6 +74,39 @@ fn a_table_in_place_is_of_one_version_and_can_be_stopped() {
 }
 
 #[test]
+fn stop_without_a_version_deletes_the_tables_of_all_versions() {
+    let place = Place::new();
+    place.prepare();
+    let tables = || fs::read_dir(place.path().join("store/delta")).expect("lists").count();
+    place.write("longer.yaml", &place.read("weather.yaml").replace("    ttl: 3h\n", "    ttl: 4h\n"));
+    place.json("apply longer.yaml --yes");
+    place.write("climate.yaml", &place.read("weather.yaml").replace("weather", "climate"));
+    place.json("apply climate.yaml --yes");
+    for view in ["weather@v1", "weather@v2", "climate"] {
+        place.json(&format!("export {view} --as delta --in-place"));
+    }
+    place.json("export weather@v2 --stop");
+    assert_eq!(tables(), 2);
+    place.json("export weather --as delta --in-place");
+    assert_eq!(place.json("export weather --stop")["stopped"], true);
+    assert_eq!(tables(), 1);
+    assert!(place.path().join("store/delta/flights.climate.v1").is_dir());
+}
+
+#[test]
+fn a_copy_is_never_written_into_a_table_in_place() {
+    let place = Place::new();
+    place.prepare();
+    place.json("export weather --as delta --in-place");
+    for force in ["", " --force"] {
+        let line =
+            format!("export weather --as delta --output store/delta/flights.weather.v1 --format json{force}");
+        let (kind, message) = place.embedded(&line.split(' ').collect::<Vec<_>>()).error();
+        assert!(kind == "invalid" && message.contains("made with --in-place"), "{message}");
+    }
+}
+
+#[test]
 fn a_table_in_place_goes_with_its_view() {
     let place = Place::new();
     place.prepare();

@@ -150,6 +150,19 @@ impl DeltaTables {
         Ok(directory)
     }
 
+    /// Deletes the tables of all versions of a view. Returns the directory that has all tables. Blocks.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written.
+    pub(crate) fn unlink_versions(&self, view: &ViewDefinition) -> Result<PathBuf> {
+        let _turn = self.activity.turn.lock();
+        let prefix = format!("{}.{}.v", view.project, view.name);
+        for name in self.names()?.iter().filter(|name| name.starts_with(&prefix)) {
+            delete(&self.directory.join(name))?;
+        }
+        Ok(self.directory.clone())
+    }
+
     /// Whether no table has rows from before an erasure.
     pub(super) fn has_forgotten(&self, erased_at: u64) -> bool {
         !self.is_used() || self.activity.forgotten.load(Ordering::SeqCst) >= erased_at
@@ -271,7 +284,7 @@ impl DeltaTables {
         let source = Source {
             store: self.store.clone(),
             view: name_of(view),
-            content: format!("segments of history {} as view {}", view.history, view.id.0),
+            content: format!("{} {} as view {}", Links::CONTENT, view.history, view.id.0),
         };
         let files = sealed.into_iter().map(file).collect();
         let links = Links { source, columns: columns(view), files, up_to_us };

@@ -30,4 +30,13 @@ impl Node {
         let tables = self.inner.background.delta_tables.clone();
         self.change(|_| async move { spawn_blocking(move || tables.unlink(&view)).await? }).await
     }
+
+    /// Deletes the tables of all versions of a view. Returns the directory that has all tables.
+    ///
+    /// # Errors
+    /// Returns an error if the directory cannot be read or written.
+    pub async fn unlink_delta_tables(&self, view: ViewDefinition) -> Result<PathBuf> {
+        let tables = self.inner.background.delta_tables.clone();
+        self.change(|_| async move { spawn_blocking(move || tables.unlink_versions(&view)).await? }).await
+    }
 }

@@ -5,9 +5,9 @@ use std::path::{self, Path};
 use lineate_proto::v1::{LinkDeltaTableRequest, LinkedDeltaTable};
 
 use super::view_named;
-use crate::{Result, app::App, trace};
+use crate::{Result, app::App, reader, trace};
 
-/// Creates, updates or deletes the table of a view.
+/// Creates, updates or deletes the table of a view. If no version is named, the tables of all versions are deleted.
 ///
 /// # Errors
 /// The view does not exist or cannot have such a table, or too much other work is running.
@@ -17,7 +17,10 @@ pub(super) async fn link(app: &App, request: LinkDeltaTableRequest) -> Result<Li
     let view = view_named(app, &name)?;
     trace::about("view", &name);
     if stop {
-        let directory = app.node().unlink_delta_table(view).await?;
+        let directory = match reader::reference("view", &name)?.name.version {
+            Some(_) => app.node().unlink_delta_table(view).await?,
+            None => app.node().unlink_delta_tables(view).await?,
+        };
         return Ok(LinkedDeltaTable { directory: shown(&directory), ..LinkedDeltaTable::default() });
     }
     let (table, up_to) = app.node().link_delta_table(view).await?;

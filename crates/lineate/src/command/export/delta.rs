@@ -62,6 +62,7 @@ async fn update(client: &Client, export: &Export) -> Result<Updated, Error> {
 async fn try_to_update(client: &Client, export: &Export) -> Result<Option<Updated>, Error> {
     let Export { view, directory, force, .. } = export;
     let table = Table::open(directory)?;
+    table.check_is_not_linked()?;
     let held = table.up_to_us();
     let ranges = [RowRange::committed(0, held), RowRange::committed(held, i64::MAX)];
     let counted = client.count_rows(view, ranges.map(message).to_vec()).await?;

@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
     #[arg(value_name = "VIEW")]
     view: String,
     /// The file: .parquet, .arrow, .csv or .ndjson; for a table, its directory
-    #[arg(long, value_name = "PATH", required_unless_present = "in_place")]
+    #[arg(long, value_name = "PATH", required_unless_present_any = ["in_place", "stop"])]
     output: Option<PathBuf>,
     /// Write a table: delta
     #[arg(long = "as", value_name = "FORMAT", hide_possible_values = true)]
@@ -63,15 +63,15 @@ pub(crate) struct Arguments {
     /// Make the table of the store's own files, in its data directory, without copying rows
     #[arg(long, requires = "table", conflicts_with_all = ["output", "force", "vacuum"])]
     in_place: bool,
-    /// Delete the table that --in-place made; the rows stay in the store
-    #[arg(long, requires = "in_place", conflicts_with = "output")]
+    /// Delete the tables that --in-place made, of all versions unless one is named; the rows stay in the store
+    #[arg(long, conflicts_with_all = ["output", "force", "vacuum"])]
     stop: bool,
 }
 
 impl Arguments {
     /// What an interruption leaves behind.
     pub(crate) fn if_interrupted(&self) -> &'static str {
-        match self.in_place {
+        match self.in_place || self.stop {
             true => "the store may have changed the table; it is safe to run it again",
             false => "no file was written",
         }
