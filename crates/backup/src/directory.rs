@@ -159,6 +159,7 @@ impl BackupDirectory {
             found.push(Found { name, manifest });
         }
         found.sort_by(|one, other| one.name.cmp(&other.name));
+        mark_copies(&mut found);
         Ok(found)
     }
 
@@ -221,11 +222,17 @@ impl BackupDirectory {
         let mut remaining = Self::list(&self.path)?;
         let kept = remaining.split_off(remaining.len().saturating_sub(keep));
         let mut needed: BTreeSet<Hash> = BTreeSet::new();
-        for Found { name, manifest } in kept {
+        let count = kept.len();
+        for (position, Found { name, manifest }) in kept.into_iter().enumerate() {
             let manifest = manifest.map_err(|error| {
                 let path = self.path.join(BACKUPS).join(&name);
+                // Removing a manifest from between two others would leave a gap.
+                let otherwise = match count - position - 1 {
+                    0 => "remove it if it is of no use".to_owned(),
+                    later => format!("keep only the backups after it with --keep {later}"),
+                };
                 Error::Corrupt(format!(
-                    "nothing was removed, because it is not known what backup {name} needs: {error}; remove {} if it is of no use",
+                    "nothing was removed, because it is not known what backup {name} needs: {error}; replace {} by an intact copy, or {otherwise}",
                     path.display()
                 ))
             })?;
@@ -279,7 +286,32 @@ fn check_place(manifest: Manifest, name: &str, store_id: Uuid) -> Result<Manifes
             "backup {name} was renamed or replaced: it has the manifest of {expected}"
         )));
     }
+    if manifest.previous.as_deref() == Some(name) {
+        return Err(Error::Corrupt(format!(
+            "backup {name} was renamed or replaced: it has the manifest of the backup after it"
+        )));
+    }
     Ok(manifest)
+}
+
+/// Marks manifests as damaged that are copies of another one of the same second. `found` is sorted by name.
+///
+/// Two backups of an idle store can have the same time and files. But the second one names the first one, or a greater name, as `previous`.
+/// Without that line, a copy cannot be told from a backup of an earlier release.
+fn mark_copies(found: &mut [Found]) {
+    for position in 1..found.len() {
+        let (earlier, rest) = found.split_at_mut(position);
+        let Some(later) = rest.first_mut() else { continue };
+        let Ok(manifest) = &later.manifest else { continue };
+        let Some(previous) = manifest.previous.as_deref() else { continue };
+        let mut unnamed = earlier.iter().rev().take_while(|other| other.name.as_str() > previous);
+        let Some(original) = unnamed.find(|other| other.manifest.as_ref().ok() == Some(manifest)) else {
+            continue;
+        };
+        let what =
+            format!("backup {} was replaced: it has the same manifest as {}", later.name, original.name);
+        later.manifest = Err(Error::Corrupt(what));
+    }
 }
 
 /// Locks a directory for changes, or only against changes by others.
@@ -429,6 +461,29 @@ mod tests {
 
         fs::write(path.join(STORE), format!("{STORE_HEAD}{}\n", Uuid::from_u128(8))).expect("writes");
         assert_eq!(damaged(), [older, last]);
+    }
+
+    #[test]
+    fn a_manifest_of_another_backup_of_the_same_second_is_damage() {
+        let place = tempfile::tempdir().expect("a directory");
+        let path = place.path();
+        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        // Those of an idle store. `-10` and `-11` are equal, because both sort before `-9` and name it.
+        let names = [1_000_000; 11].map(|until| add(&directory, until, &["shared"]));
+        drop(directory);
+        let damaged = || -> Vec<String> {
+            let problems = crate::verify(path, &Any, &names, drop).expect("checks").problems;
+            problems.into_iter().flat_map(|problem| problem.backups).collect()
+        };
+        assert!(damaged().is_empty());
+
+        let file = |name: &str| path.join(BACKUPS).join(name);
+        for (from, to) in [(&names[1], &names[2]), (&names[2], &names[1])] {
+            let intact = fs::read(file(to)).expect("reads");
+            fs::copy(file(from), file(to)).expect("copies");
+            assert_eq!(damaged(), [to.as_str()]);
+            fs::write(file(to), intact).expect("writes");
+        }
     }
 
     #[test]

@@ -28,4 +28,4 @@ pub use manifest::Manifest;
 pub use new_backup::{NewBackup, Source, Start, Wanted, back_up};
 pub use restore::{Restore, Restored, restore};
 pub use signature::{Signature, Trust};
-pub use verify::{Problem, Verified, verify};
+pub use verify::{Problem, ProblemKind, Verified, verify};

@@ -9,7 +9,7 @@ use lineate_node::api::Progress;
 use lineate_storage::{Error as StorageError, blob::BlobStore};
 use lineate_types::Hash;
 
-use crate::{BackupDirectory, Result, Trust, directory::Found};
+use crate::{BackupDirectory, Error, Result, Trust, directory::Found};
 
 /// What was found in a directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,6 +35,34 @@ pub struct Problem {
     pub what: String,
     /// The backups that cannot be relied on because of it.
     pub backups: Vec<String>,
+    /// What it is about, which decides how it is repaired.
+    pub kind: ProblemKind,
+}
+
+/// What a [`Problem`] is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProblemKind {
+    /// A file that backups need is damaged or missing.
+    File,
+    /// A manifest is damaged or not trusted.
+    Manifest {
+        /// The number of backups after it.
+        later: usize,
+    },
+    /// A backup is missing between two others.
+    Gap {
+        /// The number of backups after it.
+        later: usize,
+    },
+    /// A backup that the caller expected is missing.
+    Expected,
+}
+
+impl ProblemKind {
+    /// Whether a whole backup is missing. That does not harm the others.
+    pub fn is_missing_backup(self) -> bool {
+        matches!(self, Self::Gap { .. } | Self::Expected)
+    }
 }
 
 /// Checks all backups in a directory. `expected` are the names of backups that must be there.
@@ -49,10 +77,17 @@ pub fn verify(
 ) -> Result<Verified> {
     let directory = BackupDirectory::open_to_read(path)?;
     let found = BackupDirectory::list_checked(path, trust)?;
+    if found.is_empty() && expected.is_empty() {
+        return Err(Error::NotFound(format!(
+            "there are no backups in {}: their manifests were removed, or none was completed; put the manifests back, or back up again",
+            path.display()
+        )));
+    }
+    let count = found.len();
     let mut verified = Verified { problems: removed(&found, expected), ..Verified::default() };
     let mut users: BTreeMap<Hash, (u64, Vec<String>)> = BTreeMap::new();
     let mut missing: BTreeMap<Hash, Vec<String>> = BTreeMap::new();
-    for Found { name, manifest } in found {
+    for (position, Found { name, manifest }) in found.into_iter().enumerate() {
         verified.backups += 1;
         match manifest {
             Ok(manifest) => {
@@ -69,13 +104,15 @@ pub fn verify(
                 });
             }
             Err(error) => {
-                verified.problems.push(Problem { what: error.to_string(), backups: vec![name] });
+                let kind = ProblemKind::Manifest { later: count - position - 1 };
+                verified.problems.push(Problem { what: error.to_string(), backups: vec![name], kind });
             }
         }
     }
     verified.problems.extend(missing.into_iter().map(|(file, backups)| Problem {
         what: format!("file {file} was missing in the store when it was backed up"),
         backups,
+        kind: ProblemKind::File,
     }));
     let total = Some(users.values().map(|(bytes, _)| bytes).sum());
     for (file, (bytes, backups)) in users {
@@ -95,7 +132,7 @@ pub fn verify(
             Err(error) => return Err(error.into()),
         };
         let what = what.map(|what| format!("{}: {what}", directory.blobs().path(&file).display()));
-        verified.problems.extend(what.map(|what| Problem { what, backups }));
+        verified.problems.extend(what.map(|what| Problem { what, backups, kind: ProblemKind::File }));
         verified.files += 1;
         verified.bytes += bytes;
     }
@@ -104,23 +141,29 @@ pub fn verify(
 
 /// The backups that are gone although they are expected, or although an older one is still there. Pruning removes the oldest first.
 fn removed(found: &[Found], expected: &[String]) -> Vec<Problem> {
-    let mut gone: BTreeMap<&str, String> =
-        expected.iter().map(|name| (name.as_str(), "it was expected".to_owned())).collect();
+    let mut gone: BTreeMap<&str, (String, ProblemKind)> = expected
+        .iter()
+        .map(|name| (name.as_str(), ("it was expected".to_owned(), ProblemKind::Expected)))
+        .collect();
     let readable = || found.iter().filter_map(|found| Some((&found.name, found.manifest.as_ref().ok()?)));
     for (name, manifest) in readable() {
         let Some(previous) = &manifest.previous else { continue };
         // The name alone does not tell: that of a pruned backup can be used again in the same second.
         let older = readable().find(|(other, its)| *other < previous && its.until < manifest.until);
         if let Some((older, _)) = older {
-            gone.insert(previous, format!("{name} follows it, and {older} before it was not pruned"));
+            let why = format!("{name} follows it, and {older} before it was not pruned");
+            let later = found.iter().filter(|other| other.name.as_str() > previous.as_str()).count();
+            // Pruning does not help if it is expected, too.
+            gone.entry(previous.as_str()).or_insert((why, ProblemKind::Gap { later }));
         }
     }
     for Found { name, .. } in found {
         gone.remove(name.as_str());
     }
-    let problem = |(name, why): (&str, String)| Problem {
+    let problem = |(name, (why, kind)): (&str, (String, ProblemKind))| Problem {
         what: format!("backup {name} is missing: {why}"),
         backups: vec![name.to_owned()],
+        kind,
     };
     gone.into_iter().map(problem).collect()
 }

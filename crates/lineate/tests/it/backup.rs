@@ -322,6 +322,34 @@ fn a_changed_file_is_found_and_never_restored() {
 }
 
 #[test]
+fn the_advice_for_a_missing_backup_works() {
+    let place = Place::new();
+    place.prepare();
+    let names = [(); 3].map(|()| text(&run(&place, BACKUP).json(), "backup"));
+    let manifest = |name: &str| place.path().join("backups/backups").join(name);
+    let failed = |line: &str| {
+        let found = run_in(place.path(), &line.split(' ').collect::<Vec<_>>(), "");
+        assert_eq!(found.code, Some(1), "{}", found.stderr);
+        assert!(!found.stdout.contains("needed by"), "{}", found.stdout);
+        found.stdout
+    };
+    let by_path = failed(&format!("backup verify backups --expect backups/backups/{}", names[2]));
+    assert!(by_path.contains("1 backup is missing") && by_path.contains("not a path"), "{by_path}");
+
+    fs::write(manifest(&names[1]), "damaged").expect("writes");
+    assert!(failed("backup verify backups").contains("--keep 1"));
+    assert!(run(&place, "backup prune backups --keep 3").error().1.contains("--keep 1"));
+    fs::remove_file(manifest(&names[1])).expect("removes");
+    let gap = failed("backup verify backups");
+    assert!(gap.contains("1 backup is missing") && gap.contains("--keep 1"), "{gap}");
+    run(&place, "backup prune backups --keep 1").json();
+    assert_eq!(run(&place, "backup verify backups").json()["problems"], json!([]));
+
+    fs::remove_file(manifest(&names[2])).expect("removes");
+    assert_eq!(run(&place, "backup verify backups").error().0, "not_found");
+}
+
+#[test]
 fn a_backup_says_what_it_did_not_read_again() {
     let place = Place::new();
     place.prepare();

@@ -10,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use lineate_backup::{
-    BackupDirectory, Erased, Found, Manifest, NewBackup, Progress, Pruned, Signature, Source, Start,
-    Verified, Wanted, back_up,
+    BackupDirectory, Erased, Found, Manifest, NewBackup, ProblemKind, Progress, Pruned, Signature, Source,
+    Start, Verified, Wanted, back_up,
 };
 use lineate_client::{
     Client, StoreCopy,
@@ -76,7 +76,7 @@ enum Action {
         /// The directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
-        /// A backup that must be there, such as the last one that was made; can be repeated
+        /// The name of a backup that must be there, such as the last one that was made; can be repeated
         #[arg(long, value_name = "NAME")]
         expect: Vec<String>,
         #[command(flatten)]
@@ -408,7 +408,13 @@ impl Report for Checked {
         let verb = if *backups == 1 { "is" } else { "are" };
         let verdict = if is_good { format!("{verb} verified") } else { format!("{verb} not verified") };
         let read = format!("{}, {}", number::counted(*files, "file"), number::bytes(*bytes));
-        page.verdict(is_good, &format!("{} {verdict}", number::counted(*backups, "backup")), &read);
+        if !is_good && problems.iter().all(|problem| problem.kind.is_missing_backup()) {
+            let missing = number::counted(problems.len() as u64, "backup");
+            let title = format!("{missing} {} missing", if problems.len() == 1 { "is" } else { "are" });
+            page.verdict(false, &title, &format!("{} intact, {read}", number::counted(*backups, "backup")));
+        } else {
+            page.verdict(is_good, &format!("{} {verdict}", number::counted(*backups, "backup")), &read);
+        }
         page.facts(verifiers.iter().map(|verifier| ("signed with", verifier)));
         if !verifiers.is_empty() && !unsigned.is_empty() {
             page.facts([("not signed", number::counted(unsigned.len() as u64, "backup"))]);
@@ -419,10 +425,14 @@ impl Report for Checked {
         for problem in problems {
             page.gap();
             page.verdict(false, &problem.what, "");
-            page.facts([("needed by", problem.backups.join(", "))]);
+            if problem.kind == ProblemKind::File {
+                page.facts([("needed by", problem.backups.join(", "))]);
+            } else {
+                page.note(&advice(problem.kind));
+            }
         }
-        if !is_good {
-            page.note("remove the damaged files and back up again: what the store still has is copied again");
+        if problems.iter().any(|problem| problem.kind == ProblemKind::File) {
+            page.note(&advice(ProblemKind::File));
         }
     }
 
@@ -439,6 +449,28 @@ impl Report for Checked {
             "unsigned": unsigned,
             "problems": listed.collect::<Vec<_>>(),
         })
+    }
+}
+
+/// What clears a problem.
+fn advice(kind: ProblemKind) -> String {
+    match kind {
+        ProblemKind::File => {
+            "remove the damaged files and back up again: what the store still has is copied again".to_owned()
+        }
+        ProblemKind::Manifest { later: 0 } => {
+            "replace the manifest by an intact copy, or remove it and back up again".to_owned()
+        }
+        ProblemKind::Manifest { later } => format!(
+            "replace the manifest by an intact copy, or remove this backup and all before it: `lineate backup prune DIR --keep {later}`"
+        ),
+        ProblemKind::Gap { later: 0 } => "put its manifest back".to_owned(),
+        ProblemKind::Gap { later } => format!(
+            "put its manifest back, or remove all backups before it: `lineate backup prune DIR --keep {later}`"
+        ),
+        ProblemKind::Expected => {
+            "--expect takes a name that `lineate backup` printed, not a path; if the name is right, put its manifest back".to_owned()
+        }
     }
 }
 
