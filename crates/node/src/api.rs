@@ -588,6 +588,11 @@ pub struct StoreCheck {
     pub unnamed_blobs: u64,
     /// The size of these blobs.
     pub unnamed_bytes: u64,
+    /// The number of the node whose files were read, or `None` if the store is not a cluster.
+    pub node: Option<u16>,
+    /// The damaged or missing blobs that this node tries to replace by the copies of others. A missing one has no fault
+    /// if an intact copy was read from another node.
+    pub repairing: Vec<Hash>,
     /// The faults found. Empty if the store is intact.
     pub faults: Vec<Fault>,
 }

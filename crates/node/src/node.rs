@@ -152,14 +152,19 @@ impl Node {
     }
 
     /// Reads all files of the store again, and compares their hashes with what references them. Checks the ledger up to
-    /// its current size. Returns the faults it finds in the result, not as errors.
+    /// its current size. Returns the faults it finds in the result, not as errors. A node of a cluster then replaces its
+    /// damaged blobs in the background.
     ///
     /// # Errors
     /// Returns an error if the work is cancelled.
     pub async fn verify_store(&self, progress: OnProgress) -> Result<StoreCheck> {
         let progress = self.list_work("verification", None, "the store".to_owned()).following(progress);
         let (replica, files) = (self.inner.replica.clone(), self.inner.files.clone());
-        let verify = move |caller: Caller| meta::verify_store(&replica, &files, &caller, &progress);
+        let (peer, scrubber) = (self.peer(), self.inner.background.scrubber.clone());
+        let verify = move |caller: Caller| {
+            meta::verify_store(&replica, peer, &files, &caller, &progress)
+                .inspect(|check| scrubber.report(&check.repairing))
+        };
         self.work(|caller| async move { tokio::task::spawn_blocking(move || verify(caller)).await? }).await
     }
 

@@ -31,6 +31,9 @@ Examples:
 
 Exit code 0: everything that was checked matches its record. 1: there are problems, which are listed.
 
+In a cluster, the whole store is checked on one server: the first in --addr that answers. To check the files of the \
+others, run it with the address of each. A server replaces its damaged blobs by the copies of the others.
+
 Keep the printed head outside the store. With it you can prove later that no earlier record was changed or removed, \
 and that the store is not an older copy.";
 

@@ -1,6 +1,7 @@
 //! Scrubbing: rereads all files slowly, so that damage is found before the files are needed.
 //!
 //! A damaged or lost blob is copied again from another node of the cluster. Other damage is reported until it is gone.
+//! Blobs that a verification found damaged do not wait for the next pass.
 //!
 //! Each pass begins at a random blob. So every blob is read eventually, even if the node never runs long enough for a
 //! whole pass.
@@ -13,6 +14,7 @@ use std::{
 };
 
 use lineate_types::{ErrorKind, HasKind, Hash, Hasher, limits};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -40,12 +42,15 @@ pub(crate) struct Scrubber {
     replica: Replica,
     files: StoredFiles,
     found: Arc<Mutex<Found>>,
+    has_reports: Arc<Notify>,
 }
 
 #[derive(Default)]
 struct Found {
     /// What is wrong with damaged blobs; `None` is the Raft log.
     damage: BTreeMap<Option<Hash>, String>,
+    /// Blobs that were reported as damaged, and wait for their repair. Each named blob is here at most once.
+    reported: BTreeSet<Hash>,
     repaired: u64,
     read_bytes: u64,
 }
@@ -58,11 +63,50 @@ struct Pace {
 
 impl Scrubber {
     pub(crate) fn new(replica: Replica, files: StoredFiles) -> Self {
-        Self { replica, files, found: Arc::default() }
+        Self { replica, files, found: Arc::default(), has_reports: Arc::default() }
     }
 
-    /// Reads everything, waits a day, and begins again, until the node stops.
+    /// Searches for damage and repairs it, until the node stops.
     pub(super) async fn run(self, stop: CancellationToken) {
+        tokio::join!(self.scrub_daily(&stop), self.repair_reported(&stop));
+    }
+
+    /// Has damaged blobs repaired at once, in the background. If that fails, [`Self::status`] lists them.
+    pub(crate) fn report(&self, blobs: &[Hash]) {
+        if !blobs.is_empty() {
+            self.found().reported.extend(blobs);
+            self.has_reports.notify_one();
+        }
+    }
+
+    async fn repair_reported(&self, stop: &CancellationToken) {
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.has_reports.notified() => {}
+            }
+            match self.check_reported(stop.clone()).await {
+                Ok(()) | Err(Error::Cancelled) => {}
+                Err(error) => tracing::warn!(%error, "failed to repair files, the next scrub will retry"),
+            }
+        }
+    }
+
+    async fn check_reported(&self, stop: CancellationToken) -> Result<()> {
+        let (scrubber, pace) = (self.clone(), Pace { bytes_per_second: None, stop });
+        let blobs = std::mem::take(&mut self.found().reported);
+        let check = move || -> Result<()> {
+            for blob in blobs {
+                let problem = scrubber.check(&blob, &pace)?;
+                scrubber.note(Some(blob), problem);
+            }
+            Ok(())
+        };
+        spawn_low_priority(check).await?
+    }
+
+    /// Reads everything, waits a day, and begins again.
+    async fn scrub_daily(&self, stop: &CancellationToken) {
         let mut pause = FIRST_PAUSE;
         loop {
             tokio::select! {

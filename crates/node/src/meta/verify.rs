@@ -10,7 +10,7 @@ use lineate_ledger::{
     merkle::{Frontier, TreeHash},
 };
 use lineate_storage::Error as StorageError;
-use lineate_types::{ErrorKind, HasKind, Hash};
+use lineate_types::{ErrorKind, HasKind, Hash, PeerId};
 
 use super::{
     blob_users::{BlobUsers, made_with, users_of},
@@ -33,11 +33,13 @@ type Committed = BTreeMap<Commitment, Hash>;
 /// Returns an error if the caller disconnects, or if a spill file cannot be read, which is not a part of the store.
 pub(crate) fn verify_store(
     replica: &Replica,
+    peer: PeerId,
     files: &StoredFiles,
     caller: &Caller,
     progress: &OnProgress,
 ) -> Result<StoreCheck> {
     let (mut check, committed) = verify_ledger(replica, caller, progress)?;
+    check.node = (peer != PeerId::LONE).then_some(peer.node());
     verify_files(files, &mut check, caller, progress)?;
     find_texts(replica, &mut check, &committed)?;
     verify_blobs(replica, &mut check, &committed, caller, progress)?;
@@ -175,7 +177,12 @@ fn verify_blobs(
     for (done, blob) in (0..).zip(&named) {
         caller.check()?;
         progress(Progress { phase: "hashing blobs", done, total, unit: "files", rows: 0 });
-        damaged.extend(verify_blob(replica, check, *blob)?);
+        match verify_blob(replica, check, *blob)? {
+            Some(found) => damaged.push(found),
+            // The copy of another node was read instead, so the store is intact.
+            None if check.node.is_some() && is_lost_here(replica, blob) => check.repairing.push(*blob),
+            None => {}
+        }
     }
     if damaged.is_empty() {
         return Ok(());
@@ -185,12 +192,32 @@ fn verify_blobs(
     for found in damaged.into_iter().filter(|found| named.contains(&found.blob)) {
         caller.check()?;
         check.blobs += 1;
-        check.faults.push(match found.texts {
+        let repairing_node = check.node.filter(|_| found.error.is_some() && is_held(replica, &found.blob));
+        let mut fault = match found.texts {
             Some(texts) => damaged_texts(replica, &found.blob, found.error, &texts, committed),
             None => damaged_blob(replica, &found.blob, found.error),
-        });
+        };
+        if let Some(node) = repairing_node {
+            check.repairing.push(found.blob);
+            fault.problem = format!(
+                "{}; node {node} is replacing its file by the copy of another node, if one is intact; \
+                 run `lineate verify` on node {node} again to see the result",
+                fault.problem
+            );
+        }
+        check.faults.push(fault);
     }
     Ok(())
+}
+
+/// Whether this node should have a blob, but cannot open it.
+fn is_lost_here(replica: &Replica, blob: &Hash) -> bool {
+    replica.blobs.open_here(blob).is_err() && !replica.blobs.may_lack(blob)
+}
+
+/// Whether this node has a blob, or should have it. Other blobs are read from other nodes or the object store.
+fn is_held(replica: &Replica, blob: &Hash) -> bool {
+    replica.blobs.open_here(blob).is_ok() || !replica.blobs.may_lack(blob)
 }
 
 /// Checks the hash of a blob. A blob of sealed texts must also contain all texts that are referenced.

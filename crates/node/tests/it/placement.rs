@@ -272,3 +272,43 @@ async fn a_lost_file_is_copied_again_to_the_node_that_held_it() {
     assert_eq!((copies(&holders, &lost), copies(&all, &lost)), (2, 2));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_file_that_a_verification_finds_is_replaced() {
+    let cluster = start().await;
+    let all: Vec<&Node> = cluster.nodes.iter().collect();
+    check(&all).await;
+    let file = *files(all[0], false).first().expect("a file");
+    let holder = all.iter().copied().find(|node| path(node, &file).exists()).expect("a holder");
+    let place = path(holder, &file);
+    let intact = fs::read(&place).expect("reads");
+    let mut damaged = intact.clone();
+    damaged[0] ^= 1;
+
+    // The first scrub after the start may replace the file before the verification reads it.
+    let since = Instant::now();
+    let found = loop {
+        fs::write(&place, &damaged).expect("damages the file");
+        let found = holder.verify_store(Arc::new(|_| ())).await.expect("checks");
+        if !found.faults.is_empty() {
+            break found;
+        }
+        assert!(since.elapsed() < PATIENCE, "the damage is not found");
+    };
+    let node = holder.peer().node();
+    assert!(found.node == Some(node) && found.repairing.contains(&file), "{found:?}");
+    assert!(found.faults[0].problem.contains(&format!("node {node} is replacing")), "{:?}", found.faults);
+
+    let is_intact = || fs::read(&place).is_ok_and(|bytes| bytes == intact);
+    until("the repair", || holder.file_status().repaired > 0 && is_intact()).await;
+
+    fs::remove_file(&place).expect("loses the file");
+    let since = Instant::now();
+    // The node may not know yet that it holds the file.
+    while !is_intact() {
+        holder.verify_store(Arc::new(|_| ())).await.expect("checks");
+        assert!(since.elapsed() < PATIENCE, "the file is not copied again");
+    }
+    check(&all).await;
+    cluster.stop().await;
+}

@@ -425,10 +425,15 @@ fn report(check: StoreCheck) -> VerifyReport {
         ("unreferenced blobs, kept", check.unnamed_blobs, check.unnamed_bytes),
     ];
     let checks = checks.into_iter().map(|(name, count, bytes)| Check { name: name.to_owned(), count, bytes });
+    let node = check.node.map(|node| Check {
+        name: format!("only node {node} was checked; ask each other node with --addr"),
+        count: 1,
+        bytes: 0,
+    });
     VerifyReport {
         verified: findings.is_empty(),
         checkpoint: Some(checkpoint(check.entries, check.root)),
-        checks: checks.collect(),
+        checks: checks.chain(node).collect(),
         findings,
         ..VerifyReport::default()
     }
