@@ -155,7 +155,15 @@ fn an_interrupted_query_leaves_the_server_as_it_was() {
     let endless = "SELECT value FROM generate_series(1, 1000000000000000)";
     let mut child = spawn_in(place.path(), &["--addr", &server.address, "sql", endless, "--csv"]);
     child.wait_until(|text| text.lines().nth(10).map(|_| ())).expect("prints rows");
+    let listing = "SELECT count(*) AS n FROM system.work WHERE name LIKE 'SELECT value FROM%'";
+    let listed = ["--addr", &server.address, "sql", listing, "--csv"];
+    assert_eq!(run_in(place.path(), &listed, "").text(), "n\n1\n");
     assert_eq!(interrupt(&mut child), Some(130));
+    // The deadline is shorter than the timeouts that would end the query anyway.
+    let begun = Instant::now();
+    while run_in(place.path(), &listed, "").text() != "n\n0\n" {
+        assert!(begun.elapsed() < Duration::from_secs(20), "the query still runs");
+    }
     let counting = ["--addr", &server.address, "sql", "SELECT count(*) AS n FROM weather__history", "--csv"];
     assert_eq!(run_in(place.path(), &counting, "").text(), "n\n4\n");
     server.process.stop().expect("ends in order");
