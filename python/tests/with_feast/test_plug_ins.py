@@ -186,7 +186,8 @@ def test_a_view_is_joined_twice_under_other_names(repository):
 def remote(repository) -> Iterator[FeatureStore]:
     """The repository on a machine that reaches the store through `feast serve` and `feast serve_offline`."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        online = uvicorn.Server(uvicorn.Config(get_app(repository), log_level="error"))
+        # Its timer would reload the registry while a later test applies something, which is then lost.
+        online = uvicorn.Server(uvicorn.Config(get_app(repository, registry_ttl_sec=0), log_level="error"))
         thread = threading.Thread(target=online.run, kwargs={"sockets": [listener]})
         thread.start()
         offline = OfflineServer(repository, "grpc+tcp://127.0.0.1:0", host="127.0.0.1")
