@@ -46,7 +46,7 @@ use crate::{
     replica::{CurrentCallers, ErasedKeys, Membership, Replica, Shared, StoredFiles},
     running::{Listed, RunningWork, WorkList},
     work::{Caller, Work},
-    write::{LargePushLimit, RecentNotices, Uploads},
+    write::{RecentNotices, Turns, Uploads},
 };
 
 pub use recovery::Recovery;
@@ -65,7 +65,7 @@ struct Inner {
     online: Online,
     uploads: Uploads,
     notices: RecentNotices,
-    large_pushes: LargePushLimit,
+    turns: Turns,
     files: StoredFiles,
     work: Work,
     running: Arc<WorkList>,

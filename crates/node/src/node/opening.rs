@@ -37,7 +37,7 @@ use crate::{
         fetch_ledger_files,
     },
     work::Work,
-    write::{LargePushLimit, RecentNotices, Uploads},
+    write::{RecentNotices, Turns, Uploads},
 };
 
 /// The maximum number of attempts to wait for the log. Each one lasts as long as consensus waits.
@@ -347,7 +347,7 @@ impl Inner {
             online: Online::new(replica.clone(), caches, peers),
             uploads: Uploads::new(dir.tmp_dir(), reserve),
             notices: RecentNotices::default(),
-            large_pushes: LargePushLimit::new(),
+            turns: Turns::default(),
             files,
             work,
             running: Arc::default(),

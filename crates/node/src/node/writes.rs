@@ -107,10 +107,10 @@ impl Node {
 
     /// Writes rows of a view version.
     pub fn pusher(&self, principal: &Principal, view: &ViewDefinition) -> Pusher {
-        let Inner { replica, large_pushes, .. } = self.inner.as_ref();
+        let Inner { replica, turns, .. } = self.inner.as_ref();
         let receiver = Receiver { view: view.clone(), earlier: None };
-        let (large_pushes, reading) = (large_pushes.clone(), Reading::default());
-        Pusher::new(replica.clone(), large_pushes, principal.clone(), vec![receiver], &reading)
+        let (turns, reading) = (turns.clone(), Reading::default());
+        Pusher::new(replica.clone(), turns, principal.clone(), vec![receiver], &reading)
     }
 
     /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still
@@ -125,8 +125,8 @@ impl Node {
         view: &VersionedName,
         reading: &Reading,
     ) -> Result<Pusher> {
-        let Inner { replica, large_pushes, .. } = self.inner.as_ref();
+        let Inner { replica, turns, .. } = self.inner.as_ref();
         let receivers = write::receivers(replica, project, view)?;
-        Ok(Pusher::new(replica.clone(), large_pushes.clone(), principal.clone(), receivers, reading))
+        Ok(Pusher::new(replica.clone(), turns.clone(), principal.clone(), receivers, reading))
     }
 }

@@ -12,12 +12,13 @@ mod push;
 mod range_writer;
 mod recent_notices;
 mod segment_pool;
+mod turns;
 mod uploads;
 
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use fill::{Versions, fill};
 pub(crate) use ingest::ingest;
-pub(crate) use push::LargePushLimit;
 pub use push::{InputRows, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
+pub(crate) use turns::Turns;
 pub use uploads::{Upload, UploadSink, Uploads};

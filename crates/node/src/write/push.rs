@@ -1,7 +1,6 @@
 //! Pushes of streamed rows. Each batch is one command, and is acknowledged when it is durable and applied.
 //!
-//! Batches are prepared concurrently, and then queued in the log. The number of bytes of large batches in the log is
-//! limited, so that small batches do not wait long behind them.
+//! Batches are prepared concurrently, and then queued in the log when it is their [turn](super::turns).
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,25 +14,21 @@ use lineate_state::{
     command::{Command, Reply, Request, Write},
 };
 use lineate_types::{HistoryId, Name, Principal, SessionPosition, TimestampUs, ViewId, limits};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
-use super::earlier_version::{EarlierVersion, Receiver};
+use super::{
+    earlier_version::{EarlierVersion, Receiver},
+    turns::Turns,
+};
 use crate::{
     Error, Result,
     low_priority::spawn_low_priority,
     replica::{ErasedKeys, Replica, notice_of_erased},
 };
 
-/// Pushes up to this size are not limited.
-const SMALL_BYTES: usize = 64 * 1024;
 /// Batches up to this many rows, or bytes of JSON, are prepared on the async thread.
 const SMALL_ROWS: usize = 32;
 const SMALL_TEXT_BYTES: usize = 4 * 1024;
-/// How many bytes of large pushes may be in the log at a time. A larger push is in the log alone.
-const LARGE_BYTES: u32 = 2 * 1024 * 1024;
 /// A view with fewer unsealed bytes may write while other views wait for sealing.
 const VIEW_UNSEALED_BYTES: usize = 16 * 1024 * 1024;
 /// The number of unsealed bytes at which all views wait for sealing.
@@ -42,25 +37,6 @@ const MAX_UNSEALED_BYTES: usize = 2 * limits::UNSEALED_BYTES;
 const SEALING_POLL: Duration = Duration::from_millis(5);
 /// How long a push waits for sealing before it fails.
 const SEALING_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Limits the size of large pushes in the log. Permits are granted in order of arrival.
-#[derive(Clone)]
-pub(crate) struct LargePushLimit(Arc<Semaphore>);
-
-impl LargePushLimit {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(LARGE_BYTES as usize)))
-    }
-
-    async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        if bytes <= SMALL_BYTES {
-            return None;
-        }
-        let bytes = u32::try_from(bytes).map_or(LARGE_BYTES, |bytes| bytes.min(LARGE_BYTES));
-        // The semaphore is never closed.
-        self.0.clone().acquire_many_owned(bytes).await.ok()
-    }
-}
 
 /// Rows as the client sent them.
 #[derive(Debug, Clone)]
@@ -75,7 +51,7 @@ pub enum InputRows {
 #[derive(Clone)]
 pub struct Pusher {
     replica: Replica,
-    large_pushes: LargePushLimit,
+    turns: Turns,
     principal: Principal,
     history: HistoryId,
     /// The view version that was asked for, then those that get its rows, too.
@@ -118,14 +94,14 @@ impl Pusher {
     /// says.
     pub(crate) fn new(
         replica: Replica,
-        large_pushes: LargePushLimit,
+        turns: Turns,
         principal: Principal,
         receivers: Vec<Receiver>,
         reading: &Reading,
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading)).collect();
-        Self { replica, large_pushes, principal, history, targets }
+        Self { replica, turns, principal, history, targets }
     }
 
     /// Validates and encodes rows. `first_row` is the number of rows that the caller sent before these. It is only used
@@ -169,31 +145,31 @@ impl Pusher {
         if is_small { prepare() } else { spawn_low_priority(prepare).await? }
     }
 
-    /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits if there are too many
-    /// unsealed rows or large pushes.
+    /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits for their turn, and
+    /// while there are too many unsealed rows.
     ///
     /// # Errors
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
         let Push { command, write, notices } = push;
-        let permit = loop {
-            // Wait without a permit, so that pushes to other views continue.
+        let turn = loop {
+            // Wait without a turn, so that pushes to other views continue.
             self.wait_for_sealing().await?;
-            let permit = self.large_pushes.acquire(command.len()).await;
+            let turn = self.turns.take(command.len()).await;
             if self.has_room() {
-                break permit;
+                break turn;
             }
         };
         self.replica.commands.check_space()?;
         let answered = self.replica.commands.submit_write(command, write)?;
-        let answered = match permit {
+        let answered = match turn {
             None => answered.left_future(),
-            Some(permit) => {
-                // Release the permit when the command is answered, even if the caller never polls the answer.
+            Some(turn) => {
+                // End the turn when the command is answered, even if the caller never polls the answer.
                 let answering = tokio::spawn(async move {
                     let answered = answered.await;
-                    drop(permit);
+                    drop(turn);
                     answered
                 });
                 async move { answering.await? }.right_future()
@@ -306,26 +282,7 @@ fn too_large(why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
-
     use super::*;
-
-    #[test]
-    fn large_pushes_take_turns_and_small_ones_do_not_wait() {
-        let limit = LargePushLimit::new();
-        let first = limit.acquire(SMALL_BYTES + 1).now_or_never().flatten().expect("the log is empty");
-        let mut largest = pin!(limit.acquire(limits::COMMAND_BYTES));
-        assert!(largest.as_mut().now_or_never().is_none(), "it must be in the log alone");
-        let mut later = pin!(limit.acquire(SMALL_BYTES + 1));
-        assert!(later.as_mut().now_or_never().is_none(), "it would fit, but came later");
-        assert!(limit.acquire(SMALL_BYTES).now_or_never().is_some(), "a small push does not wait");
-
-        drop(first);
-        let second = largest.now_or_never().flatten().expect("its turn has come");
-        assert!(later.as_mut().now_or_never().is_none());
-        drop(second);
-        assert!(later.now_or_never().flatten().is_some());
-    }
 
     #[test]
     fn busy_views_wait_for_sealing_before_the_others() {
