@@ -37,7 +37,7 @@ mod write;
 pub use background::{CompactionBounds, CompactionSize, LinkedTable, RowEraser, SegmentsErased};
 pub use blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk};
 pub use error::{Error, Result};
-pub use low_priority::{lower_priority, spawn_low_priority};
+pub use low_priority::{lower_priority, spawn_computation, spawn_low_priority};
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, UnsealedRuns,
 };

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    low_priority::spawn_low_priority,
+    low_priority::spawn_computation,
     replica::{ErasedKeys, Replica, notice_of_erased},
 };
 
@@ -117,7 +117,7 @@ impl Pusher {
     ) -> Result<Push> {
         let agent = self.replica.commands.agent(&self.principal).await?;
         let erased = self.replica.erased_keys().await?;
-        let (targets, is_small) = (self.targets.clone(), rows.is_small());
+        let (targets, is_small, bytes) = (self.targets.clone(), rows.is_small(), rows.approximate_bytes());
         let prepare = move || {
             let prepared = targets.iter().map(|target| target.prepare(rows.clone(), first_row, &erased));
             let (mut writes, parts, notices): (Vec<Write>, Vec<PreparedPart>, Vec<Vec<Notice>>) =
@@ -142,7 +142,7 @@ impl Pusher {
                 notices: notices.into_iter().next().unwrap_or_default(),
             })
         };
-        if is_small { prepare() } else { spawn_low_priority(prepare).await? }
+        if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
     }
 
     /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits for their turn, and
@@ -253,6 +253,13 @@ impl InputRows {
         match self {
             Self::Arrow(batch) => batch.num_rows() <= SMALL_ROWS,
             Self::Ndjson(text) => text.len() <= SMALL_TEXT_BYTES,
+        }
+    }
+
+    fn approximate_bytes(&self) -> usize {
+        match self {
+            Self::Arrow(batch) => batch.num_rows() * batch.num_columns() * size_of::<u64>(),
+            Self::Ndjson(text) => text.len(),
         }
     }
 }

@@ -8,7 +8,7 @@ use futures::{Stream, StreamExt};
 use lineate_node::{
     InputRows, Push, Pusher, Written,
     api::{Notice, Reading},
-    spawn_low_priority,
+    spawn_computation,
 };
 use lineate_proto::v1::{
     PushAck, PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows,
@@ -122,7 +122,9 @@ async fn prepare(
         Some(Rows::ArrowIpc(bytes)) => InputRows::Arrow(if bytes.len() <= SMALL_BYTES {
             arrow_ipc(&bytes)?
         } else {
-            spawn_low_priority(move || arrow_ipc(&bytes)).await.map_err(lineate_node::Error::from)??
+            spawn_computation(bytes.len(), move || arrow_ipc(&bytes))
+                .await
+                .map_err(lineate_node::Error::from)??
         }),
         None => return Err(Error::Invalid("a batch has no rows".into())),
     };
