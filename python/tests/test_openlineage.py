@@ -445,6 +445,24 @@ def test_marquez_pages_list_the_events_of_a_period(served):
         get(served, "events/lineage", after="yesterday")
 
 
+def test_marquez_pages_follow_late_and_erased_events(tmp_path):
+    stock.prepare(Lineate(tmp_path))
+    now = datetime.datetime.now(datetime.UTC)
+    with serving(tmp_path) as server:
+
+        def shown() -> tuple[list[str], int, int]:
+            page, bars = get(server, "events/lineage"), get(server, "stats/lineage-events", period="DAY")
+            return [one["job"]["name"] for one in page["events"]], page["totalCount"], sum(bar["start"] for bar in bars)
+
+        for job, hours, expected in (("knead", 2, ["knead"]), ("weigh", 3, ["knead", "weigh"])):
+            one = event(RunState.START, job, str(uuid.uuid4()))
+            one.eventTime = (now - datetime.timedelta(hours=hours)).isoformat()
+            client(server).emit(one)
+            assert shown() == (expected, len(expected), len(expected))
+        server.client.json("erase", "run:knead@v1", "--yes")
+        assert shown() == (["weigh"], 1, 1)
+
+
 def test_marquez_pages_list_events_behind_many_later_ones(tmp_path):
     stock.prepare(Lineate(tmp_path))
     runs = [str(uuid.uuid4()) for _ in range(16)]

@@ -10,9 +10,13 @@ mod job_versions;
 mod search;
 mod sources;
 mod stats;
+mod timeline;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use axum::{
     Extension, Json, Router,
@@ -29,7 +33,7 @@ use lineate_types::{Hash, Name, RunRef, TimestampUs, limits};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::fields::Describer;
+use self::{fields::Describer, timeline::Timeline};
 use super::{datasets, openlineage::progress::Progress};
 use crate::{
     Error, Result,
@@ -69,6 +73,7 @@ pub(super) fn routes() -> Router<App> {
         .route("/api/v1/sources/{name}", get(sources::one))
         .route("/api/v1/stats/{chart}", get(stats::chart))
         .route("/api/v1/tags", get(tags))
+        .layer(Extension(Arc::<Timeline>::default()))
 }
 
 type Answer = std::result::Result<Json<Value>, Refused>;

@@ -1,20 +1,18 @@
 //! The events of runs, as OpenLineage sent them. Erased ones are gone.
-//!
-//! There is no index by the times in events, so a request reads the records of all events, and the texts of those in its period.
 
-use std::ops::Range;
+use std::sync::Arc;
 
 use axum::{Extension, Json, extract::Query};
-use lineate_ledger::{Commitment, Record, record::Kind};
-use lineate_types::{Hash, TimestampUs};
+use lineate_ledger::Commitment;
+use lineate_types::TimestampUs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{ANSWER_BYTES, Answer, PAGE, Wanted};
+use super::{
+    ANSWER_BYTES, Answer, PAGE, Wanted,
+    timeline::{Found, Timeline},
+};
 use crate::{Error, Result, app::App, grpc::blocking};
-
-/// The most events that are counted behind a page. Each of them is read from disk.
-const COUNTED: usize = 100_000;
 
 /// Which events a client asks for.
 #[derive(Debug, Default, Deserialize)]
@@ -31,34 +29,17 @@ pub(super) struct Period {
 /// The events of a period, in the order of their own times.
 pub(super) async fn all(
     Extension(app): Extension<App>,
+    Extension(timeline): Extension<Arc<Timeline>>,
     Query(period): Query<Period>,
     Query(wanted): Query<Wanted>,
 ) -> Answer {
     let read = move || {
         let times = time(period.after.as_deref(), i64::MIN)?..time(period.before.as_deref(), i64::MAX)?;
-        let mut sent = within(&app, &times)?;
-        if !period.sort_direction.eq_ignore_ascii_case("asc") {
-            sent.reverse();
-        }
-        page(sent.into_iter().filter_map(|(_, event)| app.node().text(event)), &wanted, COUNTED)
+        let (texts, mut answer) = timeline.within(&app, &times, |found| page(found, &period, &wanted))?;
+        answer["events"] = Value::Array(read_events(&app, texts)?);
+        Ok(answer)
     };
     Ok(Json(blocking(read).await?))
-}
-
-/// Returns what tools sent about a period, with its times, oldest first. Not for async tasks: it reads from disk.
-///
-/// # Errors
-/// A record is lost or damaged.
-pub(super) fn within(app: &App, times: &Range<TimestampUs>) -> Result<Vec<(TimestampUs, Commitment)>> {
-    let mut events: Vec<(TimestampUs, Commitment)> = Vec::new();
-    for id in visible(app) {
-        let record = app.node().meta().read().ledger().record(&id)?;
-        let foreign = record.as_ref().and_then(Record::foreign);
-        let event = foreign.and_then(|foreign| foreign.claimed_time.zip(foreign.event));
-        events.extend(event.filter(|(claimed, _)| times.contains(claimed)));
-    }
-    events.sort_by_key(|(claimed, _)| *claimed);
-    Ok(events)
 }
 
 /// Parses an event. Returns `None` for the texts of other tools.
@@ -66,34 +47,42 @@ pub(super) fn of_openlineage(text: &str) -> Option<Value> {
     serde_json::from_str::<Value>(text).ok().filter(|event| event.get("eventTime").is_some())
 }
 
-/// A page of the events among some texts. If more than `counted` follow it, the answer says that their number is not known.
-fn page(texts: impl Iterator<Item = String>, wanted: &Wanted, counted: usize) -> Result<Value> {
-    let end = wanted.offset.saturating_add(wanted.limit.unwrap_or(PAGE));
-    let (mut events, mut total, mut bytes) = (Vec::new(), 0_usize, 0_usize);
+/// Returns the texts of a page, and an answer with the number of all events.
+///
+/// # Errors
+/// The page may include evicted events.
+fn page(found: &Found<'_>, period: &Period, wanted: &Wanted) -> Result<(Vec<Commitment>, Value)> {
+    let (total, limit) = (found.events.len(), wanted.limit.unwrap_or(PAGE));
+    let is_ascending = period.sort_direction.eq_ignore_ascii_case("asc");
+    if is_ascending || wanted.offset.saturating_add(limit) > total {
+        found.check_complete()?;
+    }
+    let mut answer = json!({"totalCount": total});
+    if found.evicted.is_some() {
+        answer["totalCountIsLowerBound"] = json!(true);
+    }
+    let all = found.events.iter().map(|(_, event)| event.text);
+    let texts: Vec<Commitment> = if is_ascending {
+        all.skip(wanted.offset).take(limit).collect()
+    } else {
+        all.rev().skip(wanted.offset).take(limit).collect()
+    };
+    Ok((texts, answer))
+}
+
+/// Reads the events of a page, without those that were erased meanwhile.
+fn read_events(app: &App, texts: Vec<Commitment>) -> Result<Vec<Value>> {
+    let (mut events, mut bytes) = (Vec::new(), 0_usize);
     for text in texts {
-        let Some(event) = of_openlineage(&text) else { continue };
-        if total == end.saturating_add(counted) {
-            return Ok(json!({"totalCount": total, "totalCountIsLowerBound": true, "events": events}));
-        }
-        if (wanted.offset..end).contains(&total) {
-            bytes += text.len();
-            events.push(event);
-        }
-        total += 1;
+        let Some(sealed) = app.node().sealed_text(text)? else { continue };
+        bytes += sealed.text().len();
         if bytes > ANSWER_BYTES {
             let much = format!("these events have more than {ANSWER_BYTES} bytes; ask for a smaller `limit`");
             return Err(Error::Invalid(much));
         }
+        events.extend(std::str::from_utf8(sealed.text()).ok().and_then(of_openlineage));
     }
-    Ok(json!({"totalCount": total, "events": events}))
-}
-
-/// The records of events that the caller may see, in log order.
-fn visible(app: &App) -> Vec<Hash> {
-    let meta = app.node().meta().read();
-    let ledger = meta.ledger();
-    let nodes = ledger.entries_of(Kind::RunEvent).filter_map(|entry| ledger.graph().node(entry.record));
-    nodes.filter(|node| app.may_see(node)).map(|node| node.id).collect()
+    Ok(events)
 }
 
 fn time(text: Option<&str>, default_us: i64) -> Result<TimestampUs> {
@@ -103,15 +92,27 @@ fn time(text: Option<&str>, default_us: i64) -> Result<TimestampUs> {
 
 #[cfg(test)]
 mod tests {
+    use lineate_types::Hash;
+
     use super::*;
+    use crate::doors::marquez::timeline::Event;
 
     #[test]
     fn a_page_says_if_not_all_events_were_counted() {
-        let texts = || (0..5).flat_map(|number| [format!(r#"{{"eventTime": {number}}}"#), "{}".to_owned()]);
-        let wanted = Wanted { limit: Some(1), offset: 1, ..Wanted::default() };
-        let whole = json!({"totalCount": 5, "events": [{"eventTime": 1}]});
-        assert_eq!(page(texts(), &wanted, 3).expect("a page"), whole);
-        let part = json!({"totalCount": 4, "totalCountIsLowerBound": true, "events": [{"eventTime": 1}]});
-        assert_eq!(page(texts(), &wanted, 2).expect("a page"), part);
+        let text = |number: u8| Commitment(Hash::from_bytes([number; 32]));
+        let events = [0, 1, 2, 3].map(|number| Event { text: text(number), event_type: None });
+        let ask = |evicted: Option<TimestampUs>, direction: &str, offset: usize| {
+            let found =
+                Found { events: events.iter().map(|event| ((TimestampUs(1), 0), event)).collect(), evicted };
+            let period = Period { sort_direction: direction.to_owned(), ..Period::default() };
+            page(&found, &period, &Wanted { limit: Some(2), offset, ..Wanted::default() }).ok()
+        };
+        assert_eq!(ask(None, "ASC", 1), Some((vec![text(1), text(2)], json!({"totalCount": 4}))));
+        assert_eq!(ask(None, "desc", 3), Some((vec![text(0)], json!({"totalCount": 4}))));
+        let evicted = Some(TimestampUs(0));
+        let part = json!({"totalCount": 4, "totalCountIsLowerBound": true});
+        assert_eq!(ask(evicted, "desc", 2), Some((vec![text(1), text(0)], part)));
+        assert_eq!(ask(evicted, "desc", 3), None);
+        assert_eq!(ask(evicted, "asc", 0), None);
     }
 }

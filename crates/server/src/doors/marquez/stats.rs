@@ -1,6 +1,9 @@
 //! The charts of Marquez's dashboard: the last 24 hours, or the last seven days in a time zone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::timezone::Tz, datatypes::TimestampMicrosecondType, temporal_conversions::as_datetime_with_timezone,
@@ -14,16 +17,17 @@ use lineate_types::{Hash, Name, TimestampUs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Answer, dataset_name, events, job_run, unknown};
+use super::{
+    Answer, dataset_name, job_run,
+    timeline::{EVENT_TYPES, Found, Timeline},
+    unknown,
+};
 use crate::{Error, Result, app::App, grpc::blocking};
 
 const HOUR_US: i64 = 3_600_000_000;
 /// The offset of every time zone is a multiple of this.
 const QUARTER_US: i64 = HOUR_US / 4;
 const QUARTERS_PER_DAY: i64 = 96;
-/// The types of events that are counted, and their fields in an answer.
-const EVENT_TYPES: [(&str, &str); 4] =
-    [("START", "start"), ("COMPLETE", "complete"), ("FAIL", "fail"), ("ABORT", "abort")];
 
 /// What a client asks for.
 #[derive(Debug, Deserialize)]
@@ -66,20 +70,21 @@ impl Interval {
 /// The events in each interval, or how many jobs, datasets or sources were listed at its end.
 pub(super) async fn chart(
     Extension(app): Extension<App>,
+    Extension(timeline): Extension<Arc<Timeline>>,
     Path(chart): Path<String>,
     Query(wanted): Query<Wanted>,
 ) -> Answer {
-    let count: fn(&App, &[Interval]) -> Result<Vec<Value>> = match chart.as_str() {
+    let count: fn(&App, &Timeline, &[Interval]) -> Result<Vec<Value>> = match chart.as_str() {
         "lineage-events" => events_by_type,
-        "jobs" => jobs,
+        "jobs" => |app, _, intervals| jobs(app, intervals),
         "datasets" => {
-            |app, intervals| distinct(app, intervals, |one| (one.namespace.as_str(), one.name.as_str()))
+            |app, _, intervals| distinct(app, intervals, |one| (one.namespace.as_str(), one.name.as_str()))
         }
-        "sources" => |app, intervals| distinct(app, intervals, |one| (one.namespace.as_str(), "")),
+        "sources" => |app, _, intervals| distinct(app, intervals, |one| (one.namespace.as_str(), "")),
         _ => return Err(unknown("chart", &chart)),
     };
     let intervals = intervals(&wanted, app.node().clock().now)?;
-    Ok(Json(Value::Array(blocking(move || count(&app, &intervals)).await?)))
+    Ok(Json(Value::Array(blocking(move || count(&app, &timeline, &intervals)).await?)))
 }
 
 /// The intervals of a period, oldest first. The last one contains `now`.
@@ -112,23 +117,25 @@ fn midnights(zone: &str, now: TimestampUs) -> Result<Vec<i64>> {
 }
 
 /// Counts events by their own times.
-fn events_by_type(app: &App, intervals: &[Interval]) -> Result<Vec<Value>> {
+fn events_by_type(app: &App, timeline: &Timeline, intervals: &[Interval]) -> Result<Vec<Value>> {
     let Some((first, last)) = intervals.first().zip(intervals.last()) else { return Ok(Vec::new()) };
-    let mut sent = events::within(app, &(first.start..last.end))?.into_iter().peekable();
+    timeline.within(app, &(first.start..last.end), |found| bars_of(found, intervals))
+}
+
+fn bars_of(found: &Found<'_>, intervals: &[Interval]) -> Result<Vec<Value>> {
+    found.check_complete()?;
+    let mut sent = found.events.iter().peekable();
     let mut bars = Vec::new();
     for interval in intervals {
         let mut counts = [0_usize; EVENT_TYPES.len()];
-        while let Some((_, event)) = sent.next_if(|(time, _)| *time < interval.end) {
-            let Some(event) = app.node().text(event).and_then(|text| events::of_openlineage(&text)) else {
-                continue;
-            };
-            for ((event_type, _), count) in EVENT_TYPES.into_iter().zip(&mut counts) {
-                *count += usize::from(event["eventType"].as_str() == Some(event_type));
+        while let Some((_, event)) = sent.next_if(|((time, _), _)| *time < interval.end) {
+            if let Some(count) = event.event_type.and_then(|position| counts.get_mut(usize::from(position))) {
+                *count += 1;
             }
         }
         let mut bar = interval.json();
-        for ((_, field), count) in EVENT_TYPES.into_iter().zip(counts) {
-            bar[field] = json!(count);
+        for (event_type, count) in EVENT_TYPES.into_iter().zip(counts) {
+            bar[event_type.to_lowercase()] = json!(count);
         }
         bars.push(bar);
     }
@@ -194,6 +201,12 @@ mod tests {
         let wanted = Wanted { period: period.to_owned(), timezone: Some(timezone.to_owned()) };
         let all = intervals(&wanted, now.parse().expect("a time"))?;
         Ok(format!("{} {} {}", all.len(), all[0].start, all[all.len() - 1].end))
+    }
+
+    #[test]
+    fn a_chart_that_may_lack_events_is_refused() {
+        assert!(bars_of(&Found { events: Vec::new(), evicted: None }, &[]).is_ok());
+        assert!(bars_of(&Found { events: Vec::new(), evicted: Some(TimestampUs(0)) }, &[]).is_err());
     }
 
     #[test]
