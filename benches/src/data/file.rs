@@ -34,6 +34,19 @@ pub fn write(path: &Path, mut batches: impl Iterator<Item = Result<RecordBatch>>
     Ok(rows as u64)
 }
 
+/// Copies a file, and moves its first rows to the end.
+///
+/// # Errors
+/// A file cannot be read or written.
+pub fn rotate(from: &Path, to: &Path, rows: usize) -> Result<u64> {
+    let open = || -> Result<_> {
+        let file = File::open(from).map_err(Error::file(from))?;
+        Ok(ParquetRecordBatchReaderBuilder::try_new(file)?.with_batch_size(BATCH_ROWS))
+    };
+    let (rest, first) = (open()?.with_offset(rows).build()?, open()?.with_limit(rows).build()?);
+    write(to, rest.chain(first).map(|batch| Ok(batch?)))
+}
+
 /// Reads and decodes every column of a file in one thread, and counts its rows.
 ///
 /// # Errors

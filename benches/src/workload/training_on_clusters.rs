@@ -3,7 +3,7 @@
 
 use std::{
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::{Bench, tell};
 use crate::{
     Error, Result,
-    data::{Job, histories::Histories},
+    data::{Job, file, histories::Histories},
     load::{CpuTime, Spread},
     report::{Goal, Section, Table, cell, figure, ratio, whole},
     server,
@@ -48,10 +48,11 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         "of all nodes",
     ];
     let mut table = Table::new("W1 on clusters", &columns);
-    let (mut all_seconds, mut hashes) = (Vec::<Spread>::new(), None::<Vec<String>>);
+    let (mut all_seconds, mut hashes) = (Vec::<Spread>::new(), None::<Vec<Vec<String>>>);
     for (nodes, joins) in CLUSTERS {
         let made = take(bench, &job, nodes, joins).await?;
-        if made.iter().any(|made| *hashes.get_or_insert_with(|| made.hashes.clone()) != made.hashes) {
+        let found: Vec<Vec<String>> = made.iter().map(|made| made.hashes.clone()).collect();
+        if *hashes.get_or_insert_with(|| found.clone()) != found {
             return Err(Error::Wrong(format!("a cluster of {nodes} nodes made another training set")));
         }
         let spread = |figure: &dyn Fn(&Made) -> f64| Spread::of(made.iter().map(figure));
@@ -76,7 +77,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     Ok(Section {
         title: "Training sets on clusters".into(),
         paragraphs: vec![
-            "Creating the set on the node that leads, after its labels were uploaded. All nodes are on this machine, and share its \
+            "Creating the set on the node that leads, after its labels were uploaded. Each run has them in another order, so its files are \
+             new and must be copied. All nodes are on this machine, and share its \
              processors and its disk. Three of them hold each segment. With three nodes, the leader joins alone, or shares the work \
              (`spread_joins`). With five, it reads the segments that it lacks over the loopback \
              device, or lets the nodes that hold them join their ranges of buckets."
@@ -100,7 +102,10 @@ async fn take(bench: &Bench, job: &Job, nodes: u16, joins: &str) -> Result<Vec<M
     let mut made = Vec::new();
     for run in 1..=bench.scale.runs {
         tell(&format!("training sets on {nodes} nodes, run {run}"));
-        made.push(make(&client, job, &mut cluster, leader).await?);
+        // Files are named by their content. With the same labels, the other nodes would already have those of the set.
+        let labels = directory.path().join("labels.parquet");
+        file::rotate(&job.spine, &labels, run)?;
+        made.push(make(&client, job, labels, &mut cluster, leader).await?);
     }
     Ok(made)
 }
@@ -138,8 +143,14 @@ async fn let_another_lead(client: &Client) -> Result<u16> {
     }
 }
 
-async fn make(client: &Client, job: &Job, cluster: &mut Cluster, leader: u16) -> Result<Made> {
-    let labels = client.upload(UploadSource::File(job.spine.clone()), |_| ()).await?;
+async fn make(
+    client: &Client,
+    job: &Job,
+    labels: PathBuf,
+    cluster: &mut Cluster,
+    leader: u16,
+) -> Result<Made> {
+    let labels = client.upload(UploadSource::File(labels), |_| ()).await?;
     let mut watched = Vec::new();
     for node in cluster.numbers() {
         let server = cluster.server(node).ok_or_else(|| Error::Wrong(format!("node {node} is gone")))?;
