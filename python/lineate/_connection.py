@@ -168,13 +168,23 @@ class Retry:
             self._no_majority = first if _MISSING_NODES in error.details else None
         left_s = self.left_s
         is_late = isinstance(error, TimedOutError) or (left_s is not None and left_s <= self._pause_s())
-        if is_late or self._failures >= self._attempts or self._lacks_majority():
+        if is_late or self._is_used_up(error) or self._lacks_majority():
             raise self._refusal if error._is_lost_connection and self._refusal else error
         is_refusal = isinstance(error, UnavailableError) and not error._is_lost_connection
         if is_refusal and len(self._connection.addresses) > 1:
             self._refusal = error
 
+    def _is_used_up(self, error: LineateError) -> bool:
+        """Whether all attempts were made. The last one is repeated on the other nodes, unless the cluster is busy.
+
+        Otherwise the last attempts could all go to nodes that are down, while the others serve.
+        """
+        others = len(self._connection.addresses) - 1 if error._retry_after_s is None else 0
+        return self._failures >= self._attempts + others
+
     def _pause_s(self) -> float:
+        if self._failures >= self._attempts:
+            return 0.0
         return min(self._FIRST_PAUSE_S * 2 ** (self._failures - 1), self._LONGEST_PAUSE_S)
 
     def _lacks_majority(self) -> bool:

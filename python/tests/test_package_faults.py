@@ -91,6 +91,17 @@ def test_all_nodes_are_asked_once_more_if_one_says_that_there_is_no_majority(mon
         retry.count(lost_connection("gone"))
 
 
+def test_every_node_is_asked_after_the_last_pause(monkeypatch):
+    pauses, left = [], []
+    monkeypatch.setattr(time, "sleep", pauses.append)
+    retry = Retry(SimpleNamespace(addresses=list("abcde"), current=0, turn=left.append), attempts=3)
+    for _ in range(6):
+        retry.wait(lost_connection("gone"))
+    with pytest.raises(lineate.UnavailableError, match="gone"):
+        retry.wait(lost_connection("gone"))
+    assert (pauses, len(left)) == ([0.05, 0.1, 0, 0, 0, 0], 6)
+
+
 def test_sessions_are_used_again_and_replaced_if_the_store_is_another(opened, tmp_path):
     opened.apply(VIEW, quiet=True)
     assert [opened.push(VIEW, {"k": 1, "event_timestamp": START, "x": number}) for number in range(3)] == [1, 1, 1]

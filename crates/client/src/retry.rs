@@ -3,6 +3,8 @@
 //! They go on for longer than a cluster takes to elect a leader. If too few nodes are left to elect one, they end soon, so that the caller
 //! learns of it. A node that is only busy says when to try again, which is much sooner. Then other requests stay on this node.
 //!
+//! After the last pause, every node is asked once. Otherwise the last attempts could all go to nodes that are down, while the others serve.
+//!
 //! All attempts of a request share one timeout, also with the requests that it needs, such as opening a session. An attempt that has no
 //! answer within it is the last one.
 
@@ -231,9 +233,9 @@ impl Retry {
         failures.count += 1;
         failures.choice = self.channels.current();
         failures.note_majority(&error);
-        let is_late = failures.end_within(self.pause(failures.count))
+        let is_late = failures.end_within(self.pause_after(failures.count))
             || error.reason().is_some_and(|reason| reason.code == ErrorCode::TimedOut);
-        let is_last = is_late || failures.count >= self.attempts || self.lacks_majority(failures);
+        let is_last = is_late || self.is_used_up(failures, &error) || self.lacks_majority(failures);
         let says_why = error.kind() == ErrorKind::Unavailable && !self.channels.is_lone();
         match error {
             // For a stream of answers, the error already says how long its beginning took.
@@ -248,6 +250,12 @@ impl Retry {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether all attempts were made. The last one is repeated on the other nodes, unless that would add to the load of a busy cluster.
+    fn is_used_up(&self, failures: &Failures, error: &Error) -> bool {
+        let others = if busy_for(error).is_some() { 0 } else { self.channels.count() - 1 };
+        failures.count as usize >= self.attempts as usize + others
     }
 
     /// Whether retrying is pointless: a node said that the cluster has no majority, and all nodes were asked since.
@@ -271,7 +279,7 @@ impl Retry {
             None => {
                 self.channels.leave(choice);
                 let longest = failures.no_majority.map_or(self.longest_pause, |_| MAJORITY_PAUSE);
-                self.pause(failures.count).min(longest)
+                self.pause_after(failures.count).min(longest)
             }
         };
         tracing::debug!(
@@ -282,6 +290,11 @@ impl Retry {
         tokio::time::sleep(pause).await;
         failures.choice = self.channels.current();
         Ok(())
+    }
+
+    /// Like [`Self::pause`], but zero while the last attempt is repeated on the other nodes.
+    fn pause_after(&self, attempt: u32) -> Duration {
+        if attempt < self.attempts { self.pause(attempt) } else { Duration::ZERO }
     }
 
     /// The pause after the `attempt`th failure. It doubles each time, up to a limit.
@@ -368,13 +381,34 @@ mod tests {
         let main = Channel::from_static("http://nowhere").connect_lazy();
         let nodes = vec![Connections { bulk: main.clone(), main }; 2];
         for (nodes, expected) in [(nodes.clone(), "no node leads"), (nodes[..1].to_vec(), "gone")] {
-            let retry = Retry { channels: Arc::new(Channels::new(nodes, 0)), ..quick() };
+            // Three failures in both cases, because the last attempt is made on each node.
+            let attempts = 4 - nodes.len() as u32;
+            let retry = Retry { attempts, channels: Arc::new(Channels::new(nodes, 0)), ..quick() };
             let mut failures = retry.begin();
             retry.count(&mut failures, Status::unavailable("no node leads").into()).expect("two are left");
             retry.count(&mut failures, Error::lost("gone")).expect("one is left");
             let error = retry.count(&mut failures, Error::lost("gone")).expect_err("none is left");
             assert!(error.to_string().ends_with(expected), "{error}");
         }
+    }
+
+    #[tokio::test]
+    async fn every_node_is_asked_after_the_last_pause() {
+        let main = Channel::from_static("http://nowhere").connect_lazy();
+        let channels = Arc::new(Channels::new(vec![Connections { bulk: main.clone(), main }; 5], 0));
+        let retry = Retry { channels: channels.clone(), ..quick() };
+        let asked = RefCell::new(Vec::new());
+        let answer: Result<()> = retry
+            .read(|attempt| {
+                asked.borrow_mut().push(channels.position(attempt.choice));
+                async { Err(Status::unavailable("down")) }
+            })
+            .await;
+        assert!(answer.is_err());
+        assert_eq!(asked.into_inner(), [0, 1, 2, 3, 4, 0, 1]);
+
+        let pauses: Duration = (1..100).map(|attempt| patience().pause_after(attempt)).sum();
+        assert_eq!(pauses, Duration::from_millis(5_150));
     }
 
     #[tokio::test]
