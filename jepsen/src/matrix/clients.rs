@@ -5,7 +5,7 @@ use std::{
     io,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -93,10 +93,9 @@ impl Context {
         self.is_over.load(Ordering::SeqCst)
     }
 
-    /// Notes that a request failed although the client had retried it, and waits a moment. The request may have taken effect.
+    /// Waits a moment after a request failed. It may have taken effect. Whether it was allowed to fail is checked in the end.
     async fn go_on_after(&self, error: lineate_client::Error, random: &mut Random) -> Result<()> {
         let kind = error.kind();
-        self.operations.lock().fail(kind);
         if matches!(kind, ErrorKind::Unavailable | ErrorKind::ResourceExhausted | ErrorKind::NotLeader) {
             tokio::time::sleep(random.pause_ms(50, 300)).await;
             return Ok(());
@@ -119,14 +118,18 @@ async fn push(context: Context, client: Client, mut random: Random) -> Result<()
     while !context.is_over() {
         let sent = Sent::default();
         let batches = batches(context.clone(), sent.clone(), random.between(1, BATCHES), random.fork());
-        let operations = context.operations.clone();
+        // The retries begin anew with each answer.
+        let answered = Arc::new(AtomicU64::new(context.operations.lock().now()));
+        let (operations, last_answer) = (context.operations.clone(), answered.clone());
         let take = move |ack: &PushAck| {
+            last_answer.store(operations.lock().now(), Ordering::SeqCst);
             let oldest = sent.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
             if let Some(write) = oldest {
                 operations.lock().acknowledge(write, ack.commit_time_us);
             }
         };
         if let Err(error) = client.push(VIEW, batches, take).await {
+            context.operations.lock().fail("push", answered.load(Ordering::SeqCst), &error);
             context.go_on_after(error, &mut random).await?;
         }
     }
@@ -160,8 +163,10 @@ async fn load(context: Context, client: Client, mut random: Random) -> Result<()
         tokio::time::sleep(random.pause_ms(50, 300)).await;
         let (write, values) = context.operations.lock().begin_write(&some_keys(&mut random));
         let source = UploadSource::Bytes { name: "registers.csv".into(), bytes: registers::csv(&values) };
-        let loaded = match client.upload(source, |_| ()).await {
-            Ok(file) => client.ingest(VIEW, vec![file], false, |_| ()).await,
+        let loaded = match context.operations.timed("upload", client.upload(source, |_| ())).await {
+            Ok(file) => {
+                context.operations.timed("load", client.ingest(VIEW, vec![file], false, |_| ())).await
+            }
             Err(error) => Err(error),
         };
         match loaded {
@@ -190,7 +195,7 @@ async fn read(
         tokio::time::sleep(random.pause_ms(5, 40)).await;
         let keys = some_keys(&mut random);
         let begun = context.operations.lock().now();
-        match registers::look_up(&client, &keys).await {
+        match context.operations.timed("lookup", registers::look_up(&client, &keys)).await {
             Ok((as_of_us, values)) => {
                 let mut operations = context.operations.lock();
                 let ended = operations.now();
@@ -206,7 +211,7 @@ async fn train(context: Context, client: Client, number: usize, mut random: Rand
     while !context.is_over() {
         tokio::time::sleep(random.pause_ms(300, 3_000)).await;
         let begun = context.operations.lock().now();
-        match registers::train(&client).await {
+        match registers::train(&client, &context.operations).await {
             Ok((dataset, values)) => {
                 let mut operations = context.operations.lock();
                 let (ended, as_of_us) = (operations.now(), dataset.snapshot_us);

@@ -118,6 +118,8 @@ impl Trial {
         if lost.len() * 2 < self.plan.nodes {
             self.expect_changes(lost).await?;
             self.summary.longest_outage = self.summary.longest_outage.max(since.elapsed());
+        } else {
+            self.took_majority = true;
         }
         tokio::time::sleep(lasts.saturating_sub(since.elapsed())).await;
         Ok(())
@@ -210,7 +212,8 @@ impl Trial {
         // It is repeated below, so its outcome does not matter.
         drop(timeout(self.random.pause_ms(1, VOTE_MOVES_MS), client.replace_voter(to, from)).await);
         self.cluster.kill(leader)?;
-        // The others may be no majority, because one node has no vote.
+        // One node has no vote. Of three nodes only two vote, and one of them is no majority.
+        self.took_majority = self.plan.nodes <= 3;
         tokio::time::sleep(self.pause_between()).await;
         self.cluster.start(leader)?;
         nodes::wait_until_ready(&mut self.cluster, leader).await?;

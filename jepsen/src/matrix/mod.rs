@@ -1,14 +1,15 @@
 //! The matrix: clusters of three and five nodes, each under one kind of fault after the other, for as long as there is time.
 //!
 //! A `trial` is one cluster that is broken again and again. `inject` causes the faults, while `clients` write and read a few `registers`.
-//! In the end, the `verdict` checks all `operations` against each other and against what the store has. A trial that finds something
-//! does not end the matrix.
+//! In the end, the `verdict` checks all `operations` against each other and against what the store has, and `failures` checks why
+//! requests failed. A trial that finds something does not end the matrix.
 //!
 //! If this machine can have [hosts](lineate_harness::Hosts), each node is on one of its own, and partitions drop real packets. Otherwise
 //! all nodes are on loopback, with proxies between them.
 
 mod clients;
 mod disk;
+mod failures;
 mod fault;
 mod inject;
 mod operations;
@@ -86,7 +87,8 @@ pub async fn run(options: &Options) -> Result<Report> {
             false => (options.trial, LASTS_MS),
         };
         let (nodes, faults) = (usize::from(*nodes), faults.clone());
-        let plan = Plan { nodes, faults, seed: *seed + number, length, lasts_ms, hosts };
+        let checks_failures = !options.is_short;
+        let plan = Plan { nodes, faults, seed: *seed + number, length, lasts_ms, hosts, checks_failures };
         say(&format!("\n{}", report::title(&plan)));
         let ended = Trial::run(plan.clone()).await;
         report.add(&plan, options, ended);

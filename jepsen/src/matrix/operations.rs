@@ -5,11 +5,12 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use lineate_types::ErrorKind;
+use lineate_proto::MISSING_NODES;
 
 /// Microseconds since the clients began.
 pub(super) type Moment = u64;
@@ -52,6 +53,26 @@ pub(super) enum Freshness {
     Acknowledged { before_us: u64 },
 }
 
+/// A request that the client gave up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Failure {
+    /// What was asked for, such as `lookup`.
+    pub(super) request: &'static str,
+    /// When it began. For a push, when it last got an answer.
+    pub(super) begun: Moment,
+    pub(super) ended: Moment,
+    /// Whether a node said that the majority is gone.
+    pub(super) names_missing_nodes: bool,
+    pub(super) message: String,
+}
+
+impl Failure {
+    /// How long the client tried.
+    pub(super) fn took(&self) -> Duration {
+        Duration::from_micros(self.ended - self.begun)
+    }
+}
+
 /// Everything that was asked.
 #[derive(Debug)]
 pub(super) struct Operations {
@@ -59,14 +80,15 @@ pub(super) struct Operations {
     last_value: i64,
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
-    /// How often requests failed although the client had retried them, by the kind of error.
-    pub(super) failures: BTreeMap<&'static str, u64>,
+    pub(super) failures: Vec<Failure>,
+    /// The faults that left no majority, each from its start until all nodes were ready again.
+    pub(super) without_majority: Vec<Range<Moment>>,
 }
 
 impl Default for Operations {
     fn default() -> Self {
-        let (writes, reads, failures) = (Vec::new(), Vec::new(), BTreeMap::new());
-        Self { since: Instant::now(), last_value: 0, writes, reads, failures }
+        let (writes, reads, failures) = (Vec::new(), Vec::new(), Vec::new());
+        Self { since: Instant::now(), last_value: 0, writes, reads, failures, without_majority: Vec::new() }
     }
 }
 
@@ -95,9 +117,11 @@ impl Operations {
         }
     }
 
-    /// Records a request that failed.
-    pub(super) fn fail(&mut self, kind: ErrorKind) {
-        *self.failures.entry(kind.as_str()).or_default() += 1;
+    /// Records a request that has just failed.
+    pub(super) fn fail(&mut self, request: &'static str, begun: Moment, error: &lineate_client::Error) {
+        let (ended, message) = (self.now(), error.to_string());
+        let names_missing_nodes = error.detail().details.contains_key(MISSING_NODES);
+        self.failures.push(Failure { request, begun, ended, names_missing_nodes, message });
     }
 }
 
@@ -108,5 +132,16 @@ pub(super) struct Shared(Arc<Mutex<Operations>>);
 impl Shared {
     pub(super) fn lock(&self) -> MutexGuard<'_, Operations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the answer to a request, and records the request if it fails.
+    pub(super) async fn timed<T>(
+        &self,
+        request: &'static str,
+        call: impl Future<Output = Result<T, lineate_client::Error>>,
+    ) -> Result<T, lineate_client::Error> {
+        let begun = self.lock().now();
+        let answer = call.await;
+        answer.inspect_err(|error| self.lock().fail(request, begun, error))
     }
 }

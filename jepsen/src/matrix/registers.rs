@@ -13,7 +13,7 @@ use lineate_client::{
     v1::{CreateDatasetRequest, Dataset, DefinitionFile},
 };
 
-use super::verdict::Stored;
+use super::{operations::Shared, verdict::Stored};
 use crate::{
     Error, Result,
     history::Label,
@@ -75,22 +75,26 @@ pub(super) async fn look_up(
     Ok((answer.as_of.0, keys.iter().copied().zip(values).collect()))
 }
 
-/// Makes a training set of all keys. Returns it with their values.
+/// Makes a training set of all keys. Returns it with their values. Records the request that fails, if one does.
 pub(super) async fn train(
     client: &Client,
+    operations: &Shared,
 ) -> Result<(Dataset, BTreeMap<i64, Option<i64>>), lineate_client::Error> {
     let labels: Vec<Label> = (0..KEYS).map(|key| Label { key, at_us: READ_US }).collect();
     let wrong = lineate_client::Error::Answer;
     let bytes = table::spine(&labels).map_err(|error| wrong(error.chain()))?;
-    let spine = client.upload(UploadSource::Bytes { name: "spine.arrow".into(), bytes }, |_| ()).await?;
+    let source = UploadSource::Bytes { name: "spine.arrow".into(), bytes };
+    let spine = operations.timed("upload", client.upload(source, |_| ())).await?;
     let request = CreateDatasetRequest {
         name: VIEW.into(),
         service: SERVICE.into(),
         mode: "event".into(),
         ..CreateDatasetRequest::default()
     };
-    let dataset = client.create_dataset(request, spine, |_| ()).await?;
-    let rows: Vec<RecordBatch> = client.pull_dataset(&reference(&dataset)).await?.try_collect().await?;
+    let dataset = operations.timed("training set", client.create_dataset(request, spine, |_| ())).await?;
+    let name = reference(&dataset);
+    let pulled = operations.timed("download", client.pull_dataset(&name)).await?;
+    let rows: Vec<RecordBatch> = operations.timed("download", pulled.try_collect()).await?;
     let mut values = BTreeMap::new();
     for batch in &rows {
         let keys = integers(batch, "id").map_err(wrong)?.into_iter().flatten();

@@ -1,6 +1,7 @@
 //! What a matrix did and found, as a page that can be kept.
 
 use std::{
+    collections::BTreeMap,
     fmt::{self, Write as _},
     fs,
     path::Path,
@@ -10,7 +11,9 @@ use std::{
 
 use super::{
     Options,
+    failures::Cause,
     fault::Fault,
+    operations::Failure,
     trial::{Plan, Summary},
 };
 use crate::{Error, Result};
@@ -70,6 +73,30 @@ impl Report {
     pub fn is_clean(&self) -> bool {
         !self.trials.is_empty() && self.trials.iter().all(|trial| trial.ended.is_ok())
     }
+
+    /// Lists the failed requests of the trials that found nothing, by cause.
+    fn list_failures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut groups: BTreeMap<(Cause, &str), Vec<(&str, &Failure)>> = BTreeMap::new();
+        for Trial { title, ended, .. } in &self.trials {
+            let Ok(summary) = ended else { continue };
+            for (cause, failure) in &summary.failures {
+                groups.entry((*cause, failure.request)).or_default().push((title.as_str(), failure));
+            }
+        }
+        if groups.is_empty() {
+            return Ok(());
+        }
+        writeln!(f, "\n## Failed requests\n")?;
+        writeln!(f, "| cause | request | failed | shortest try | its trial | its error |")?;
+        writeln!(f, "|---|---|---:|---:|---|---|")?;
+        for ((cause, request), failed) in &groups {
+            let shortest = failed.iter().min_by_key(|(_, failure)| failure.took());
+            let Some((title, failure)) = shortest else { continue };
+            let (count, took, message) = (failed.len(), failure.took(), &failure.message);
+            writeln!(f, "| {cause} | {request} | {count} | {took:.1?} | {title} | {message} |")?;
+        }
+        Ok(())
+    }
 }
 
 /// The command that repeats a trial.
@@ -123,6 +150,7 @@ impl fmt::Display for Report {
             match ended {
                 Ok(Summary { faults, writes, lookups, trainings, failures, longest_outage }) => {
                     let outage = Duration::from_millis(longest_outage.as_millis() as u64);
+                    let failures = failures.len();
                     writeln!(
                         f,
                         "| {title} | {faults} | {writes} | {lookups} | {trainings} | {failures} | {outage:?} | nothing found |"
@@ -131,6 +159,7 @@ impl fmt::Display for Report {
                 Err(_) => writeln!(f, "| {title} | | | | | | | **see below** |")?,
             }
         }
+        self.list_failures(f)?;
         for Trial { title, ended, again } in &self.trials {
             if let Err(what) = ended {
                 writeln!(f, "\n## {title}\n\n{what}\n\n```console\n$ {again}\n```")?;
@@ -146,12 +175,19 @@ mod tests {
 
     fn plan(faults: &[Fault]) -> Plan {
         let (length, lasts_ms) = (Duration::ZERO, (1, 2));
-        Plan { nodes: 5, faults: faults.to_vec(), seed: 7, length, lasts_ms, hosts: None }
+        Plan {
+            nodes: 5,
+            faults: faults.to_vec(),
+            seed: 7,
+            length,
+            lasts_ms,
+            hosts: None,
+            checks_failures: true,
+        }
     }
 
-    #[test]
-    fn a_finding_comes_with_the_command_that_repeats_it() {
-        let mut options = Options {
+    fn options() -> Options {
+        Options {
             length: Duration::from_secs(7_200),
             seed: 1,
             report: None,
@@ -159,7 +195,35 @@ mod tests {
             faults: Vec::new(),
             trial: Duration::from_secs(40),
             is_short: false,
+        }
+    }
+
+    #[test]
+    fn failed_requests_are_listed_by_cause() {
+        let failure = |cause, ended| {
+            let message = "gone".to_owned();
+            (cause, Failure { request: "push", begun: 0, ended, names_missing_nodes: false, message })
         };
+        let failures = vec![
+            failure(Cause::NoMajority, 3_000_000),
+            failure(Cause::Stalled, 6_000_000),
+            failure(Cause::NoMajority, 1_200_000),
+        ];
+        let mut report = Report::new(true);
+        report.add(&plan(&[Fault::Kill]), &options(), Ok(Summary { failures, ..Summary::default() }));
+        let text = report.to_string();
+        for line in [
+            "| 3 | 0ns | nothing found |",
+            "| the fault left no majority | push | 2 | 1.2s | 5 nodes, kill, seed 7 | gone |",
+            "| a majority was left, but writes stalled | push | 1 | 6.0s |",
+        ] {
+            assert!(text.contains(line), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_finding_comes_with_the_command_that_repeats_it() {
+        let mut options = options();
         let mut report = Report::new(true);
         report.add(&plan(&[Fault::OneWay]), &options, Ok(Summary::default()));
         assert!(report.is_clean());

@@ -1,7 +1,7 @@
 //! One cluster that is broken again and again while clients work, and all that is checked in the end.
 
 use std::{
-    fs,
+    fs, mem,
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -12,8 +12,9 @@ use lineate_harness::{Cluster, Hosts, NodeFiles, program};
 use super::{
     clients::Clients,
     disk::Disk,
+    failures::{self, Cause},
     fault::Fault,
-    operations::{Operations, Shared},
+    operations::{Failure, Operations, Shared},
     registers, verdict,
 };
 use crate::{
@@ -48,6 +49,8 @@ pub(super) struct Plan {
     pub(super) lasts_ms: (u64, u64),
     /// `None` puts all nodes on loopback.
     pub(super) hosts: Option<Hosts>,
+    /// Whether a failed request can be a finding. Otherwise it is only listed.
+    pub(super) checks_failures: bool,
 }
 
 /// What happened in a trial.
@@ -57,8 +60,8 @@ pub(super) struct Summary {
     pub(super) writes: usize,
     pub(super) lookups: usize,
     pub(super) trainings: usize,
-    /// Requests that failed although the client had retried them.
-    pub(super) failures: u64,
+    /// The requests that failed, and why.
+    pub(super) failures: Vec<(Cause, Failure)>,
     /// The longest time after a fault until something could be written, while a majority was left.
     pub(super) longest_outage: Duration,
 }
@@ -71,6 +74,8 @@ pub(super) struct Trial {
     pub(super) random: Random,
     pub(super) plan: Plan,
     pub(super) summary: Summary,
+    /// Whether the current fault left no majority.
+    pub(super) took_majority: bool,
 }
 
 impl Trial {
@@ -83,7 +88,7 @@ impl Trial {
         let files: Vec<NodeFiles> = disks.iter().map(Disk::files).collect();
         let cluster = Cluster::with_files(&program()?, &files, plan.hosts)?;
         let (random, summary) = (Random::new(plan.seed), Summary::default());
-        let mut trial = Self { cluster, disks, random, plan, summary };
+        let mut trial = Self { cluster, disks, random, plan, summary, took_majority: false };
         let operations = Shared::default();
         match trial.work(&operations).await {
             Ok(()) => Ok(trial.summarize(&operations.lock())),
@@ -104,6 +109,7 @@ impl Trial {
             if turn >= faults.len() && since.elapsed() >= self.plan.length {
                 break;
             }
+            let begun = operations.lock().now();
             let done = self.inject(*fault).await?;
             self.summary.faults += 1;
             say(&format!("{fault}: {done}"));
@@ -111,13 +117,22 @@ impl Trial {
             for node in self.cluster.numbers() {
                 nodes::wait_until_ready(&mut self.cluster, node).await?;
             }
+            if mem::take(&mut self.took_majority) {
+                let ended = operations.lock().now();
+                operations.lock().without_majority.push(begun..ended);
+            }
         }
         let datasets = clients.finish().await?;
         self.summary.trainings = datasets.len();
         let checked = tokio::time::timeout(CHECK_DEADLINE, self.check(operations, &datasets)).await;
         let hangs =
             |_| Err(Error::violation(format!("the final checks are not done after {CHECK_DEADLINE:?}")));
-        checked.unwrap_or_else(hangs)
+        checked.unwrap_or_else(hangs)?;
+        self.summary.failures = failures::explain(&operations.lock(), &faults);
+        if self.plan.checks_failures {
+            failures::check(&self.summary.failures).map_err(Error::Violation)?;
+        }
+        Ok(())
     }
 
     /// Makes the nodes a cluster with the view of the trials.
@@ -197,12 +212,11 @@ impl Trial {
     }
 
     fn summarize(&self, operations: &Operations) -> Summary {
-        let Operations { writes, reads, failures, .. } = operations;
+        let Operations { writes, reads, .. } = operations;
         let trainings = self.summary.trainings;
         Summary {
             writes: writes.iter().filter(|write| write.ack.is_some()).count(),
             lookups: reads.len() - trainings,
-            failures: failures.values().sum(),
             ..self.summary.clone()
         }
     }
@@ -215,8 +229,10 @@ impl Trial {
             if node == 1 {
                 let writes = operations.writes.iter().map(|write| format!("{write:?}\n"));
                 let reads = operations.reads.iter().map(|read| format!("{read:?}\n"));
+                let failed = operations.failures.iter().map(|failure| format!("{failure:?}\n"));
+                let text: String = writes.chain(reads).chain(failed).collect();
                 // If this fails, only the error message is left.
-                let _ = fs::write(directory.join("operations.txt"), writes.chain(reads).collect::<String>());
+                let _ = fs::write(directory.join("operations.txt"), text);
             }
             say(&format!("the log of node {node} is kept in {}", directory.display()));
         }
