@@ -79,6 +79,8 @@ pub(crate) struct Copies {
     failed_joins: Failures,
     /// Counts the ranges whose labels other nodes matched.
     pub(super) remote_joins: AtomicU64,
+    /// Counts the tasks that were sent to other nodes and failed.
+    pub(super) failed_tasks: AtomicU64,
     pub(super) kept_outputs: KeptOutputs,
     /// Cancelled when this node stops.
     stop: CancellationToken,
@@ -110,6 +112,7 @@ impl Copies {
             remote: RemoteReads::new(),
             failed_joins: Failures::default(),
             remote_joins: AtomicU64::new(0),
+            failed_tasks: AtomicU64::new(0),
             kept_outputs: KeptOutputs::default(),
             stop,
         }

@@ -436,6 +436,11 @@ impl Blobs {
         self.copies.as_ref().map_or(0, |copies| copies.remote_joins.load(Ordering::Relaxed))
     }
 
+    /// How many tasks of this node failed on other ones.
+    pub(crate) fn failed_joins(&self) -> u64 {
+        self.copies.as_ref().map_or(0, |copies| copies.failed_tasks.load(Ordering::Relaxed))
+    }
+
     /// The ranges whose labels other nodes are to match ([`Copies::route`]).
     pub(crate) fn ranges_elsewhere(&self, segments: RangeSegments) -> BucketRanges {
         let Some(copies) = &self.copies else { return BucketRanges::default() };

@@ -107,6 +107,11 @@ impl Node {
         self.inner.replica.blobs.remote_joins()
     }
 
+    /// How many ranges of buckets were joined again because another node failed to join them for this one, since it was opened.
+    pub fn failed_joins(&self) -> u64 {
+        self.inner.replica.blobs.failed_joins()
+    }
+
     /// The outputs of the tasks that this node ran for others. `None` if the store is not a cluster.
     pub fn kept_outputs(&self) -> Option<&KeptOutputs> {
         self.inner.replica.blobs.kept_outputs()

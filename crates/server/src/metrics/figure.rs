@@ -78,6 +78,7 @@ pub(super) const FIGURES: &[Figure] = figures![
     Bytes "cache" "Memory from which lookups are answered" |reading| reading.cache.bytes;
     Bytes "cache_capacity" "Maximum of that memory" |reading| reading.cache.capacity_bytes;
     Count "remote_joins" "Ranges of buckets that other nodes joined for training sets of this one" |reading| reading.remote_joins;
+    Count "failed_joins" "Ranges of buckets that were joined again, because another node failed to join them for this one" |reading| reading.failed_joins;
     Count "reused_joins" "Ranges of buckets that this node did not join again for another one, because it had kept the output" |reading| reading.kept_outputs.reused;
     Bytes "kept_joins" "Size of the outputs that this node keeps of its joins for other nodes" |reading| reading.kept_outputs.bytes;
     Count "follower_reads" "Reads answered while another node of the cluster led" |reading| reading.log.follower_reads;

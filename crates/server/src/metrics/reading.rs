@@ -27,6 +27,8 @@ pub(crate) struct Reading {
     pub(super) objects: ObjectStatus,
     /// Ranges of training sets that other nodes joined.
     pub(super) remote_joins: u64,
+    /// Ranges of training sets that other nodes failed to join.
+    pub(super) failed_joins: u64,
     pub(super) kept_outputs: OutputCounts,
     /// Nodes whose state differed at the last comparison by this one.
     pub(super) differing_nodes: u64,
@@ -66,6 +68,7 @@ impl Reading {
             files: node.file_status(),
             objects: node.object_status(),
             remote_joins: node.remote_joins(),
+            failed_joins: node.failed_joins(),
             kept_outputs: node.kept_outputs().map(KeptOutputs::counts).unwrap_or_default(),
             differing_nodes,
             refused_by_network: network.map_or(0, Network::refused),

@@ -2,13 +2,17 @@
 
 use std::{fmt::Write as _, thread, time::Instant};
 
+use lineate_harness::Signal;
 use serde_json::Value;
 
 use super::{DEADLINE, PAUSE, Three, row};
+use crate::program::run_in;
 
 const ROWS: u64 = 2_000;
 const REUSED: &str = "lineate_reused_joins_total";
 const KEPT: &str = "lineate_kept_joins_bytes";
+const FAILED: &str = "lineate_failed_joins_total";
+const CREATE: [&str; 8] = ["dataset", "create", "d", "--spine", "labels.csv", "--service", "s", "--explain"];
 
 /// Starts nodes that share the work of joins, with rows and labels in every range of buckets.
 fn spreading(nodes: u16) -> Three {
@@ -32,12 +36,18 @@ fn spreading(nodes: u16) -> Three {
 
 /// Creates a training set. Returns the logical hashes of its columns, and whether other nodes joined a part of it.
 fn create(cluster: &Three) -> (Vec<String>, bool) {
-    let made =
-        cluster.run(&["dataset", "create", "d", "--spine", "labels.csv", "--service", "s", "--explain"]);
-    let made = made.json();
+    outcome(&cluster.run(&CREATE).json())
+}
+
+fn outcome(made: &Value) -> (Vec<String>, bool) {
     let hash = |column: &Value| column["logical_hash"].as_str().expect("a hash").to_owned();
     let hashes = made["columns"].as_array().expect("columns").iter().map(hash).collect();
     (hashes, !made["costs"][0]["ranges_elsewhere"].as_array().expect("a list").is_empty())
+}
+
+/// The sum of a metric over some nodes.
+fn total(three: &mut Three, nodes: &[usize], name: &str) -> f64 {
+    nodes.iter().map(|node| three.wait_for_metric(*node, name, |_| true)).sum()
 }
 
 /// Kills the leader of three nodes, and waits for the next one. Returns the node that follows it.
@@ -71,6 +81,36 @@ fn one_two_and_three_nodes_make_the_same_set_and_resume_after_a_kill() {
     assert_eq!(three.wait_for_metric(follower, REUSED, |_| true), 0.0);
     assert_eq!(create(&three), (expected, true), "three nodes without one");
     three.wait_for_metric(follower, REUSED, |reused| reused > 0.0);
+}
+
+#[test]
+fn the_tasks_of_a_worker_that_dies_are_run_again() {
+    let (expected, _) = create(&spreading(1));
+    let mut three = spreading(3);
+    let lost = three.leader() % 3 + 1;
+    // Either of them may lead later, so their metrics are added up.
+    let others: Vec<usize> = three.cluster.numbers().filter(|number| *number != lost).collect();
+    let addresses: Vec<&str> = others.iter().map(|number| three.cluster.address(*number)).collect();
+    let addresses = addresses.join(",");
+    assert_eq!(total(&mut three, &others, FAILED), 0.0);
+
+    // A paused node keeps its connections, so it is sent tasks, but finishes none.
+    three.cluster.server(lost).expect("runs").process.signal(Signal::STOP).expect("runs");
+    let (directory, to) = (three.place.path().to_owned(), addresses.clone());
+    let creating = thread::spawn(move || {
+        run_in(&directory, &[&CREATE[..], &["--addr", to.as_str(), "--format", "json"]].concat(), "")
+    });
+    // The tasks of both workers are sent at the same time, and the other one has finished one.
+    let since = Instant::now();
+    while !creating.is_finished() && total(&mut three, &others, KEPT) == 0.0 {
+        assert!(since.elapsed() < DEADLINE, "no task was run");
+        thread::sleep(PAUSE);
+    }
+    three.cluster.kill(lost).expect("did not panic");
+
+    assert_eq!(outcome(&creating.join().expect("ends").json()), (expected, true));
+    assert!(total(&mut three, &others, FAILED) > 0.0, "no task failed");
+    assert_eq!(three.run_on(&addresses, &["dataset", "verify", "d"], "").json()["verified"], true);
 }
 
 #[test]

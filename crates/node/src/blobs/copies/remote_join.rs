@@ -87,6 +87,7 @@ impl Copies {
                         tracing::debug!(node = node.node(), %error, "another node did not match labels");
                         // It may have refused, or run another release. Files can still be read there.
                         self.failed_joins.note(node);
+                        self.failed_tasks.fetch_add(1, Ordering::Relaxed);
                     }
                 }
             }
