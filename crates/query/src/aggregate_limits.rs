@@ -72,6 +72,13 @@ fn check_window(function: &str, window: &WindowFunctionParams) -> Result<()> {
     Ok(())
 }
 
+/// How often a function over a window can return the value of one row in its lists. `None` if it makes no lists.
+pub(crate) fn listed_copies(function: &str, frame: &WindowFrame) -> Option<usize> {
+    let bounds = [&frame.start_bound, &frame.end_bound].into_iter();
+    let rows = bounds.filter_map(|bound| rows_to(frame, bound)).fold(1, u64::saturating_add);
+    LISTS.contains(&function).then_some(usize::try_from(rows).unwrap_or(usize::MAX))
+}
+
 /// How many rows away a frame begins or ends. `None` if no number of rows says so.
 fn rows_to(frame: &WindowFrame, bound: &WindowFrameBound) -> Option<u64> {
     let (WindowFrameBound::Preceding(ScalarValue::UInt64(rows))

@@ -68,6 +68,11 @@ pub(crate) fn bounded(functions: Vec<Arc<ScalarUDF>>) -> Vec<Arc<ScalarUDF>> {
     allowed.map(with_limit).collect()
 }
 
+/// Whether a function can return [`limits::SQL_TEXT_BYTES`] for short arguments.
+pub(crate) fn makes_long_texts(function: &str) -> bool {
+    BOUNDED.contains(&function) && !matches!(function, "concat" | "encode")
+}
+
 /// One of the [`BOUNDED`] functions. Whether it fails for a row depends on that row alone, because on-demand features use it.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Bounded {

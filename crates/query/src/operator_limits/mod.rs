@@ -1,8 +1,10 @@
 //! Limits of operators that have none of their own (DataFusion 55.3). Windows keep rows that the memory pool does not count. Joins can
 //! compute for hours between two batches that they read, and a query only ends when it waits for something. Sorts reserve too
-//! little memory for their keys.
+//! little memory for their keys. Batches have a number of rows, however long their values are.
 
+mod long_values;
 mod pausing;
+mod sizes;
 mod sorts;
 mod windows;
 
@@ -24,6 +26,7 @@ use datafusion::{
         windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
+use long_values::Destination;
 use pausing::{PausingExec, Reader};
 pub(crate) use sorts::SortHeadroomPool;
 use windows::CountedWindows;
@@ -38,7 +41,7 @@ impl PhysicalOptimizerRule for OperatorLimits {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> EngineResult<Arc<dyn ExecutionPlan>> {
-        plan.transform_up(limited).data()
+        long_values::guarded(plan, Destination::Client)?.transform_up(limited).data()
     }
 
     fn name(&self) -> &'static str {

@@ -98,3 +98,24 @@ async fn small_statements_cannot_become_huge_plans() {
         assert!(refusal.contains(why), "{refusal}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_values_are_computed_for_few_rows_at_a_time() {
+    let store = Store::open().await;
+    let long = "SELECT repeat('x', 30000 + value % 2) AS x FROM generate_series(1, 4096)";
+    let mut rows = store.engine.run(query(long)).await.expect("begins");
+    let mut count = 0;
+    while let Some(batch) = rows.batches.try_next().await.expect("computes") {
+        assert!(batch.num_rows() <= 2_048, "{} rows", batch.num_rows());
+        count += batch.num_rows();
+    }
+    assert_eq!(count, 4_096);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_values_are_not_collected_into_a_huge_batch() {
+    let store = Store::open().await;
+    let long = "SELECT repeat(repeat('x', 30000 + value % 2), 4) AS x FROM generate_series(1, 8192)";
+    let refusal = store.refusal(&format!("SELECT min(x), max(x) FROM ({long})")).await;
+    assert!(refusal.contains("of one batch of rows"), "{refusal}");
+}
