@@ -23,7 +23,10 @@ use crate::{
 const LOOKUPS_PER_SECOND: f64 = 500.0;
 /// Connections that carry the lookups.
 const CONNECTIONS: usize = 4;
-/// The pushes of one row take rows from here on, which the large ones do not reach.
+/// Writers that take turns with one whose pushes are smaller by [`MEDIUM_FACTOR`].
+const MANY_WRITERS: usize = 8;
+const MEDIUM_FACTOR: u64 = 30;
+/// The small pushes take rows from here on, which the large ones do not reach.
 const SMALL_FROM: u64 = 1 << 40;
 
 /// What is small.
@@ -32,12 +35,14 @@ enum Small {
     Lookups,
     /// The same requests to a process that returns a reply made before: what they wait for the processor.
     Echoes,
-    Pushes,
+    /// Of so many rows.
+    Pushes(u64),
 }
 
-/// The writer of large pushes.
+/// The writers of large pushes.
 #[derive(Clone, Copy)]
-struct Writer {
+struct Writers {
+    count: usize,
     batch_rows: u64,
     /// The least time from one batch to the next.
     every: Duration,
@@ -63,7 +68,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let echo = echo::start(&bench.own_program, server.beside(), &[reply])?;
     let asking = Asking { server, echo };
     let mut table = Table::new(
-        "Latency of small requests, alone and beside one writer",
+        "Latency of small requests, alone and beside large pushes",
         &["what", "writer", "rows a batch", "rows/s", "p50 ms", "p99 ms"],
     );
     let (mut next_row, mut goals) = (0, Vec::new());
@@ -71,15 +76,15 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     for (small, what, large) in [
         (Small::Lookups, "lookups of one entity", beside_lookups),
         (Small::Echoes, "the same from an echo", beside_lookups),
-        (Small::Pushes, "pushes of one row", beside_pushes),
+        (Small::Pushes(1), "pushes of one row", beside_pushes),
     ] {
         tell(&format!("{what}, alone and beside a writer"));
         let alone = take(bench, &asking, small, None, &mut next_row).await?;
-        let most = Writer { batch_rows: large, every: Duration::ZERO };
+        let most = Writers { count: 1, batch_rows: large, every: Duration::ZERO };
         let beside_most = take(bench, &asking, small, Some(most), &mut next_row).await?;
         let sustained = Spread::of(beside_most.rows_per_second.iter().copied()).median;
         let every = Duration::try_from_secs_f64(2.0 * large as f64 / sustained).unwrap_or_default();
-        let beside_half = take(bench, &asking, small, Some(Writer { every, ..most }), &mut next_row).await?;
+        let beside_half = take(bench, &asking, small, Some(Writers { every, ..most }), &mut next_row).await?;
         let [p99_alone, p99_beside, p99_half] =
             [&alone, &beside_most, &beside_half].map(|taken| taken.quantile_ms(0.99));
         match small {
@@ -93,7 +98,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
                 ),
             ]),
             Small::Echoes => {}
-            Small::Pushes => {
+            Small::Pushes(_) => {
                 let what = "p99 of pushes of one row beside pushes of 8,000 rows";
                 goals.push(Goal::at_most(15.0, " ms", what, p99_beside));
             }
@@ -101,18 +106,15 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         for (writer, taken) in
             [("none", alone), ("as much as it can", beside_most), ("half of that", beside_half)]
         {
-            let (p50_ms, p99_ms) = (taken.quantile_ms(0.5), taken.quantile_ms(0.99));
-            let is_alone = taken.rows_per_second.is_empty();
-            table.row([
-                what.to_owned(),
-                writer.to_owned(),
-                if is_alone { "-".to_owned() } else { whole(large) },
-                if is_alone { "-".to_owned() } else { cell(Spread::of(taken.rows_per_second)) },
-                cell(p50_ms),
-                cell(p99_ms),
-            ]);
+            table.row(taken.row(what, writer, large));
         }
     }
+    let medium = beside_lookups / MEDIUM_FACTOR;
+    let what = format!("pushes of {} rows", whole(medium));
+    tell(&format!("{what}, beside {MANY_WRITERS} writers"));
+    let many = Writers { count: MANY_WRITERS, batch_rows: beside_lookups, every: Duration::ZERO };
+    let taken = take(bench, &asking, Small::Pushes(medium), Some(many), &mut next_row).await?;
+    table.row(taken.row(&what, &format!("{MANY_WRITERS}, as much as they can"), beside_lookups));
     Ok(Section {
         title: "Small requests beside large pushes".into(),
         paragraphs: vec![
@@ -131,6 +133,18 @@ impl Taken {
     fn quantile_ms(&self, share: f64) -> Spread {
         Spread::of(self.latencies.iter().map(|latency| latency.quantile_ms(share)))
     }
+
+    fn row(&self, what: &str, writer: &str, batch_rows: u64) -> [String; 6] {
+        let is_alone = self.rows_per_second.is_empty();
+        [
+            what.to_owned(),
+            writer.to_owned(),
+            if is_alone { "-".to_owned() } else { whole(batch_rows) },
+            if is_alone { "-".to_owned() } else { cell(Spread::of(self.rows_per_second.iter().copied())) },
+            cell(self.quantile_ms(0.5)),
+            cell(self.quantile_ms(0.99)),
+        ]
+    }
 }
 
 /// All runs of small requests beside a writer, or alone.
@@ -138,7 +152,7 @@ async fn take(
     bench: &Bench,
     asking: &Asking,
     small: Small,
-    writer: Option<Writer>,
+    writer: Option<Writers>,
     next_row: &mut u64,
 ) -> Result<Taken> {
     let mut taken = Taken { latencies: Vec::new(), rows_per_second: Vec::new() };
@@ -155,16 +169,16 @@ async fn measured(
     bench: &Bench,
     asking: &Asking,
     small: Small,
-    writer: Option<Writer>,
+    writer: Option<Writers>,
     next_row: &mut u64,
 ) -> Result<(Latency, Option<Pushed>)> {
     let Asking { server, echo } = asking;
     let scale = &bench.scale;
     let time = scale.warm_up + scale.loop_time;
     let large = async {
-        let Some(Writer { batch_rows, every }) = writer else { return Ok(None) };
-        let run = Run::new(bench, batch_rows, *next_row, 1, time).made_before(every)?;
-        let pushed = push_apart(run.clone(), &server.serving).await?;
+        let Some(Writers { count, batch_rows, every }) = writer else { return Ok(None) };
+        let run = Run::new(bench, batch_rows, *next_row, count, time).made_before(every)?;
+        let pushed = push_apart(run.clone(), count, &server.serving).await?;
         *next_row = run.next_row();
         Ok::<_, Error>(Some(pushed))
     };
@@ -183,8 +197,8 @@ async fn measured(
                     None => Ok(outcome.latency),
                 }
             }
-            Small::Pushes => {
-                let run = Run::new(bench, 1, SMALL_FROM, 1, time);
+            Small::Pushes(rows) => {
+                let run = Run::new(bench, rows, SMALL_FROM, 1, time);
                 let cpu = CpuTime::watch(server.serving.process.id())?;
                 Ok(push::push(&run, &server.clients(1).await?, 1, &cpu).await?.latency)
             }
@@ -196,12 +210,14 @@ async fn measured(
 
 /// Pushes on a thread and a runtime of its own, like another program. Hashing and sending a large batch takes milliseconds. On a shared
 /// runtime, small requests would wait for that before they are sent.
-async fn push_apart(run: Arc<Run>, serving: &harness::Server) -> Result<Pushed> {
+async fn push_apart(run: Arc<Run>, writers: usize, serving: &harness::Server) -> Result<Pushed> {
     let (address, cpu) = (serving.address.clone(), CpuTime::watch(serving.process.id())?);
     let failed = |cause: &dyn ToString| Error::program("the writer", cause.to_string());
     let pushing = tokio::task::spawn_blocking(move || {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(|cause| failed(&cause))?;
-        runtime.block_on(async { push::push(&run, &server::clients(&address, 1).await?, 1, &cpu).await })
+        runtime.block_on(async {
+            push::push(&run, &server::clients(&address, writers).await?, writers, &cpu).await
+        })
     });
     pushing.await.map_err(|cause| failed(&cause))?
 }
