@@ -66,6 +66,8 @@ jobs:
       - run: lineate demo --data-dir store
       # Other processes open the store again.
       - run: lineate verify --data-dir store
+      - run: pip install uv && uvx --from ./*.whl lineate demo --data-dir other
+        shell: bash
       - name: Serve the store to Python
         shell: bash
         run: |

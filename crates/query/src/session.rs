@@ -15,7 +15,7 @@ use lineate_node::{
 use lineate_segment::run::column_bytes;
 use lineate_state::{catalog::Catalog, meta::Meta};
 use lineate_types::{ClockCorrections, Name, TimestampUs, limits};
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{Error, Result, catalog::INFORMATION_SCHEMA, type_limits::is_parameter};
 
@@ -68,8 +68,9 @@ impl ServedNode {
         work: impl FnOnce(&Node) -> T + Send + 'static,
     ) -> Result<T> {
         let node = self.node.clone();
-        let working = self.serving.spawn_blocking(move || work(&node));
-        Ok(working.await.map_err(lineate_node::Error::from)?)
+        // A new thread has the priority of the one that starts it, so a task of the node does that.
+        let working = self.serving.spawn(async move { spawn_blocking(move || work(&node)).await });
+        Ok(working.await.flatten().map_err(lineate_node::Error::from)?)
     }
 
     /// Returns the time and the catalog for a query. Not for the threads of queries: it runs in the task of the request, like a lookup,
@@ -88,9 +89,15 @@ impl ServedNode {
         Ok(Present { time, catalog })
     }
 
-    /// Waits for something of the node on a thread of a query. Not for async tasks.
-    pub(crate) fn wait<T>(&self, work: impl Future<Output = T>) -> T {
-        self.serving.block_on(work)
+    /// Waits on a thread of a query for work that a task of the node does. Not for async tasks.
+    ///
+    /// # Errors
+    /// The work panics, or the node stops.
+    pub(crate) fn wait<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T> {
+        Ok(self.serving.block_on(self.serving.spawn(work)).map_err(lineate_node::Error::from)?)
     }
 
     fn last_catalog(&self) -> MutexGuard<'_, Arc<Catalog>> {

@@ -141,7 +141,9 @@ fn add_children(values: &ArrayRef, offsets: &[i32], rows: &mut [u64]) {
     add_sizes(values, &mut children);
     for (row, pair) in rows.iter_mut().zip(offsets.windows(2)) {
         let [start, end] = pair else { continue };
-        let held = children.get(*start as usize..*end as usize).unwrap_or_default();
+        let held = children
+            .get(*start as usize..*end as usize)
+            .expect("invariant: Arrow validates the offsets of a list");
         *row = held.iter().fold(row.saturating_add(4), |sum, bytes| sum.saturating_add(*bytes));
     }
 }

@@ -152,7 +152,8 @@ impl RowEraser {
     /// A segment is damaged.
     pub async fn count(&self, keys: &EntityKeys) -> Result<CountedRows> {
         let (replica, keys) = (self.replica.clone(), keys.clone());
-        spawn_low_priority(move || count(&replica, &keys)).await?
+        // Not with low priority, because it locks the rows.
+        tokio::task::spawn_blocking(move || count(&replica, &keys)).await?
     }
 
     /// Begins an erasure. Returns its number. A retried request returns the first one.

@@ -8,13 +8,22 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use futures::FutureExt;
 use lineate_intake::{Intake, Notice, Reading};
-use lineate_segment::{ipc::encode_rows, run::PreparedRows, schema::CanonicalRows};
+use lineate_segment::{
+    ipc::encode_rows,
+    run::{PreparedRows, batch_bytes},
+    schema::CanonicalRows,
+};
 use lineate_state::{
     PreparedPart, PreparedWrite, codec,
     command::{Command, Reply, Request, Write},
 };
 use lineate_types::{HistoryId, Name, Principal, SessionPosition, TimestampUs, ViewId, limits};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument;
 
 use super::{
     earlier_version::{EarlierVersion, Receiver},
@@ -22,12 +31,14 @@ use super::{
 };
 use crate::{
     Error, Result,
+    api::Answered,
     low_priority::spawn_computation,
     replica::{ErasedKeys, Replica, notice_of_erased},
 };
 
-/// Batches up to this many rows, or bytes of JSON, are prepared on the async thread.
+/// Batches up to this many rows and bytes, or bytes of JSON, are prepared on the async thread.
 const SMALL_ROWS: usize = 32;
+const SMALL_ARROW_BYTES: usize = 64 * 1024;
 const SMALL_TEXT_BYTES: usize = 4 * 1024;
 /// A view with fewer unsealed bytes may write while other views wait for sealing.
 const VIEW_UNSEALED_BYTES: usize = 16 * 1024 * 1024;
@@ -117,7 +128,8 @@ impl Pusher {
     ) -> Result<Push> {
         let agent = self.replica.commands.agent(&self.principal).await?;
         let erased = self.replica.erased_keys().await?;
-        let (targets, is_small, bytes) = (self.targets.clone(), rows.is_small(), rows.approximate_bytes());
+        let bytes = rows.bytes();
+        let (targets, is_small) = (self.targets.clone(), rows.is_small(bytes));
         let prepare = move || {
             let prepared = targets.iter().map(|target| target.prepare(rows.clone(), first_row, &erased));
             let (mut writes, parts, notices): (Vec<Write>, Vec<PreparedPart>, Vec<Vec<Notice>>) =
@@ -153,27 +165,15 @@ impl Pusher {
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
         let Push { command, write, notices } = push;
-        let turn = loop {
-            // Wait without a turn, so that pushes to other views continue.
+        let answered = if Turns::is_needed(command.len()) {
+            // A caller is not polled while its client reads no answers. In a task of its own, the push cannot keep its turn for so long.
+            let queuing = tokio::spawn(self.clone().queue_in_turn(command, write).in_current_span());
+            let answering = AbortOnDropHandle::new(queuing).await??;
+            async move { answering.await? }.right_future()
+        } else {
             self.wait_for_sealing().await?;
-            let turn = self.turns.take(command.len()).await;
-            if self.has_room() {
-                break turn;
-            }
-        };
-        self.replica.commands.check_space()?;
-        let answered = self.replica.commands.submit_write(command, write)?;
-        let answered = match turn {
-            None => answered.left_future(),
-            Some(turn) => {
-                // End the turn when the command is answered, even if the caller never polls the answer.
-                let answering = tokio::spawn(async move {
-                    let answered = answered.await;
-                    drop(turn);
-                    answered
-                });
-                async move { answering.await? }.right_future()
-            }
+            self.replica.commands.check_space()?;
+            self.replica.commands.submit_write(command, write)?.left_future()
         };
         Ok(async move {
             let answered = answered.await?;
@@ -184,6 +184,25 @@ impl Pusher {
                 other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
             }
         })
+    }
+
+    /// Queues a command when it is its turn. Returns a task that ends the turn when the command is answered.
+    async fn queue_in_turn(
+        self,
+        command: Bytes,
+        write: PreparedWrite,
+    ) -> Result<JoinHandle<Result<Answered>>> {
+        let turn = loop {
+            // Wait without a turn, so that pushes to other views continue.
+            self.wait_for_sealing().await?;
+            let turn = self.turns.take(command.len()).await;
+            if self.has_room() {
+                break turn;
+            }
+        };
+        self.replica.commands.check_space()?;
+        let answered = self.replica.commands.submit_write(command, write)?;
+        Ok(tokio::spawn(answered.inspect(move |_| drop(turn))))
     }
 
     /// Whether there is room for more unsealed rows.
@@ -248,18 +267,18 @@ fn is_room(of_all: usize, own: impl FnOnce() -> usize) -> bool {
 }
 
 impl InputRows {
-    /// Whether preparing them is cheaper than moving the work to another thread.
-    fn is_small(&self) -> bool {
+    fn bytes(&self) -> usize {
         match self {
-            Self::Arrow(batch) => batch.num_rows() <= SMALL_ROWS,
-            Self::Ndjson(text) => text.len() <= SMALL_TEXT_BYTES,
+            Self::Arrow(batch) => batch_bytes(batch),
+            Self::Ndjson(text) => text.len(),
         }
     }
 
-    fn approximate_bytes(&self) -> usize {
+    /// Whether preparing them is cheaper than moving the work to another thread, given their [size](Self::bytes).
+    fn is_small(&self, bytes: usize) -> bool {
         match self {
-            Self::Arrow(batch) => batch.num_rows() * batch.num_columns() * size_of::<u64>(),
-            Self::Ndjson(text) => text.len(),
+            Self::Arrow(batch) => batch.num_rows() <= SMALL_ROWS && bytes <= SMALL_ARROW_BYTES,
+            Self::Ndjson(_) => bytes <= SMALL_TEXT_BYTES,
         }
     }
 }

@@ -42,17 +42,19 @@ pub(super) struct Turn {
 }
 
 impl Turns {
-    /// Waits for the turn of a push. A small one needs none.
-    pub(super) async fn take(&self, bytes: usize) -> Option<Turn> {
-        if bytes <= SMALL_BYTES {
-            return None;
-        }
+    /// Whether a push of this size must wait for a turn.
+    pub(super) fn is_needed(bytes: usize) -> bool {
+        bytes > SMALL_BYTES
+    }
+
+    /// Waits for the turn of a push. It can begin while the future is not polled, and others may then wait for it.
+    pub(super) async fn take(&self, bytes: usize) -> Turn {
         let (caller, turn) = oneshot::channel();
         self.change(|queue| {
             queue.arrivals += 1;
             queue.waiting.insert((queue.clock + bytes as u64, queue.arrivals), Waiting { bytes, caller });
         });
-        Some(turn.await.expect("invariant: a caller that still waits only leaves the queue with a turn"))
+        turn.await.expect("invariant: a caller that still waits only leaves the queue with a turn")
     }
 
     /// Changes the queue, and starts the turns that have come.
@@ -100,11 +102,11 @@ mod tests {
 
     use super::*;
 
-    type Asked<'t> = BoxFuture<'t, Option<Turn>>;
+    type Asked<'t> = BoxFuture<'t, Turn>;
 
     /// Fills the log.
     fn fill(turns: &Turns) -> Turn {
-        turns.take(LOG_BYTES).now_or_never().flatten().expect("the log is empty")
+        turns.take(LOG_BYTES).now_or_never().expect("the log is empty")
     }
 
     /// Asks for a turn that has to wait.
@@ -115,14 +117,7 @@ mod tests {
     }
 
     fn poll(asked: &mut Asked<'_>) -> Option<Turn> {
-        asked.now_or_never().flatten()
-    }
-
-    #[test]
-    fn a_small_push_does_not_wait() {
-        let turns = Turns::default();
-        let _full = fill(&turns);
-        assert!(turns.take(SMALL_BYTES).now_or_never().is_some());
+        asked.now_or_never()
     }
 
     #[test]

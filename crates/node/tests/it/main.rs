@@ -28,6 +28,7 @@ mod sealed_texts;
 mod sessions;
 mod shared_files;
 mod store;
+mod turns;
 mod unreliable_objects;
 mod unsealed;
 mod verify;

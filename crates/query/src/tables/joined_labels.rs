@@ -164,9 +164,10 @@ impl Source for JoinedSource {
     fn read(&self, _: usize, limit: Option<usize>, take: &mut Take<'_>) -> Result<()> {
         let mut left = limit.unwrap_or(usize::MAX);
         let Session { served, up_to, .. } = self.session.as_ref();
-        let service = self.service.clone();
-        let opening = LabelJoin::open(&served.node, service, &self.time_column, *up_to, &self.reads);
-        let join = served.wait(opening)?;
+        let (node, service, up_to) = (served.node.clone(), self.service.clone(), *up_to);
+        let (time_column, reads) = (self.time_column.clone(), self.reads.clone());
+        let join = served
+            .wait(async move { LabelJoin::open(&node, service, &time_column, up_to, &reads).await })??;
         let mut labels = execute_stream(self.labels.clone(), self.context.clone())?;
         let mut first_row = 0;
         while left > 0

@@ -173,8 +173,9 @@ impl Source for SystemSource {
         let mut left = limit.unwrap_or(usize::MAX);
         let mut next: Option<ReadPage> = Some(Box::new(self.table.read));
         while let Some(read) = next.filter(|_| left > 0) {
-            let (session, served) = (self.session.clone(), &self.session.served);
-            let mut page = served.wait(served.run(move |node| read(&session, node)))?;
+            let (session, served) = (self.session.clone(), self.session.served.clone());
+            let reading = async move { served.run(move |node| read(&session, node)).await };
+            let mut page = self.session.served.wait(reading)??;
             page.rows.truncate(left);
             left -= page.rows.len();
             take(

@@ -58,8 +58,8 @@ impl ViewSource {
         }
         let served = &self.session.served;
         let (view, wanted, reads) = (self.view.clone(), self.wanted.clone(), self.reads.clone());
-        let opening = served.node.open_rows(view, self.up_to, wanted, reads);
-        let rows = Arc::new(served.wait(opening)?);
+        let (node, up_to) = (served.node.clone(), self.up_to);
+        let rows = Arc::new(served.wait(async move { node.open_rows(view, up_to, wanted, reads).await })??);
         *opened = Some(rows.clone());
         Ok(rows)
     }
