@@ -1,10 +1,12 @@
 //! What Unix and Windows do differently with files, clocks and processes (ADR 0081).
 //!
-//! Both modules export the same names. `unix` documents what each one promises, and `windows` how it differs.
+//! `memory` is for all systems, and only has an answer on Linux. The other two modules export the same names. `unix` documents what each
+//! one promises, and `windows` how it differs.
 //!
 //! Deliberately absent: everything that the standard library does alike on all systems, and everything that needs a runtime. Signals are
 //! in the program, and Unix sockets in the server.
 
+mod memory;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -15,6 +17,7 @@ use unix as system;
 #[cfg(windows)]
 use windows as system;
 
+pub use memory::{Memory, memory};
 pub use system::{
     files::{
         CAN_LOCK_DIRECTORIES, CAN_READ_LOCKED_FILES, Directory, FileExt, FileVersion, allocated_bytes,

@@ -7,7 +7,10 @@ use datafusion::{
     logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits, expr::WindowFunctionParams},
 };
 
-use crate::{Error, Result};
+use crate::{
+    Error, Result,
+    operator_limits::{OFFSET_BYTES, constant_bytes},
+};
 
 /// The functions for which a number says how accurate they are, with its position. They allocate room for so many groups of values.
 const WITH_ACCURACY: [(&str, usize); 2] =
@@ -25,16 +28,30 @@ const OF_OTHER_ROWS: [&str; 2] = ["lag", "lead"];
 /// How far away the rows can be that a window needs. They are in memory.
 const ROWS: u64 = 1_000_000;
 
+/// The functions that copy a constant for each row where no guard sees it: with its position, what it is, and its most bytes.
+const WITH_COPIES: [(&str, usize, &str, usize); 3] =
+    [("string_agg", 1, "separator", 32), ("lag", 2, "default", 128), ("lead", 2, "default", 128)];
+
 /// Checks a part of an expression that was optimized.
 ///
 /// # Errors
 /// It is an aggregate or a window that could need very much memory.
 pub(crate) fn check_aggregate(part: &Expr) -> Result<()> {
     match part {
-        Expr::AggregateFunction(call) => check_accuracy(call.func.name(), &call.params.args),
+        Expr::AggregateFunction(call) => check_arguments(call.func.name(), &call.params.args),
         Expr::WindowFunction(call) => check_window(call.fun.name(), &call.params),
         _ => Ok(()),
     }
+}
+
+fn check_arguments(function: &str, arguments: &[Expr]) -> Result<()> {
+    if let Some((_, position, what, most)) = WITH_COPIES.into_iter().find(|(name, ..)| *name == function)
+        && let Some(Expr::Literal(value, _)) = arguments.get(position)
+        && constant_bytes(value) > most + OFFSET_BYTES
+    {
+        return Err(Error::Invalid(format!("the {what} of `{function}` must have at most {most} bytes")));
+    }
+    check_accuracy(function, arguments)
 }
 
 fn check_accuracy(function: &str, arguments: &[Expr]) -> Result<()> {
@@ -47,7 +64,7 @@ fn check_accuracy(function: &str, arguments: &[Expr]) -> Result<()> {
 }
 
 fn check_window(function: &str, window: &WindowFunctionParams) -> Result<()> {
-    check_accuracy(function, &window.args)?;
+    check_arguments(function, &window.args)?;
     let WindowFunctionParams { args, window_frame: frame, .. } = window;
     let bounds = [&frame.start_bound, &frame.end_bound];
     let is_beyond = |rows: u64| bounds.into_iter().any(|bound| rows_to(frame, bound) > Some(rows));

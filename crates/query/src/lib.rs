@@ -34,6 +34,7 @@ pub use engine::{start, start_with};
 use error::{Error, Result};
 pub use expression::compile;
 use lineate_node::sql::SqlPlugin;
+pub use lineate_os::Memory;
 pub use settings::Resources;
 
 /// What a program plugs in, so that its servers answer queries and compute on-demand features.

@@ -4,7 +4,7 @@
 //! `SELECT * FROM (SELECT x + x AS x FROM (SELECT x + x AS x FROM …)) WHERE x > 1` doubles with each level. Sizes are computed here
 //! without writing the expressions out.
 //!
-//! The optimizer also computes constants. They are checked after it, because each is copied to every row that is computed at the same time.
+//! The optimizer also computes constants, so sizes include how long these can become. They are checked again after it, because each is copied to every row that is computed at the same time.
 //! So are aggregates and regular expressions, which need constants.
 
 use std::collections::HashMap;
@@ -26,13 +26,20 @@ use lineate_types::limits;
 
 use crate::{
     Error, Result, aggregate_limits::check_aggregate, catalog::INFORMATION_SCHEMA, error::passed_on,
-    settings::BATCH_ROWS, statement::no_settings, type_limits::check_columns,
+    functions::makes_long_texts, operator_limits, settings::BATCH_ROWS, statement::no_settings,
+    type_limits::check_columns,
 };
 
-/// The size of an operator, a function or a column. A constant has the size 1, so that lists can be long.
+/// The size of an operator, a function or a column. A short constant has the size 1, so that lists can be long.
 const TERM: u64 = 16;
 /// The largest expression.
 const MOST: u64 = 1024 * 1024;
+/// So many bytes of a constant add 1 to its size. So the largest expression becomes a constant of about 256 MiB.
+const UNIT_BYTES: usize = 256;
+/// What a parameter or a function adds that can be a long text.
+const LONG_TEXT: u64 = (limits::SQL_TEXT_BYTES / UNIT_BYTES) as u64;
+/// What expressions have beyond this size is added up for the whole statement, and can be twice [`MOST`].
+const SMALL: u64 = 512;
 /// Bytes of all constant texts that an operator uses.
 const CONSTANT_BYTES: usize = limits::SQL_MEMORY_BYTES / BATCH_ROWS;
 
@@ -51,7 +58,7 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let only_reads =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     only_reads.verify_plan(plan)?;
-    columns(plan, &Sizes::new())?;
+    columns(plan, &Sizes::new(), &mut 0)?;
     Ok(())
 }
 
@@ -143,15 +150,16 @@ fn text_bytes(value: &ScalarValue) -> usize {
     }
 }
 
-/// The sizes of the columns of a plan. `outer` has the columns of the query around it, if it is a subquery.
-fn columns(plan: &LogicalPlan, outer: &Sizes) -> EngineResult<Vec<u64>> {
+/// The sizes of the columns of a plan. `outer` has the columns of the query around it, if it is a subquery. `total` adds up the
+/// large expressions of the statement.
+fn columns(plan: &LogicalPlan, outer: &Sizes, total: &mut u64) -> EngineResult<Vec<u64>> {
     if let LogicalPlan::TableScan(scan) = plan {
         check_table(&scan.table_name)?;
     }
     check_columns(plan.schema().fields()).map_err(passed_on)?;
     let (mut visible, mut below) = (outer.clone(), Vec::new());
     for input in plan.inputs() {
-        let sizes = columns(input, outer)?;
+        let sizes = columns(input, outer, total)?;
         for (field, size) in input.schema().fields().iter().zip(&sizes) {
             let known = visible.entry(field.name().clone()).or_default();
             *known = (*known).max(*size);
@@ -159,12 +167,12 @@ fn columns(plan: &LogicalPlan, outer: &Sizes) -> EngineResult<Vec<u64>> {
         below.extend(sizes);
     }
     plan.apply_subqueries(|subquery| {
-        columns(subquery, &visible)?;
+        columns(subquery, &visible, total)?;
         Ok(TreeNodeRecursion::Continue)
     })?;
     let mut computed = Vec::new();
     plan.apply_expressions(|expression| {
-        computed.push(size(expression, &visible)?);
+        computed.push(size(expression, &visible, total)?);
         Ok(TreeNodeRecursion::Continue)
     })?;
     let shown = plan.schema().fields().len();
@@ -182,22 +190,25 @@ fn columns(plan: &LogicalPlan, outer: &Sizes) -> EngineResult<Vec<u64>> {
 }
 
 /// The size of an expression with its columns written out.
-fn size(expression: &Expr, visible: &Sizes) -> EngineResult<u64> {
+fn size(expression: &Expr, visible: &Sizes, total: &mut u64) -> EngineResult<u64> {
     let mut size = 0_u64;
     expression.apply(|part| {
         size = size.saturating_add(match part {
             Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
                 visible.get(&column.name).copied().unwrap_or(TERM)
             }
-            Expr::Literal(..) => 1,
+            Expr::Literal(value, _) => 1 + (operator_limits::constant_bytes(value) / UNIT_BYTES) as u64,
+            Expr::Placeholder(_) => TERM + LONG_TEXT,
+            Expr::ScalarFunction(call) if makes_long_texts(call.func.name()) => TERM + LONG_TEXT,
             _ => TERM,
         });
         Ok(TreeNodeRecursion::Continue)
     })?;
-    if size <= MOST {
+    *total = total.saturating_add(size.saturating_sub(SMALL));
+    if size <= MOST && *total <= 2 * MOST {
         return Ok(size);
     }
-    let why = "an expression becomes too large, because it uses columns several times that are expressions themselves";
+    let why = "an expression becomes too large, because it uses columns several times that are expressions or long texts";
     Err(passed_on(Error::Invalid(why.to_owned())))
 }
 

@@ -15,11 +15,12 @@ use lineate_node::{
     Node,
     sql::{CATALOG, SYSTEM},
 };
+use lineate_os::Memory;
 use lineate_types::limits;
 
 use crate::{
     Result, asof, functions,
-    operator_limits::{OperatorLimits, SortHeadroomPool},
+    operator_limits::{Breaker, OperatorLimits, SortHeadroomPool},
     type_limits::TypeLimits,
 };
 
@@ -32,12 +33,14 @@ const MERGE_PARTS: usize = 100;
 const MERGED_FILE_BYTES: usize = 4 * 1024 * 1024;
 
 /// What all queries of an engine share.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct Resources {
     /// The size of the memory pool. Sorts that need more spill to the disk.
     pub memory_bytes: usize,
     /// The threads that plan and compute.
     pub threads: NonZeroUsize,
+    /// Reads the memory of the process. Queries are stopped before it runs out, unless this returns `None`.
+    pub read_memory: fn() -> Option<Memory>,
 }
 
 /// [`limits::SQL_MEMORY_BYTES`], and one thread per core, up to [`limits::SQL_THREADS`].
@@ -45,7 +48,7 @@ impl Default for Resources {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = NonZeroUsize::new(cores.min(limits::SQL_THREADS)).unwrap_or(NonZeroUsize::MIN);
-        Self { memory_bytes: limits::SQL_MEMORY_BYTES, threads }
+        Self { memory_bytes: limits::SQL_MEMORY_BYTES, threads, read_memory: lineate_os::memory }
     }
 }
 
@@ -72,11 +75,12 @@ pub(crate) fn state_of_expressions() -> SessionState {
 /// # Errors
 /// There is no temporary directory.
 pub(crate) fn state_without_tables(node: &Node, resources: Resources) -> Result<SessionState> {
-    let Resources { memory_bytes, threads } = resources;
+    let Resources { memory_bytes, threads, .. } = resources;
     let mut config = config()
         .with_default_catalog_and_schema(CATALOG, SYSTEM)
         .with_create_default_catalog_and_schema(false)
         .with_information_schema(true)
+        .with_extension(Arc::new(Breaker::new(resources)))
         .with_target_partitions(threads.get())
         .with_sort_spill_reservation_bytes(memory_bytes / MERGE_PARTS)
         // Statistics open the rows of a view. They are turned on for queries that run and have joins.

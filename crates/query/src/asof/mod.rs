@@ -37,6 +37,9 @@ use operator::{AsofJoinExec, Side};
 
 use crate::{Error, error::passed_on, plan_checks};
 
+/// The name of the operator in a plan.
+pub(crate) const OPERATOR: &str = "AsofJoinExec";
+
 /// Plans these joins. The parser has put each of them in parentheses.
 #[derive(Debug)]
 pub(crate) struct AsofJoins;

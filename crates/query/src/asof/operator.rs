@@ -77,7 +77,7 @@ impl DisplayAs for AsofJoinExec {
 
 impl ExecutionPlan for AsofJoinExec {
     fn name(&self) -> &'static str {
-        "AsofJoinExec"
+        super::OPERATOR
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {

@@ -4,41 +4,49 @@
 use std::{iter, sync::Arc};
 
 use arrow::{
-    array::AsArray,
+    array::{Array, AsArray},
     compute::{cast, concat, kernels::length::length},
     datatypes::{DataType, Int64Type},
 };
 use datafusion::{
+    common::ScalarValue,
     error::{DataFusionError, Result as EngineResult},
     logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature},
 };
 use lineate_types::limits;
 
 use super::few_steps::{FewSteps, LEVENSHTEIN};
-use crate::{Error, error::passed_on};
+use crate::{
+    Error,
+    error::passed_on,
+    operator_limits::{OFFSET_BYTES, value_bytes},
+};
 
 /// `generate_series` and `range` remain as tables, whose rows are made one batch after the other.
-const LEFT_OUT: [&str; 8] = [
+const LEFT_OUT: [&str; 9] = [
     "array_repeat",
     "array_replace_all",
     "array_replace_n",
     "array_resize",
+    "arrays_zip",
     "arrow_cast",
     "arrow_try_cast",
     "generate_series",
     "range",
 ];
-/// The functions that can return much longer texts than they get. Others, such as `translate` and `upper`, only exchange characters.
-const BOUNDED: [&str; 10] = [
+/// The functions that can return much longer texts than they get, or lists of them. Others, such as `translate` and `upper`, only exchange characters.
+const BOUNDED: [&str; 12] = [
     "array_to_string",
     "concat",
     "concat_ws",
     "encode",
     "lpad",
+    "regexp_match",
     "regexp_replace",
     "repeat",
     "replace",
     "rpad",
+    "string_to_array",
     "to_char",
 ];
 
@@ -70,7 +78,44 @@ pub(crate) fn bounded(functions: Vec<Arc<ScalarUDF>>) -> Vec<Arc<ScalarUDF>> {
 
 /// Whether a function can return [`limits::SQL_TEXT_BYTES`] for short arguments.
 pub(crate) fn makes_long_texts(function: &str) -> bool {
-    BOUNDED.contains(&function) && !matches!(function, "concat" | "encode")
+    BOUNDED.contains(&function)
+}
+
+/// A call of one of the [`BOUNDED`] functions, for estimates before its arguments are computed.
+#[derive(Debug, Clone)]
+pub(crate) struct LongText {
+    function: &'static str,
+    /// The sizes of the arguments after the first one, if all of them are constants.
+    constants: Option<Vec<u128>>,
+}
+
+impl LongText {
+    /// `others` has the arguments after the first one, as far as they are constants. Returns `None` for other functions.
+    pub(crate) fn of<'a>(
+        function: &str,
+        others: impl Iterator<Item = Option<&'a ScalarValue>>,
+    ) -> Option<Self> {
+        let function = BOUNDED.into_iter().find(|name| *name == function)?;
+        let size =
+            |value: &ScalarValue| Some(Column::of(&ColumnarValue::Scalar(value.clone()), 1).ok()?.size(0));
+        Some(Self { function, constants: others.map(|value| value.and_then(size)).collect() })
+    }
+
+    /// The most bytes that it returns for arguments with so many bytes.
+    pub(crate) fn most_bytes(&self, arguments: &[usize]) -> usize {
+        let sizes: Vec<u128> = arguments.iter().map(|bytes| *bytes as u128).collect();
+        let all: u128 = sizes.iter().sum();
+        let with_constants = self.constants.as_ref().map(|constants| {
+            let sizes: Vec<u128> = sizes.iter().take(1).chain(constants).copied().collect();
+            estimated(self.function, &sizes)
+        });
+        let bytes = match self.function {
+            "concat" | "concat_ws" | "encode" | "string_to_array" => estimated(self.function, &sizes),
+            "array_to_string" => with_constants.map_or(MOST_BYTES, |separators| all + separators),
+            _ => with_constants.unwrap_or(MOST_BYTES).min(GROWTH * all + limits::SQL_TEXT_BYTES as u128),
+        };
+        usize::try_from(bytes.min(MOST_BYTES)).unwrap_or(usize::MAX)
+    }
 }
 
 /// One of the [`BOUNDED`] functions. Whether it fails for a row depends on that row alone, because on-demand features use it.
@@ -115,6 +160,21 @@ impl Column {
         Ok(Self { kind, sizes: sizes.flat_map(|size| iter::repeat_n(size, copies)).collect() })
     }
 
+    /// Like [`Self::of`], but a list counts with the bytes of its texts.
+    fn of_result(values: &ColumnarValue, rows: usize) -> EngineResult<Self> {
+        let mut result = Self::of(values, rows)?;
+        if result.kind == Kind::Items {
+            let lists = values.to_array(1)?;
+            for (row, size) in result.sizes.iter_mut().enumerate() {
+                // A constant has one row.
+                let row = if row < lists.len() { row } else { 0 };
+                let bytes = value_bytes(lists.as_ref(), &(row..row + 1)) as u128;
+                *size = bytes.saturating_sub(OFFSET_BYTES as u128 * (*size + 1));
+            }
+        }
+        Ok(result)
+    }
+
     pub(super) fn size(&self, row: usize) -> u128 {
         self.sizes.get(row).copied().unwrap_or_default()
     }
@@ -129,7 +189,11 @@ fn estimated(function: &str, arguments: &[u128]) -> u128 {
         ("encode", _) => 2 * all,
         ("lpad" | "rpad", [_, characters, ..]) => characters * CHARACTER_BYTES,
         ("repeat", [text, count, ..]) => text * count,
-        ("replace", [text, replaced, by]) => text + text / replaced.max(&1) * by,
+        ("replace", [text, replaced, by]) => text + text / replaced.max(&1) * by.saturating_sub(*replaced),
+        // Each character can become an item.
+        ("string_to_array", [text, ..]) => (text + 1) * (1 + OFFSET_BYTES as u128),
+        // Each group takes two characters of the pattern, and can have the whole text.
+        ("regexp_match", [text, pattern, ..]) => (text + OFFSET_BYTES as u128) * (1 + pattern / 2),
         ("to_char", [_, format]) => format * FORMAT_BYTES,
         // Each match adds the replacement, which can name the match, or a part of it, in every second character. Without flags there is
         // one match, and otherwise up to one for each character, and one at the end.
@@ -214,9 +278,9 @@ impl ScalarUDFImpl for Bounded {
             estimated(self.function.name(), &of_row)
         });
         let made = self.compute(arguments, &estimates.collect::<Vec<u128>>())?;
-        for (row, bytes) in Column::of(&made, rows)?.sizes.into_iter().enumerate() {
-            // Some functions return a constant for each row.
-            let most = allowed(&columns, if is_constant { 0 } else { row });
+        for (row, bytes) in Column::of_result(&made, rows)?.sizes.into_iter().enumerate() {
+            // The optimizer computes constants, and makes copies of them before they are checked.
+            let most = if is_constant { limits::SQL_TEXT_BYTES as u128 } else { allowed(&columns, row) };
             if bytes > most {
                 return Err(self.too_long(bytes, most));
             }
@@ -227,7 +291,7 @@ impl ScalarUDFImpl for Bounded {
 
 #[cfg(test)]
 mod tests {
-    use arrow::array::{Array, ArrayRef, RecordBatch, StringArray};
+    use arrow::array::{ArrayRef, RecordBatch, StringArray};
 
     use super::*;
     use crate::expression::compile;

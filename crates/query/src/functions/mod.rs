@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use datafusion::{common::TableReference, execution::SessionState};
 use lineate_types::Name;
-pub(crate) use long_texts::{bounded, makes_long_texts};
+pub(crate) use long_texts::{LongText, bounded, makes_long_texts};
 pub(crate) use snapshots::Snapshots;
 
 use crate::{Error, Result, asof::AsofJoins, session::Session};

@@ -1,273 +1,332 @@
-//! Bounds the batches of texts and lists that a query computes. The memory pool does not count batches, and operators make them of
-//! [`BATCH_ROWS`] rows, however long the values are. So one value of 1 MiB becomes 8 GiB in a join.
+//! Bounds what an operator makes in one step. The memory pool does not count batches, and operators make them of [`BATCH_ROWS`] rows,
+//! however long the values are. So one value of 1 MiB would become 8 GiB in a join.
 //!
-//! Stored values that are only passed on are not checked. `docs/sql.md` lists what else is not.
+//! A guard before the operator estimates what it would make of each batch. It splits the batch if that helps, and fails otherwise. It also
+//! asks the [breaker](super::breaker), which bounds the sum of all steps. [Windows](super::windows) check the rows that they keep.
 
-use std::{fmt, iter, ops::Range, sync::Arc};
+use std::{fmt, iter, ops::Range, sync::Arc, time::Instant};
 
 use arrow::{
     array::{RecordBatch, UInt64Array},
     compute::take_record_batch,
+    datatypes::Schema,
 };
 use datafusion::{
-    common::{internal_err, tree_node::TreeNodeRecursion},
+    common::{
+        JoinSide, JoinType, internal_err,
+        tree_node::{Transformed, TreeNodeRecursion},
+    },
     error::{DataFusionError, Result as EngineResult},
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::{PhysicalExpr, expressions::Column, window::SlidingAggregateWindowExpr},
+    physical_expr::expressions::Column,
     physical_plan::{
         DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
         aggregates::{AggregateExec, AggregateMode},
         filter::FilterExec,
+        joins::{HashJoinExec, NestedLoopJoinExec, utils::JoinFilter},
         projection::ProjectionExec,
         recursive_query::RecursiveQueryExec,
         replace_children_if_necessary,
         scalar_subquery::ScalarSubqueryExec,
         stream::RecordBatchStreamAdapter,
-        unnest::UnnestExec,
-        windows::{BoundedWindowAggExec, WindowAggExec, WindowExpr},
+        unnest::{ListUnnest, UnnestExec},
+        windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_types::limits;
 
-use super::sizes::{Size, can_be_long, value_bytes};
-use crate::{Error, aggregate_limits::listed_copies, error::passed_on, settings::BATCH_ROWS};
+use super::{
+    breaker::Watch,
+    sizes::{Expression, Size, Value, item_count, width},
+};
+use crate::{Error, asof, error::passed_on, settings::BATCH_ROWS};
 
-/// Bytes of the computed values of one batch.
-const BATCH_BYTES: usize = limits::SQL_MEMORY_BYTES / 2;
-/// Bytes of the computed values of a row that can be copied to all rows of a batch.
-const COPIED_BYTES: usize = BATCH_BYTES / BATCH_ROWS;
-/// Bytes that expressions are estimated to make in one step.
+/// Bytes that an operator may make of one batch.
+pub(super) const BATCH_BYTES: usize = limits::SQL_MEMORY_BYTES / 2;
+/// Bytes of a row that can be copied to all rows of a batch.
+pub(super) const COPIED_BYTES: usize = BATCH_BYTES / BATCH_ROWS;
+/// Bytes that an operator makes in one step, if its batches can be split.
 const STEP_BYTES: usize = 64 * 1024 * 1024;
+/// A sort computes the keys of several batches at once, if they have fewer bytes (`sort_in_place_threshold_bytes`).
+const SORTED_AT_ONCE_BYTES: usize = 1024 * 1024;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// What happens to the rows of an operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Destination {
-    /// They are the result, whose batches are counted.
-    Client,
-    /// Other operators can collect them into full batches.
-    Batches,
-    /// Other operators can copy a row many times.
-    Copies,
-}
-
+/// What a guard demands of the rows for an operator.
 #[derive(Debug, Clone)]
-enum Guard {
-    /// Splits batches, so that the next operator computes few long values at a time.
+enum Rule {
+    /// It handles each batch alone. So batches are split into steps of [`STEP_BYTES`].
     Steps(Size),
-    /// Fails if a row has more than [`COPIED_BYTES`].
-    EachRow(Size),
-    /// Fails if the copies of these values have more than [`BATCH_BYTES`] for so many consecutive rows.
-    Together { values: Vec<(Arc<dyn PhysicalExpr>, usize)>, rows: usize },
+    /// The same for `unnest`, which copies this size for each item of these lists.
+    StepsOfItems(Size, Vec<ListUnnest>),
+    /// It can copy a row to a whole batch. So a row has at most [`COPIED_BYTES`].
+    Copied(Size),
+    /// It can collect consecutive rows into a full batch. So these have at most [`BATCH_BYTES`].
+    Collected(Size),
+    /// It can collect any rows. So those with more than [`COPIED_BYTES`] have at most [`BATCH_BYTES`] together.
+    Reordered(Size),
 }
 
-/// Passes rows on that satisfy a guard.
-#[derive(Debug)]
-struct LongValuesExec {
-    input: Plan,
-    guard: Guard,
-}
-
-/// The rows that are counted together.
+/// The rows that a rule counts together.
 #[derive(Default)]
 struct Seen {
     rows: usize,
+    /// Of their batches.
+    input_bytes: usize,
+    /// Of what is made of them.
     bytes: usize,
 }
 
-/// Adds guards around the operators that compute texts or lists.
+/// Passes rows on that satisfy some rules, as long as the process has enough memory.
+#[derive(Debug)]
+struct MemoryGuardExec {
+    input: Plan,
+    rules: Vec<Rule>,
+}
+
+/// Adds guards to the inputs of an operator.
 ///
 /// # Errors
-/// The query engine refuses the new inputs of an operator.
-pub(super) fn guarded(plan: Plan, destination: Destination) -> EngineResult<Plan> {
-    let mut inputs = Vec::new();
-    for (position, input) in plan.children().into_iter().enumerate() {
-        let below = guarded(input.clone(), destination_of_input(&plan, position, destination))?;
-        inputs.push(with_guard(below, guard_of_input(&plan, input)?));
+/// The query engine refuses the new inputs.
+pub(super) fn guarded(plan: Plan) -> EngineResult<Transformed<Plan>> {
+    let mut inputs: Vec<Plan> = Vec::new();
+    for (position, input) in plan.children().into_iter().cloned().enumerate() {
+        let schema = input.schema();
+        let mut rules = rules(&plan, position, &schema)?;
+        if let Some(projection) = input.downcast_ref::<ProjectionExec>() {
+            let is_computed = |position: usize| {
+                projection.expr().get(position).is_some_and(|made| !made.expr.is::<Column>())
+            };
+            rules.push(Rule::Collected(Size::of_columns(&schema, is_computed)));
+        }
+        rules.retain(|rule| !rule.size().is_zero());
+        // The breaker sees all rows where they are made: by tables, joins, `unnest` and expressions.
+        let makes_rows =
+            input.children().len() != 1 || input.is::<UnnestExec>() || input.is::<ProjectionExec>();
+        if makes_rows || !rules.is_empty() {
+            inputs.push(Arc::new(MemoryGuardExec { input, rules }));
+        } else {
+            inputs.push(input);
+        }
     }
-    let guard = guard_of_output(&plan, destination);
-    Ok(with_guard(replace_children_if_necessary(plan, inputs)?, guard))
+    // Without inputs, the operator would be replaced all the same.
+    if inputs.is_empty() {
+        return Ok(Transformed::no(plan));
+    }
+    Ok(Transformed::yes(replace_children_if_necessary(plan, inputs)?))
 }
 
-fn with_guard(input: Plan, guard: Option<Guard>) -> Plan {
-    match guard {
-        Some(guard) => Arc::new(LongValuesExec { input, guard }),
-        None => input,
+/// The rules for the input of an operator at a position.
+fn rules(plan: &Plan, position: usize, input: &Schema) -> EngineResult<Vec<Rule>> {
+    let is_first = position == 0;
+    if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
+        let keys: Vec<&Expression> =
+            join.on().iter().map(|(left, right)| if is_first { left } else { right }).collect();
+        return Ok(vec![Rule::Copied(joined(input, is_first, *join.join_type(), &keys, join.filter()))]);
     }
-}
-
-fn destination_of_input(plan: &Plan, position: usize, of_output: Destination) -> Destination {
-    let copies = plan.name().ends_with("JoinExec")
-        || plan.is::<UnnestExec>()
-        || plan.is::<RecursiveQueryExec>()
-        || windows(plan).is_some()
-        // Its first input is the main query.
-        || (plan.is::<ScalarSubqueryExec>() && position > 0);
-    let has_long_columns = plan.schema().fields().iter().any(|field| can_be_long(field.data_type()));
-    if copies || (of_output == Destination::Copies && has_long_columns) {
-        Destination::Copies
-    } else {
-        Destination::Batches
+    if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() {
+        return Ok(vec![Rule::Copied(joined(input, is_first, *join.join_type(), &[], join.filter()))]);
     }
-}
-
-fn guard_of_input(plan: &Plan, input: &Plan) -> EngineResult<Option<Guard>> {
-    if let Some(functions) = windows(plan) {
-        let values: Vec<_> = functions.iter().flat_map(listed_values).collect();
-        // This operator returns all rows in one batch.
-        let rows = if plan.is::<WindowAggExec>() { usize::MAX } else { BATCH_ROWS };
-        return Ok((!values.is_empty()).then_some(Guard::Together { values, rows }));
+    if let Some(unnest) = plan.downcast_ref::<UnnestExec>() {
+        return Ok(unnested(unnest, input));
     }
-    // The other stages of an aggregate read states, and compute no expressions.
-    let is_first_stage = plan.downcast_ref::<AggregateExec>().is_some_and(|stage| {
-        matches!(
-            stage.mode(),
-            AggregateMode::Partial | AggregateMode::Single | AggregateMode::SinglePartitioned
-        )
-    });
-    if !(is_first_stage || plan.is::<ProjectionExec>() || plan.is::<FilterExec>()) {
-        return Ok(None);
+    // The first input of these is not copied. The keys of `ASOF JOIN` have the guards of its sorts.
+    if plan.is::<ScalarSubqueryExec>() || plan.name() == asof::OPERATOR {
+        return Ok(vec![Rule::Copied(Size::of_columns(input, |_| !is_first))]);
     }
-    let (mut size, columns) = (Size::default(), input.schema());
+    if plan.name().ends_with("JoinExec") || plan.is::<RecursiveQueryExec>() {
+        return Ok(vec![Rule::Copied(Size::of_columns(input, |_| true))]);
+    }
+    let copies = match plan.downcast_ref::<AggregateExec>() {
+        Some(stage) => match stage.mode() {
+            // It can keep its keys and arguments for each grouping set. The memory pool counts them after the batch.
+            AggregateMode::Partial | AggregateMode::Single | AggregateMode::SinglePartitioned => {
+                stage.group_expr().groups().len().max(1)
+            }
+            // These read states, and compute no expressions.
+            AggregateMode::Final | AggregateMode::FinalPartitioned | AggregateMode::PartialReduce => {
+                return Ok(Vec::new());
+            }
+        },
+        // It can return a column many times, and later operators copy each.
+        None => usize::from(plan.is::<ProjectionExec>()),
+    };
+    let mut size = Size::default();
     plan.apply_expressions(&mut |expression| {
-        size.add_computed(expression, &columns);
+        size.add_expression(expression, input, copies);
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok((!size.is_zero()).then_some(Guard::Steps(size)))
-}
-
-fn guard_of_output(plan: &Plan, destination: Destination) -> Option<Guard> {
-    let schema = plan.schema();
-    let columns = schema.fields().iter().enumerate();
-    let long: Vec<_> = columns
-        .filter(|(position, field)| can_be_long(field.data_type()) && computes(plan, *position))
-        .collect();
-    match destination {
-        _ if long.is_empty() => None,
-        Destination::Copies => {
-            Some(Guard::EachRow(Size::of_columns(long.iter().map(|(position, _)| *position))))
-        }
-        // The memory pool has counted the values of aggregates, and windows have a guard before them.
-        Destination::Batches if plan.is::<ProjectionExec>() => {
-            let mut values: Vec<(Arc<dyn PhysicalExpr>, usize)> = Vec::new();
-            for (position, field) in long {
-                let column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(field.name(), position));
-                values.push((column, 1));
-            }
-            Some(Guard::Together { values, rows: BATCH_ROWS })
-        }
-        Destination::Batches | Destination::Client => None,
+    let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
+    if copies > 0 || is_window || plan.is::<FilterExec>() {
+        return Ok(vec![Rule::Steps(size)]);
     }
+    // Such as sorts and merges.
+    Ok(vec![Rule::Collected(size.clone()), Rule::Reordered(size)])
 }
 
-/// Whether an operator computes its column at a position, instead of passing it on.
-fn computes(plan: &Plan, position: usize) -> bool {
-    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
-        return projection.expr().get(position).is_some_and(|column| !column.expr.is::<Column>());
-    }
-    if let Some(stage) = plan.downcast_ref::<AggregateExec>() {
-        // These return states, which only the next stage reads.
-        return !matches!(stage.mode(), AggregateMode::Partial | AggregateMode::PartialReduce);
-    }
-    windows(plan).is_some_and(|functions| position + functions.len() >= plan.schema().fields().len())
-}
-
-/// The functions of an operator that computes windows.
-fn windows(plan: &Plan) -> Option<&[Arc<dyn WindowExpr>]> {
-    let bounded = plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
-    bounded.or_else(|| plan.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr))
-}
-
-/// The arguments of a function that lists the rows of a window, each with the number of lists that it is in.
-fn listed_values(function: &Arc<dyn WindowExpr>) -> Vec<(Arc<dyn PhysicalExpr>, usize)> {
-    let sliding = function.as_any().downcast_ref::<SlidingAggregateWindowExpr>();
-    let name = sliding.map(|sliding| sliding.get_aggregate_expr().fun().name());
-    let Some(copies) = name.and_then(|name| listed_copies(name, function.get_window_frame())) else {
-        return Vec::new();
+/// What a join makes of a row of one of its inputs, for each row that it compares with it.
+fn joined(
+    input: &Schema,
+    is_left: bool,
+    kind: JoinType,
+    keys: &[&Expression],
+    filter: Option<&JoinFilter>,
+) -> Size {
+    // Other joins return a row at most once, so they only copy what they compare.
+    let copies_all = matches!(kind, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full);
+    let side = if is_left { JoinSide::Left } else { JoinSide::Right };
+    let compared = filter.map(JoinFilter::column_indices).unwrap_or_default();
+    // Keys are columns: the planner computes them before the join.
+    let is_compared = |position: usize| {
+        let mut columns = keys.iter().filter_map(|key| key.downcast_ref::<Column>());
+        columns.any(|key| key.index() == position)
+            || compared.iter().any(|column| column.side == side && column.index == position)
     };
-    function.expressions().into_iter().map(|argument| (argument, copies)).collect()
+    let mut size = Size::of_columns(input, |position| copies_all || is_compared(position));
+    if let Some(filter) = filter {
+        let position =
+            |at: usize| compared.get(at).filter(|column| column.side == side).map(|column| column.index);
+        size.add(Value::of(filter.expression(), filter.schema(), &position), 0);
+    }
+    size
 }
 
-impl Guard {
-    /// Returns the parts in which a batch is passed on, in their order.
-    fn parts(&self, batch: &RecordBatch, seen: &mut Seen) -> EngineResult<Vec<Range<usize>>> {
+/// The rules for `unnest`. It makes a row for each item, and can do so for all items of a batch at once.
+fn unnested(unnest: &UnnestExec, input: &Schema) -> Vec<Rule> {
+    let lists = unnest.list_column_indices();
+    if lists.is_empty() {
+        return Vec::new();
+    }
+    // While the outer level of one list is unnested, the other lists are copied.
+    let copies_lists = lists.len() > 1 && lists.iter().any(|list| list.depth > 1);
+    let is_copied =
+        |position: usize| copies_lists || lists.iter().all(|list| list.index_in_input_schema != position);
+    let copied = Size::of_columns(input, is_copied);
+    let mut of_item = copied.clone();
+    let row_bytes = unnest.schema().fields().iter().map(|field| width(field.data_type())).sum();
+    of_item.add(Value::Constant(row_bytes), 1);
+    vec![Rule::Copied(copied), Rule::StepsOfItems(of_item, lists.to_vec())]
+}
+
+impl Rule {
+    fn size(&self) -> &Size {
+        let (Self::Steps(size)
+        | Self::StepsOfItems(size, _)
+        | Self::Copied(size)
+        | Self::Collected(size)
+        | Self::Reordered(size)) = self;
+        size
+    }
+
+    /// The bytes that the operator makes of some rows.
+    fn bytes(&self, batch: &RecordBatch, rows: &Range<usize>) -> usize {
+        let Self::StepsOfItems(size, lists) = self else { return self.size().bytes(batch.columns(), rows) };
+        let of_row = |row: Range<usize>| {
+            // Flat lists are put side by side, but each outer item of a nested one gets all of them.
+            let (mut flat, mut nested) = (1, 1_usize);
+            for list in lists {
+                let column = batch.columns().get(list.index_in_input_schema);
+                let items = column.map_or(0, |column| item_count(column.as_ref(), &row, list.depth)).max(1);
+                if list.depth > 1 {
+                    nested = nested.saturating_mul(items);
+                } else {
+                    flat = items.max(flat);
+                }
+            }
+            size.bytes(batch.columns(), &row).saturating_mul(flat).saturating_mul(nested)
+        };
+        rows.clone().map(|row| of_row(row..row + 1)).fold(0, usize::saturating_add)
+    }
+
+    /// Splits a batch into parts of at most so many bytes, or of one row. Returns them in their order, with their bytes.
+    fn split(&self, batch: &RecordBatch, most_bytes: usize) -> Vec<(Range<usize>, usize)> {
+        let mut parts = Vec::new();
+        let mut open: Vec<Range<usize>> = iter::once(0..batch.num_rows()).collect();
+        while let Some(rows) = open.pop() {
+            let bytes = self.bytes(batch, &rows);
+            if rows.len() <= 1 || bytes <= most_bytes {
+                parts.push((rows, bytes));
+            } else {
+                let half = rows.start + rows.len() / 2;
+                open.extend([half..rows.end, rows.start..half]);
+            }
+        }
+        parts
+    }
+
+    /// Checks a batch. If the rule splits it, it replaces `steps`. An operator has at most one such rule.
+    fn check(&self, batch: &RecordBatch, seen: &mut Seen, steps: &mut Vec<Range<usize>>) -> EngineResult<()> {
         let all = 0..batch.num_rows();
-        match self {
-            Self::Steps(size) => {
-                let parts = split(size, batch, STEP_BYTES);
-                let most = parts.iter().map(|rows| size.bytes(batch, rows)).max().unwrap_or_default();
-                within("the texts and lists that are computed for one row could have", most, BATCH_BYTES)?;
-                return Ok(parts);
+        let largest =
+            |parts: &[(Range<usize>, usize)]| parts.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+        let (what, added) = match self {
+            Self::Steps(_) | Self::StepsOfItems(..) => {
+                let parts = self.split(batch, STEP_BYTES);
+                *steps = parts.iter().map(|(rows, _)| rows.clone()).collect();
+                return within("the values that are made of one row", largest(&parts), BATCH_BYTES);
             }
-            Self::EachRow(size) => {
-                let parts = split(size, batch, COPIED_BYTES);
-                let most = parts.iter().map(|rows| size.bytes(batch, rows)).max().unwrap_or_default();
-                let what =
-                    "a join, a window, `unnest`, a subquery or a recursion would copy computed values of";
-                within(what, most, COPIED_BYTES)?;
+            Self::Copied(_) => {
+                let bytes = largest(&self.split(batch, COPIED_BYTES));
+                if bytes <= COPIED_BYTES {
+                    return Ok(());
+                }
+                return Err(passed_on(Error::Invalid(format!(
+                    "a join, `unnest`, a subquery or a recursion would copy {bytes} bytes of texts and lists for a row, but at most \
+                     {COPIED_BYTES} are allowed; shorten them first, or select long columns last, with `WHERE key IN (SELECT …)`"
+                ))));
             }
-            Self::Together { values, rows } => {
-                if seen.rows >= *rows {
+            Self::Collected(_) => {
+                if seen.rows >= BATCH_ROWS && seen.input_bytes >= SORTED_AT_ONCE_BYTES {
                     *seen = Seen::default();
                 }
                 seen.rows += all.len();
-                for (value, copies) in values {
-                    let column = value.evaluate(batch)?.into_array(all.len())?;
-                    let bytes = value_bytes(column.as_ref(), &all).saturating_mul(*copies);
-                    seen.bytes = seen.bytes.saturating_add(bytes);
-                }
-                within(
-                    "the computed texts and lists of one batch of rows would have",
-                    seen.bytes,
-                    BATCH_BYTES,
-                )?;
+                seen.input_bytes = seen.input_bytes.saturating_add(batch.get_array_memory_size());
+                ("the computed texts and lists of one batch of rows", self.bytes(batch, &all))
             }
-        }
-        Ok(iter::once(all).collect())
+            Self::Reordered(_) => {
+                let parts = self.split(batch, COPIED_BYTES).into_iter().map(|(_, bytes)| bytes);
+                let long = parts.filter(|bytes| *bytes > COPIED_BYTES).fold(0, usize::saturating_add);
+                ("the long texts and lists that are computed to order rows", long)
+            }
+        };
+        seen.bytes = seen.bytes.saturating_add(added);
+        within(what, seen.bytes, BATCH_BYTES)
     }
-}
-
-/// Splits a batch into parts that have at most so many bytes, or only one row.
-fn split(size: &Size, batch: &RecordBatch, most_bytes: usize) -> Vec<Range<usize>> {
-    let mut parts = Vec::new();
-    let mut open: Vec<Range<usize>> = iter::once(0..batch.num_rows()).collect();
-    while let Some(rows) = open.pop() {
-        if rows.len() <= 1 || size.bytes(batch, &rows) <= most_bytes {
-            parts.push(rows);
-        } else {
-            let half = rows.start + rows.len() / 2;
-            open.extend([half..rows.end, rows.start..half]);
-        }
-    }
-    parts
 }
 
 /// Copies some rows. Operators would count all buffers of the batch for each slice.
 fn copied(batch: &RecordBatch, rows: Range<usize>) -> EngineResult<RecordBatch> {
-    if rows.len() == batch.num_rows() || batch.num_columns() == 0 {
+    if rows.len() == batch.num_rows() {
+        return Ok(batch.clone());
+    }
+    if batch.num_columns() == 0 {
         return Ok(batch.slice(rows.start, rows.len()));
     }
     Ok(take_record_batch(batch, &UInt64Array::from_iter_values(rows.start as u64..rows.end as u64))?)
 }
 
-fn within(what: &str, bytes: usize, most: usize) -> EngineResult<()> {
+/// # Errors
+/// Some values could have more bytes than are allowed.
+pub(super) fn within(what: &str, bytes: usize, most: usize) -> EngineResult<()> {
     if bytes <= most {
         return Ok(());
     }
-    Err(passed_on(Error::Invalid(format!("{what} {bytes} bytes, but at most {most} are allowed"))))
+    let why = format!(
+        "{what} could have {bytes} bytes, but at most {most} are allowed; use fewer or shorter values"
+    );
+    Err(passed_on(Error::Invalid(why)))
 }
 
-impl DisplayAs for LongValuesExec {
+impl DisplayAs for MemoryGuardExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for LongValuesExec {
+impl ExecutionPlan for MemoryGuardExec {
     fn name(&self) -> &'static str {
-        "LongValuesExec"
+        "MemoryGuardExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
@@ -280,23 +339,35 @@ impl ExecutionPlan for LongValuesExec {
 
     fn apply_expressions(
         &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> EngineResult<TreeNodeRecursion>,
+        _: &mut dyn FnMut(&Expression) -> EngineResult<TreeNodeRecursion>,
     ) -> EngineResult<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> EngineResult<Plan> {
         let [input] = children.as_slice() else { return internal_err!("this operator has one input") };
-        Ok(Arc::new(Self { input: input.clone(), guard: self.guard.clone() }))
+        Ok(Arc::new(Self { input: input.clone(), rules: self.rules.clone() }))
     }
 
     fn execute(&self, part: usize, context: Arc<TaskContext>) -> EngineResult<SendableRecordBatchStream> {
-        let (guard, mut seen) = (self.guard.clone(), Seen::default());
+        let watch = context.session_config().get_extension::<Watch>();
+        let mut rules: Vec<(Rule, Seen)> =
+            self.rules.iter().map(|rule| (rule.clone(), Seen::default())).collect();
         let rows = self.input.execute(part, context)?.map(move |batch| {
             let batch = batch?;
-            let parts = guard.parts(&batch, &mut seen)?;
-            Ok::<_, DataFusionError>(stream::iter(parts.into_iter().map(move |rows| copied(&batch, rows))))
+            let mut steps: Vec<Range<usize>> = iter::once(0..batch.num_rows()).collect();
+            for (rule, seen) in &mut rules {
+                rule.check(&batch, seen, &mut steps)?;
+            }
+            Ok::<_, DataFusionError>(stream::iter(steps.into_iter().map(move |rows| copied(&batch, rows))))
         });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten())))
+        let rows = rows.try_flatten().map(move |batch: EngineResult<RecordBatch>| {
+            let batch = batch?;
+            if let Some(watch) = &watch {
+                watch.check(batch.get_array_memory_size(), Instant::now())?;
+            }
+            Ok::<_, DataFusionError>(batch)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 }

@@ -2,6 +2,7 @@
 //! compute for hours between two batches that they read, and a query only ends when it waits for something. Sorts reserve too
 //! little memory for their keys. Batches have a number of rows, however long their values are.
 
+mod breaker;
 mod long_values;
 mod pausing;
 mod sizes;
@@ -10,6 +11,7 @@ mod windows;
 
 use std::sync::Arc;
 
+pub(crate) use breaker::Breaker;
 use datafusion::{
     common::{
         config::ConfigOptions,
@@ -26,8 +28,8 @@ use datafusion::{
         windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
-use long_values::Destination;
 use pausing::{PausingExec, Reader};
+pub(crate) use sizes::{OFFSET_BYTES, constant_bytes, value_bytes};
 pub(crate) use sorts::SortHeadroomPool;
 use windows::CountedWindows;
 
@@ -41,7 +43,7 @@ impl PhysicalOptimizerRule for OperatorLimits {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> EngineResult<Arc<dyn ExecutionPlan>> {
-        long_values::guarded(plan, Destination::Client)?.transform_up(limited).data()
+        plan.transform_up(long_values::guarded).data()?.transform_up(limited).data()
     }
 
     fn name(&self) -> &'static str {

@@ -6,16 +6,16 @@ use arrow::array::RecordBatch;
 use datafusion::{
     common::{internal_err, tree_node::TreeNodeRecursion},
     error::Result as EngineResult,
-    execution::{SendableRecordBatchStream, TaskContext, memory_pool::MemoryReservation},
+    execution::{SendableRecordBatchStream, TaskContext},
     physical_expr::PhysicalExpr,
     physical_plan::{
         DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, stream::RecordBatchStreamAdapter,
     },
 };
 use futures::{TryStreamExt, stream};
-use lineate_segment::run::batch_bytes;
 use tokio::{task::yield_now, time::Instant};
 
+use super::windows::Kept;
 use crate::settings::BATCH_ROWS;
 
 /// How many rows a join gets at first.
@@ -31,7 +31,7 @@ pub(super) enum Reader {
     /// Windows that count the rows that they keep.
     Windows,
     /// Windows that keep all rows. They are counted here.
-    WindowsOverAll(Arc<MemoryReservation>),
+    WindowsOverAll(Arc<Kept>),
 }
 
 /// Passes rows on. Before each batch, the query can end.
@@ -117,8 +117,7 @@ impl Passing {
                 self.rest = Some(batch.slice(self.join_rows, batch.num_rows() - self.join_rows));
                 batch = batch.slice(0, self.join_rows);
             }
-            // In the end, they are copied into one batch.
-            Reader::WindowsOverAll(memory) => memory.try_grow(2 * batch_bytes(&batch))?,
+            Reader::WindowsOverAll(kept) => kept.add(&batch)?,
             Reader::Join | Reader::Windows => {}
         }
         yield_now().await;

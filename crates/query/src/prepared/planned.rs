@@ -17,6 +17,7 @@ use crate::{
     Error, Result,
     catalog::Schemas,
     functions::{self, Snapshots},
+    operator_limits::Breaker,
     plan_checks,
     session::Session,
     statement::Parsed,
@@ -72,6 +73,7 @@ impl Planned {
     pub(super) async fn start(self) -> Result<SendableRecordBatchStream> {
         let served = self.session.served.clone();
         let (mut state, plan) = self.with_values()?;
+        Breaker::watch(state.config_mut());
         if only_selects(&plan)? {
             // A large view is read in parts anyway. For few rows, more tasks cost more than the condition. Without them, nothing can spill.
             state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;

@@ -1,9 +1,13 @@
-//! A query ends when its result is dropped, its time is over, or its client takes no rows.
+//! A query ends when its result is dropped, its time is over, its client takes no rows, or it needs too much memory.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt, TryStreamExt};
 use lineate_node::sql::{Query, SqlTimeouts};
+use lineate_query::{Memory, Resources};
 use lineate_types::{ErrorKind, HasKind, limits};
 use tokio_util::sync::CancellationToken;
 
@@ -88,7 +92,12 @@ async fn small_statements_cannot_become_huge_plans() {
         nested = format!("SELECT {}x{} AS x FROM ({nested})", "make_array(".repeat(10), ")".repeat(10));
         wide = format!("SELECT array_agg(named_struct('a', x, 'b', x, 'c', x, 'd', x)) AS x FROM ({wide})");
     }
+    let mut constant = "SELECT repeat('x', 30000) AS x".to_owned();
+    for _ in 0..14 {
+        constant = format!("SELECT x || x AS x FROM ({constant})");
+    }
     for (statement, why) in [
+        (format!("SELECT 1 FROM ({constant}) WHERE x > 'a'"), "becomes too large"),
         (nested, "a type has more than"),
         (wide, "consist of more than"),
         (format!("SELECT * FROM ({doubled}) WHERE x > 1"), "becomes too large"),
@@ -118,4 +127,24 @@ async fn long_values_are_not_collected_into_a_huge_batch() {
     let long = "SELECT repeat(repeat('x', 30000 + value % 2), 4) AS x FROM generate_series(1, 8192)";
     let refusal = store.refusal(&format!("SELECT min(x), max(x) FROM ({long})")).await;
     assert!(refusal.contains("of one batch of rows"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_ends_before_the_process_runs_out_of_memory() {
+    /// The process grows with each reading, until the machine is full.
+    fn read_memory() -> Option<Memory> {
+        const GIB: u64 = 1024 * 1024 * 1024;
+        static READINGS: AtomicU64 = AtomicU64::new(0);
+        let (resident_bytes, limit_bytes) = (READINGS.fetch_add(1, Ordering::Relaxed).min(8) * GIB, 8 * GIB);
+        Some(Memory { resident_bytes, available_bytes: limit_bytes - resident_bytes, limit_bytes })
+    }
+    let (mut store, timeouts) = (Store::open().await, SqlTimeouts { query: MINUTE, idle: MINUTE });
+    let resources = Resources { read_memory, ..Resources::default() };
+    store.engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    let counting = store.ask(query(&format!("SELECT sum(value % 7) FROM ({ENDLESS})"))).await;
+    let refusal = counting.expect_err("it is endless");
+    // Clients do not repeat a request after this kind of error.
+    assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
+    assert!(refusal.to_string().contains("running out of memory"), "{refusal}");
+    assert_eq!(store.sql("SELECT sum(value) AS x FROM generate_series(1, 3)").await, "x\n6\n");
 }

@@ -29,7 +29,8 @@ fn table() -> String {
 async fn spilled(statement: &str) -> Vec<RecordBatch> {
     let (store, long) = (Store::open().await, Duration::from_secs(600));
     // With one thread, the memory is divided in the same way on every machine.
-    let resources = Resources { memory_bytes: MEMORY_BYTES, threads: NonZeroUsize::MIN };
+    let resources =
+        Resources { memory_bytes: MEMORY_BYTES, threads: NonZeroUsize::MIN, ..Resources::default() };
     let timeouts = SqlTimeouts { query: long, idle: long };
     let engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
     let mut rows = engine.run(query(statement)).await.expect("begins");
