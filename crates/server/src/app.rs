@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Bounds, Error, Result,
-    access::{Admission, Caller, KnownCallers},
+    access::{Admission, Caller, CatchUp, KnownCallers},
     commit_times::CommitTimes,
     flight,
     gate::Gate,
@@ -64,6 +64,7 @@ struct Shared {
     node: Node,
     admission: Admission,
     known_callers: KnownCallers,
+    catch_up: CatchUp,
     anyone: Arc<Caller>,
     metrics: Arc<Metrics>,
     heavy: Arc<Semaphore>,
@@ -125,7 +126,8 @@ impl App {
             node,
             admission,
             known_callers,
-            anyone: Arc::new(Caller::with_all_roles(anonymous.clone())),
+            catch_up: CatchUp::default(),
+            anyone: Arc::new(Caller::before_grants(anonymous.clone())),
             metrics,
             heavy,
             reading,
@@ -181,6 +183,11 @@ impl App {
     /// The callers that the store knows.
     pub(crate) fn known_callers(&self) -> &KnownCallers {
         &self.shared.known_callers
+    }
+
+    /// The read barriers of refused requests.
+    pub(crate) fn catch_up(&self) -> &CatchUp {
+        &self.shared.catch_up
     }
 
     /// The anonymous caller, before the first grant.

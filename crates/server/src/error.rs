@@ -67,6 +67,9 @@ pub enum Error {
     /// The caller lacks a role.
     #[error("{0}")]
     Forbidden(String),
+    /// The request was checked against callers that are outdated, or may be. A retry is checked anew.
+    #[error("{0}")]
+    OutdatedCallers(String),
     /// A limit was reached.
     #[error("{0}")]
     Busy(String),
@@ -117,9 +120,11 @@ impl HasKind for Error {
             Self::Unauthenticated(_) => ErrorKind::Unauthenticated,
             Self::Forbidden(_) => ErrorKind::PermissionDenied,
             Self::Busy(_) => ErrorKind::ResourceExhausted,
-            Self::Overloaded | Self::Stopping | Self::Silent | Self::TimedOut { .. } => {
-                ErrorKind::Unavailable
-            }
+            Self::Overloaded
+            | Self::Stopping
+            | Self::Silent
+            | Self::TimedOut { .. }
+            | Self::OutdatedCallers(_) => ErrorKind::Unavailable,
             Self::Message(error) => error.kind(),
             Self::Node(error) => error.kind(),
             Self::Training(error) => error.kind(),

@@ -483,20 +483,37 @@ fn nodes_trust_only_each_other_and_all_know_the_same_callers() {
     cluster.start(3).expect("starts");
     run(&cluster.addresses(), "cluster found").json();
     run(&cluster.addresses(), "apply weather.yaml").json();
+    let get = |address: &str, options: &str| {
+        run(address, &format!("get delay_model --entity origin=JFK,dest=LGA{options}"))
+    };
+    let certificate = " --tls-cert certs/client.pem --tls-key certs/client.key";
+
+    // Node 3 misses the first grant, and is asked as soon as it is back.
+    cluster.stop(3).expect("stops");
     let operator = token(&run(cluster.address(1), "access grant operator --role operate").json());
+    cluster.start(3).expect("starts");
+    refused(&get(cluster.address(3), certificate), "permission_denied");
+    refused(&get(cluster.address(3), ""), "unauthenticated");
+    get(cluster.address(3), &format!(" --token {operator}")).json();
+
     let grant =
         |what: &str| run(cluster.address(2), &format!("access grant {what} --token {operator}")).json();
     let reader = token(&grant("reader"));
+    for number in cluster.numbers() {
+        get(cluster.address(number), &format!(" --token {reader}")).json();
+    }
     grant("client --certificate");
     let show =
         |number: usize, options: &str| run(cluster.address(number), &format!("show view:weather{options}"));
     for number in cluster.numbers() {
+        get(cluster.address(number), certificate).json();
         show(number, &format!(" --token {reader}")).json();
-        show(number, " --tls-cert certs/client.pem --tls-key certs/client.key").json();
+        show(number, certificate).json();
         refused(&show(number, ""), "unauthenticated");
     }
     run(cluster.address(3), &format!("access revoke reader --token {operator}")).json();
     for number in cluster.numbers() {
+        refused(&get(cluster.address(number), &format!(" --token {reader}")), "unauthenticated");
         refused(&show(number, &format!(" --token {reader}")), "unauthenticated");
     }
 }

@@ -1,6 +1,6 @@
 //! Authenticates the sender of a request.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use axum::{
     extract::Request,
@@ -44,26 +44,26 @@ impl App {
     /// The caller is unknown, or lacks the role.
     pub(crate) async fn admit(&self, request: &mut Request, is_grpc: bool) -> Result<()> {
         let path = methods::known(request.uri().path(), is_grpc);
-        let rule = rules::of(path);
-        if rule == Rule::Open {
+        if rules::of(path) == Rule::Open {
             return Ok(());
         }
         let ((token, callers), sender) = (self.credentials(request.headers())?, Sender::of(request));
-        let caller = self.identify(path, token, sender, callers).await?;
-        let app = self.called_by(caller).asking(rule)?;
+        let app = self.admit_to(path, token, sender, callers).await?;
         request.extensions_mut().insert(app);
         Ok(())
     }
 
-    /// The hash of the token of a request, and the callers that were granted access. None if no token is needed.
+    /// The hash of the token of a request, and the callers that were granted access.
     ///
     /// # Errors
-    /// The header with the token has another form.
+    /// The header with the token has another form, and access was granted.
     pub(crate) fn credentials(&self, headers: &HeaderMap) -> Result<(Option<Hash>, Arc<Callers>)> {
         let callers = self.node().callers();
         let token = match self.admission() {
-            Admission::Network { .. } if !callers.is_empty() => token(headers)?,
-            _ => None,
+            Admission::Embedded(_) => None,
+            // The token counts if this node learns of a grant before it refuses the request.
+            Admission::Network { .. } if callers.is_empty() => token(headers).ok().flatten(),
+            Admission::Network { .. } => token(headers)?,
         };
         Ok((token, callers))
     }
@@ -78,8 +78,42 @@ impl App {
         sender: Sender,
         callers: Arc<Callers>,
     ) -> Result<Self> {
-        let caller = self.identify(methods::LOOKUP, token, sender, callers).await?;
-        self.called_by(caller).asking(rules::of(methods::LOOKUP))
+        self.admit_to(methods::LOOKUP, token, sender, callers).await
+    }
+
+    /// The callers with every grant that was acknowledged before this call. `refusal` is the answer by the callers known so far.
+    ///
+    /// # Errors
+    /// This node cannot catch up with its cluster soon.
+    pub(super) async fn newest_callers(&self, refusal: &str) -> Result<Arc<Callers>> {
+        let barrier = async { self.node().include_acknowledged().await.is_ok() };
+        if self.network().is_some() && !self.catch_up().since(Instant::now(), barrier).await {
+            return Err(Error::OutdatedCallers(format!(
+                "this node has not caught up with its cluster; retry, or ask another node; as far as it knows, {refusal}"
+            )));
+        }
+        Ok(self.node().callers())
+    }
+
+    /// Returns an app with the caller of a method. A node of a cluster catches up before it refuses a token or a certificate.
+    async fn admit_to(
+        &self,
+        path: &str,
+        token: Option<Hash>,
+        sender: Sender,
+        callers: Arc<Callers>,
+    ) -> Result<Self> {
+        let may_be_new = self.network().is_some() && (token.is_some() || sender.name.is_some());
+        let ask = |caller: Arc<Caller>| self.called_by(caller).asking(rules::of(path));
+        let refusal = match self.identify(path, token, &sender, callers).await.and_then(ask) {
+            Err(refusal @ (Error::Unauthenticated(_) | Error::Forbidden(_))) if may_be_new => {
+                refusal.to_string()
+            }
+            decided => return decided,
+        };
+        // Boxed, so that the future of each lookup stays small.
+        let newest = Box::pin(self.newest_callers(&refusal)).await?;
+        self.identify(path, token, &sender, newest).await.and_then(ask)
     }
 
     /// Finds the caller of a method. `callers` are those that were granted access.
@@ -87,13 +121,19 @@ impl App {
         &self,
         path: &str,
         token: Option<Hash>,
-        sender: Sender,
+        sender: &Sender,
         callers: Arc<Callers>,
     ) -> Result<Arc<Caller>> {
         match self.admission() {
             Admission::Embedded(caller) => Ok(caller.clone()),
             Admission::Network { insecure } if callers.is_empty() => {
-                identify_before_grants(path, sender, *insecure, self.anyone())
+                match &sender.name {
+                    // The first grant takes nothing from a node.
+                    Some(name) if self.network().is_some() && is_node_name(name) => {
+                        Ok(Arc::new(Caller::with_all_roles(Principal(name.clone()))))
+                    }
+                    _ => identify_before_grants(path, sender.clone(), *insecure, self.anyone()),
+                }
             }
             Admission::Network { .. } => self.identify_granted(token, sender, callers).await,
         }
@@ -103,19 +143,19 @@ impl App {
     async fn identify_granted(
         &self,
         token: Option<Hash>,
-        sender: Sender,
+        sender: &Sender,
         callers: Arc<Callers>,
     ) -> Result<Arc<Caller>> {
         let known = self.known_callers().newest(self.node(), callers).await?;
-        let caller = match (token, sender.name) {
+        let caller = match (token, sender.name.as_deref()) {
             (Some(token), _) => known.with_token(token).cloned().ok_or_else(|| {
                 Error::Unauthenticated("this store does not know the token, or it was revoked".to_owned())
             })?,
             // Nodes are trusted with everything: they pass on the requests of others.
-            (None, Some(name)) if self.network().is_some() && is_node_name(&name) => {
-                Arc::new(Caller::with_all_roles(Principal(name)))
+            (None, Some(name)) if self.network().is_some() && is_node_name(name) => {
+                Arc::new(Caller::with_all_roles(Principal(name.to_owned())))
             }
-            (None, Some(name)) => known.with_name(&name).cloned().ok_or_else(|| {
+            (None, Some(name)) => known.with_name(name).cloned().ok_or_else(|| {
                 Error::Forbidden(format!(
                     "`{name}` has a certificate and no role; an operator can grant one: `lineate access grant {name} --certificate --project PROJECT`"
                 ))
@@ -142,7 +182,7 @@ fn identify_before_grants(
     anyone: &Arc<Caller>,
 ) -> Result<Arc<Caller>> {
     match sender {
-        Sender { name: Some(name), .. } => Ok(Arc::new(Caller::with_all_roles(Principal(name)))),
+        Sender { name: Some(name), .. } => Ok(Arc::new(Caller::before_grants(Principal(name)))),
         Sender { is_local: true, .. } => Ok(anyone.clone()),
         // The first caller that grants access owns the store.
         _ if insecure && path == GRANT => Err(Error::Forbidden(
@@ -182,7 +222,7 @@ mod tests {
     #[test]
     fn other_machines_need_a_certificate_unless_the_server_is_insecure() {
         const PUSH: &str = "/lineate.v1.Store/Push";
-        let anyone = Arc::new(Caller::with_all_roles(Principal("anyone".into())));
+        let anyone = Arc::new(Caller::before_grants(Principal("anyone".into())));
         let identify = |path: &str, sender: &Sender, insecure: bool| {
             identify_before_grants(path, sender.clone(), insecure, &anyone)
         };
@@ -191,7 +231,8 @@ mod tests {
         let stranger = Sender { is_local: false, name: None };
         for path in [PUSH, GRANT] {
             assert_eq!(identify(path, &local, false).expect("is admitted"), anyone);
-            assert_eq!(identify(path, &ann, false).expect("is admitted").principal.0, "ann");
+            let early = Caller::before_grants(Principal("ann".into()));
+            assert_eq!(*identify(path, &ann, false).expect("is admitted"), early);
             assert!(matches!(identify(path, &stranger, false), Err(Error::Unauthenticated(_))), "{path}");
         }
         assert_eq!(identify(PUSH, &stranger, true).expect("is admitted"), anyone);

@@ -16,6 +16,8 @@ enum Roles {
     None,
     /// All roles in all projects.
     All,
+    /// All roles in all projects, until the first grant.
+    BeforeGrants,
     /// What was granted to this agent. Without a token if the caller sent none.
     Granted(Hash, CallerAccess),
 }
@@ -31,13 +33,23 @@ impl Caller {
         Self { principal, roles: Roles::All }
     }
 
+    /// A caller that may do everything because this node knows of no grant.
+    pub(crate) fn before_grants(principal: Principal) -> Self {
+        Self { principal, roles: Roles::BeforeGrants }
+    }
+
     /// A caller to which access was granted.
     pub(super) fn granted(principal: Principal, agent: Hash, access: CallerAccess) -> Self {
         Self { principal, roles: Roles::Granted(agent, access) }
     }
 
-    /// Whether its access was granted, so that it can end.
+    /// Whether its access can end.
     pub(crate) fn can_lose_access(&self) -> bool {
+        matches!(self.roles, Roles::BeforeGrants | Roles::Granted(..))
+    }
+
+    /// Whether its access was granted, so that it can be revoked or expire.
+    pub(super) fn is_granted(&self) -> bool {
         matches!(self.roles, Roles::Granted(..))
     }
 
@@ -45,7 +57,7 @@ impl Caller {
     pub(super) fn has_in(&self, role: AccessRole, project: &Name) -> bool {
         match &self.roles {
             Roles::None => false,
-            Roles::All => true,
+            Roles::All | Roles::BeforeGrants => true,
             Roles::Granted(_, access) => access.role_in(project) >= Some(role),
         }
     }
@@ -54,7 +66,7 @@ impl Caller {
     pub(super) fn has_anywhere(&self, role: AccessRole) -> bool {
         match &self.roles {
             Roles::None => false,
-            Roles::All => true,
+            Roles::All | Roles::BeforeGrants => true,
             Roles::Granted(_, access) => access.greatest_role() >= Some(role),
         }
     }
@@ -63,7 +75,7 @@ impl Caller {
     pub(super) fn has_everywhere(&self, role: AccessRole) -> bool {
         match &self.roles {
             Roles::None => false,
-            Roles::All => true,
+            Roles::All | Roles::BeforeGrants => true,
             Roles::Granted(_, access) => access.everywhere >= Some(role),
         }
     }
@@ -81,7 +93,11 @@ impl Caller {
 
     /// Whether it still has the roles and the token with which its request began.
     pub(super) fn is_among(&self, callers: &Callers) -> bool {
-        let Roles::Granted(agent, before) = &self.roles else { return true };
+        let (agent, before) = match &self.roles {
+            Roles::None | Roles::All => return true,
+            Roles::BeforeGrants => return callers.is_empty(),
+            Roles::Granted(agent, before) => (agent, before),
+        };
         callers.get(agent).is_some_and(|access| {
             let mut projects = before.projects.iter();
             (before.token.is_none() || access.token == before.token)
@@ -104,6 +120,15 @@ mod tests {
             granted_by: Hash::of(b"ann"),
             granted_at: TimestampUs(1),
         }
+    }
+
+    #[test]
+    fn the_first_grant_ends_the_access_of_those_admitted_before() {
+        let callers: Callers = [(Hash::of(b"ann"), access(AccessRole::Operate, "p"))].into();
+        let early = Caller::before_grants(Principal("ann".into()));
+        assert!(early.can_lose_access() && early.has_everywhere(AccessRole::Operate));
+        assert!(early.is_among(&Callers::new()) && !early.is_among(&callers));
+        assert!(Caller::with_all_roles(Principal("node-1".into())).is_among(&callers));
     }
 
     #[test]

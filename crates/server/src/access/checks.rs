@@ -6,6 +6,10 @@ use lineate_types::{AccessRole, Name, NodeRef, RunRef};
 use super::rules::{self, Rule};
 use crate::{Error, Result, app::App, reader};
 
+/// The refusal of a caller that was admitted before the first grant.
+pub(crate) const CLOSED_MEANWHILE: &str =
+    "the first access was granted after this request was admitted; retry with a token or a certificate";
+
 /// Where a caller lacks a role.
 enum Place<'a> {
     /// In this project.
@@ -115,6 +119,14 @@ impl App {
             return Ok(());
         }
         let callers = self.node().callers();
+        if !caller.is_granted() {
+            // Its credentials were never checked, and may be valid.
+            return if caller.is_among(&callers) {
+                Ok(())
+            } else {
+                Err(Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned()))
+            };
+        }
         if !caller.is_among(&callers) {
             return Err(Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal)));
         }

@@ -36,9 +36,10 @@ impl Login {
     /// No caller has this token.
     pub(crate) async fn show(&mut self, token: &[u8]) -> Result<()> {
         if self.server.node().callers().is_empty() {
-            return Err(Error::Unauthenticated(
-                "no access was granted yet, so there are no tokens; connect without a password".to_owned(),
-            ));
+            let refusal = "no access was granted yet, so there are no tokens; connect without a password";
+            if Box::pin(self.server.newest_callers(refusal)).await?.is_empty() {
+                return Err(Error::Unauthenticated(refusal.to_owned()));
+            }
         }
         let mut next = Self::new(self.server.clone(), self.sender.clone());
         next.token = Some(Hash::of(token));
@@ -56,7 +57,7 @@ impl Login {
     pub(crate) fn current(&self) -> Option<&App> {
         let Admitted { app, checked } = self.admitted.as_ref()?;
         let (node, caller) = (self.server.node(), app.caller());
-        let has_expired = caller.can_lose_access() && caller.has_expired(node.now());
+        let has_expired = caller.is_granted() && caller.has_expired(node.now());
         (Arc::ptr_eq(checked, &node.callers()) && !has_expired).then_some(app)
     }
 

@@ -11,10 +11,12 @@
 //! - a change of access applies to the next request, and to the next message of a stream.
 //!
 //! Before anything was granted, everyone who can connect may do everything. Other machines can only connect then if they present a
-//! certificate, or if the server runs with `--insecure`.
+//! certificate, or if the server runs with `--insecure`. That access ends with the first grant, which a follower may only learn of at the
+//! read barrier of a request.
 
 mod admission;
 mod caller;
+mod catch_up;
 mod checks;
 mod known;
 mod login;
@@ -24,6 +26,8 @@ mod watched;
 
 pub(crate) use admission::Admission;
 pub(crate) use caller::Caller;
+pub(crate) use catch_up::CatchUp;
+pub(crate) use checks::CLOSED_MEANWHILE;
 pub(crate) use known::KnownCallers;
 pub(crate) use login::Login;
 pub(crate) use per_caller::PerCaller;

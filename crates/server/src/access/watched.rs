@@ -20,8 +20,9 @@ use crate::{Error, app::App};
 pub(crate) struct Watched {
     body: Body,
     app: App,
-    /// The version of the access list that the caller was last checked against.
-    checked: Arc<Callers>,
+    /// The version of the access list that the caller was last checked against. None at first: it may have changed since the
+    /// request was admitted.
+    checked: Option<Arc<Callers>>,
     stage: Stage,
 }
 
@@ -39,7 +40,7 @@ enum Stage {
 impl Watched {
     /// Watches the body of a request that was admitted.
     pub(crate) fn request(body: Body, app: &App) -> Self {
-        Self { body, app: app.clone(), checked: app.node().callers(), stage: Stage::Request }
+        Self { body, app: app.clone(), checked: None, stage: Stage::Request }
     }
 
     /// Watches the answer to a request that was admitted.
@@ -49,11 +50,11 @@ impl Watched {
 
     fn check(&mut self) -> Result<(), Error> {
         let (callers, caller) = (self.app.node().callers(), self.app.caller());
-        if !Arc::ptr_eq(&callers, &self.checked) {
+        if !self.checked.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, &callers)) {
             self.app.check_access()?;
-            self.checked = callers;
+            self.checked = Some(callers.clone());
         }
-        match caller.has_expired_among(&self.checked, self.app.node().now()) {
+        match caller.has_expired_among(&callers, self.app.node().now()) {
             true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),
             false => Ok(()),
         }

@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt, stream};
 use lineate_segment::ipc::{IpcDecoder, IpcLimits};
 use tonic::Streaming;
 
-use crate::{Error, Result};
+use crate::{Error, Result, access::CLOSED_MEANWHILE};
 
 /// A stream of batches. Its first message must have a descriptor.
 pub(super) struct Incoming {
@@ -153,6 +153,9 @@ impl Incoming {
 
 fn cut_short(status: &tonic::Status) -> Error {
     match status.code() {
+        tonic::Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
+            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
+        }
         tonic::Code::Unavailable => Error::Stopping,
         // The caller lost its access.
         tonic::Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),

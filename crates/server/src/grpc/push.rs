@@ -19,7 +19,7 @@ use lineate_types::limits;
 use tonic::{Code, Status, Streaming};
 
 use super::{store, work::Events};
-use crate::{Error, Result, app::App, reader, trace};
+use crate::{Error, Result, access::CLOSED_MEANWHILE, app::App, reader, trace};
 
 /// How many batches are prepared ahead of the one that is being written.
 pub(crate) const READY_AHEAD: usize = 2;
@@ -162,6 +162,9 @@ pub(crate) fn acknowledge(app: &App, sequence: u64, written: Written, told: &mut
 
 fn cut_short(status: &Status) -> Error {
     match status.code() {
+        Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
+            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
+        }
         Code::Unavailable => Error::Stopping,
         // The caller lost its access.
         Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),

@@ -14,6 +14,7 @@ use crate::{Error, Result, app::App, gate::Refused, grpc::blocking};
 pub(super) async fn checkpoint(Extension(app): Extension<App>) -> Result<Response, Refused> {
     if app.network().is_some() {
         app.node().include_acknowledged().await.map_err(Error::from)?;
+        app.check_access()?;
     }
     let signed = app.signed_checkpoint().await?;
     if signed.verifier.is_none() {
@@ -36,6 +37,7 @@ pub(super) async fn tile(
     if found.is_none() && app.network().is_some() {
         // Perhaps this node has not applied all that the checkpoint of another one covers.
         app.node().include_acknowledged().await.map_err(Error::from)?;
+        app.check_access()?;
         found = read(&app, tile).await?;
     }
     let bytes = found.ok_or_else(missing)?;

@@ -56,7 +56,7 @@ impl Session {
             Ok(None) if input.len() <= limits::RESP_STRANGER_BYTES => return Progress::Incomplete,
             // Clients without access must not fill the memory.
             Ok(None) => {
-                return match self.login.app().await {
+                return match self.admitted().await {
                     Ok(_) => Progress::Incomplete,
                     Err(error) => {
                         Refusal::from(error).write(out);
@@ -129,6 +129,15 @@ impl Session {
         Ok(answered)
     }
 
+    /// The app for a lookup. If access has changed, the last lookup is forgotten, because the client may have lost its role for it.
+    async fn admitted(&mut self) -> Result<App> {
+        if let Some(app) = self.login.current() {
+            return Ok(app.clone());
+        }
+        self.repeated = None;
+        self.login.app().await
+    }
+
     /// Answers a lookup, and counts it in the metrics.
     async fn ask(&mut self, verb: Verb, command: &Command<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         let metrics = self.app.metrics().clone();
@@ -145,7 +154,7 @@ impl Session {
     /// Answers a command about one entity, whose key is the second word.
     async fn answer_one(&mut self, verb: Verb, command: &Command<'_>, out: &mut Vec<u8>) -> Result<()> {
         let (service, key) = keys::split(command.word(1))?;
-        let app = self.login.app().await?;
+        let app = self.admitted().await?;
         // Before the service is resolved, because only then is this node sure to know its newest version.
         let time = app.node().lookup_time(None, Freshness::default()).await?;
         app.check_access()?;
@@ -229,7 +238,7 @@ impl Session {
 
     /// Counts the keys of a command that have any feature.
     async fn count_existing(&mut self, command: &Command<'_>, out: &mut Vec<u8>) -> Result<()> {
-        let app = self.login.app().await?;
+        let app = self.admitted().await?;
         let time = app.node().lookup_time(None, Freshness::default()).await?;
         app.check_access()?;
         let mut existing = 0;

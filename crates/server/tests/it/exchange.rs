@@ -12,10 +12,11 @@ use lineate_proto::v1::{
 };
 use lineate_server::Bounds;
 use prost::Message;
+use tokio::time::timeout;
 
 use crate::{
-    resp::served,
-    served::{Served, batch, ipc, lines, push},
+    resp::{grant, served},
+    served::{DEADLINE, Served, batch, ipc, lines, push},
 };
 
 /// Lookups of some batches of entities.
@@ -49,6 +50,26 @@ async fn an_exchange_returns_what_a_lookup_returns() {
     let looked_up: Vec<RecordBatch> = looked_up.collect::<Result<_, _>>().expect("reads");
     assert_eq!(exchanged, looked_up);
     assert_eq!((beside.statuses, beside.views), (reply.statuses, reply.views));
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_grant_ends_an_exchange_that_began_before() {
+    let served = served(3, Bounds::default()).await;
+    let entities = batch(3).project(&[0]).expect("a column");
+    let mut early = messages(vec![entities.clone(), entities]);
+    let late = early.pop().expect("a lookup");
+    let (sender, later) = futures::channel::mpsc::unbounded();
+    let mut flight = FlightServiceClient::new(served.channel.clone());
+    let answers = flight.do_exchange(stream::iter(early).chain(later)).await.expect("answers").into_inner();
+    let mut answers = FlightRecordBatchStream::new_from_flight_data(answers.map_err(Into::into));
+    timeout(DEADLINE, answers.try_next()).await.expect("in time").expect("the store is open");
+
+    grant(&served, "admin", "operate", &[]).await;
+    sender.unbounded_send(late).expect("sends");
+    let refusal = timeout(DEADLINE, answers.try_next()).await.expect("in time").expect_err("is refused");
+    assert!(refusal.to_string().contains("the first access was granted"), "{refusal}");
+    drop((sender, answers));
     served.stop().await;
 }
 

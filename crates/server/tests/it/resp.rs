@@ -171,6 +171,29 @@ async fn a_password_is_a_token_and_lookups_need_the_role_to_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_lookup_is_refused_after_its_role_was_lost() {
+    let served = served(2, Bounds::default()).await;
+    let (lookup, found) = (command(&["HGET", "shelf:s1", "sales__sold"]), "$1\r\n1\r\n");
+    grant(&served, "admin", "operate", &[]).await;
+    grant(&served, "buyer", "read", &["shop"]).await;
+    let mut stream = connect(&served).await;
+    stream.write_all((command(&["AUTH", "buyer"]) + &lookup).as_bytes()).await.expect("sends");
+    let mut answer = vec![0; "+OK\r\n".len() + found.len()];
+    timeout(DEADLINE, stream.read_exact(&mut answer)).await.expect("in time").expect("receives");
+
+    let revoked = RevokeAccessRequest { caller: "buyer".to_owned(), position: None };
+    AccessClient::new(served.channel.clone()).revoke(by_admin(revoked)).await.expect("revokes");
+    grant(&served, "buyer", "read", &["elsewhere"]).await;
+    // The first command admits the client again, with its new role.
+    let sent = command(&["EXISTS", "shelf:s1"]) + &lookup + &command(&["QUIT"]);
+    stream.write_all(sent.as_bytes()).await.expect("sends");
+    let mut answers = String::new();
+    timeout(DEADLINE, stream.read_to_string(&mut answers)).await.expect("in time").expect("receives");
+    assert_eq!(answers.matches("-NOPERM ").count(), 2, "{answers}");
+    served.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_clients_with_access_may_send_large_commands() {
     let served = served(1, Bounds::default()).await;
     grant(&served, "admin", "operate", &[]).await;
