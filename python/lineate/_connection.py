@@ -13,6 +13,7 @@ import os
 import queue
 import random
 import re
+import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ from urllib.parse import quote
 
 import grpc
 
-from . import _wire
+from . import _fork, _wire
 from ._http import LOOKUP, HttpLookups
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
@@ -222,6 +223,24 @@ class Retry:
         self._failures, self._refusal, self._no_majority = 0, None, None
 
 
+class _Seen:
+    """The greatest read point of all answers to lookups. Safe to use from several threads."""
+
+    def __init__(self) -> None:
+        self.point_us: int | None = None
+        _fork.begin(self)
+
+    def begin(self) -> None:
+        """Makes the lock. A fork keeps the point, so its answers are not older than those before the fork."""
+        self._lock = threading.Lock()
+
+    def advance(self, point_us: int) -> None:
+        """Notes the read point of an answer. Answers can arrive out of order."""
+        with self._lock:
+            if self.point_us is None or point_us > self.point_us:
+                self.point_us = point_us
+
+
 class Connection:
     """One channel for each address, and connections for lookups."""
 
@@ -250,6 +269,7 @@ class Connection:
         self._leading = 0
         """The number of the node that leads; 0 if it is unknown."""
         self._searched_s = -_SEARCH_PAUSE_S
+        self._seen = _Seen()
         self._open()
 
     @property
@@ -362,10 +382,20 @@ class Connection:
                     # Another node may be less busy.
                     retry.node = (asked + 1) % len(self.addresses)
 
-    def look_up(self, request: Any) -> Any:
-        """Looks up features. Any node answers, but the one that leads does it sooner, because it asks no other one."""
-        retry = Retry(self, timeout_s=self._timeout_s or _LOOKUP_TIMEOUT_S, node=self._leader())
+    def look_up(self, request: Any, max_staleness_us: int = 0) -> Any:
+        """Looks up features. Any node answers, but the one that leads does it sooner, because it asks no other one.
+
+        A lookup that may be stale needs no leader, so it goes to the node in use (ADR 0060).
+        """
+        if max_staleness_us:
+            request.max_staleness_us = max_staleness_us
+            # Without staleness every answer is current, so none can go back in time.
+            if self._seen.point_us is not None:
+                request.seen_us = self._seen.point_us
+        node = self.current if max_staleness_us else self._leader()
+        retry = Retry(self, timeout_s=self._timeout_s or _LOOKUP_TIMEOUT_S, node=node)
         reply = self._read(LOOKUP, request, retry)
+        self._seen.advance(reply.read_point_us)
         if reply.HasField("nodes"):
             self._numbers[retry.node], self._leading = reply.nodes.answering, reply.nodes.leading
         return reply

@@ -212,6 +212,8 @@ def definitions_document(definitions: Iterable[Definition], project: str) -> dic
 
 
 _UNITS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000, "ms": 1_000, "us": 1}
+_DURATION = re.compile(f"([0-9]+({'|'.join(_UNITS)}))+")
+_DURATION_PART = re.compile("([0-9]+)([a-z]+)")
 
 
 def duration_text(duration: Duration | None) -> str | None:
@@ -225,17 +227,26 @@ def duration_text(duration: Duration | None) -> str | None:
     return text or "0s"
 
 
+def duration_us(duration: Duration) -> int:
+    """The microseconds of a duration, which may be zero."""
+    if isinstance(duration, datetime.timedelta):
+        if duration.days >= 0:
+            return duration // datetime.timedelta(microseconds=1)
+    elif isinstance(duration, str) and _DURATION.fullmatch(duration):
+        return sum(int(count) * _UNITS[unit] for count, unit in _DURATION_PART.findall(duration))
+    raise _not_a_duration(duration)
+
+
 def duration_s(duration: Duration) -> float:
     """The seconds of a duration that is not zero."""
-    if isinstance(duration, datetime.timedelta):
-        seconds = duration.total_seconds()
-    else:
-        is_duration = re.fullmatch(f"([0-9]+({'|'.join(_UNITS)}))+", str(duration))
-        parts = re.findall("([0-9]+)([a-z]+)", duration) if is_duration else []
-        seconds = sum(int(count) * _UNITS[unit] for count, unit in parts) / 1e6
-    if seconds <= 0:
-        raise InvalidError(f"`{duration}` is not a duration; write it as 10s, 1m30s or 500ms")
+    seconds = duration_us(duration) / 1e6
+    if not seconds:
+        raise _not_a_duration(duration)
     return seconds
+
+
+def _not_a_duration(duration: object) -> InvalidError:
+    return InvalidError(f"`{duration}` is not a duration; write it as 10s, 1m30s or 500ms")
 
 
 _OF_PYTHON = {bool: "bool", int: "int64", float: "float64", str: "string", bytes: "bytes"}

@@ -26,7 +26,17 @@ from ._rows import Data, RowsLike, source
 from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
-from .definitions import Definition, Duration, Entity, Feature, Service, View, definitions_document, duration_s
+from .definitions import (
+    Definition,
+    Duration,
+    Entity,
+    Feature,
+    Service,
+    View,
+    definitions_document,
+    duration_s,
+    duration_us,
+)
 from .errors import ConflictError, InvalidError, MissingColumnError, WrongTypeError, check_texts, unexpected
 from .features import Features, column_names, read_schema
 from .features import request as features_request
@@ -39,6 +49,8 @@ from .training_set import TrainingSet, TrainingSetFacts
 
 PROJECT = "main"
 """The project of definitions that name none."""
+_LONGEST_STALENESS_US = 2**64 - 1
+"""The most that a request can state. `timedelta.max` is longer."""
 
 
 class Recorded(Protocol):
@@ -278,6 +290,7 @@ class Store:
         *,
         at: TimeLike | None = None,
         mode: str | None = None,
+        stale: Duration | None = None,
     ) -> Features:
         """Looks up the features of entities, now or at a time.
 
@@ -285,17 +298,21 @@ class Store:
         service answered then, or if it did not exist yet, what a training set made now has for that time. `mode`
         chooses: `served` is the first, `known` and `event` are modes of training sets.
 
+        With `stale`, such as `2s`, the answer may lack what was written in that time. Then a node of a cluster answers
+        without asking the leader, and even if there is none. Answers from this object still never go back in time.
+
         A model, such as `model:churn@production`, stands for the service that it was trained with. Finding that takes
-        further requests, so name the service if every millisecond counts.
+        further requests, which need a leader, so name the service if every millisecond counts.
         """
         if mode is not None:
             check_texts(mode=mode)
         at_us = to_us(at)
+        max_staleness_us = 0 if stale is None else min(duration_us(stale), _LONGEST_STALENESS_US)
         name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
         request, looked_up = features_request(name, entities, at_us, mode)
         request.known_schema, schema, reader = self._schemas.get(name, (0, None, None))
         try:
-            reply = self._client.connection.look_up(request)
+            reply = self._client.connection.look_up(request, max_staleness_us)
         except WrongTypeError:
             raise
         except InvalidError as error:
