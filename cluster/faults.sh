@@ -50,6 +50,8 @@ passed() {
 }
 began=$SECONDS
 
+not_checked() { echo "– not checked: $*"; }
+
 # --- Nodes. `pids` has those that run.
 
 address() { echo "127.0.0.1:$((port + 10 * ($1 - 1)))"; }
@@ -58,6 +60,7 @@ nodes=1=127.0.0.1:$((port + 1)),2=127.0.0.1:$((port + 11)),3=127.0.0.1:$((port +
 
 # Starts a node, with more variables in its environment if there are any.
 start() {
+  touch "$dir/started-$1"
   env "${@:2}" "$lineate" serve --data-dir "$dir/node-$1" --listen "$(address "$1")" --node "$1" --nodes "$nodes" \
     >>"$dir/node-$1.log" 2>&1 &
   pids[$1]=$!
@@ -164,16 +167,19 @@ cli apply "$dir/views.yaml" >/dev/null
 passed "three nodes are a cluster"
 
 pushed=6000
-{
-  rows 1 $((pushed / 2))
-  touch "$dir/half"
-  sleep 1
-  rows $((pushed / 2 + 1)) $pushed
-} | cli push pushed >"$dir/pushed.json" &
+mkfifo "$dir/rows"
+cli push pushed <"$dir/rows" >"$dir/pushed.json" &
 push=$!
-until_true "the push does not begin" test -e "$dir/half"
+exec {input}>"$dir/rows"
+send() { rows "$1" "$2" >&"$input" || fail "the push ended before its rows did"; }
+# At the kill, a quarter of the rows is written, a quarter was just sent, and the push still waits for the other half.
+send 1 $((pushed / 4))
+until_true "the push does not begin" has_rows 1 $((pushed / 4))
 killed=$(leader)
+send $((pushed / 4 + 1)) $((pushed / 2))
 end_node "$killed" KILL
+send $((pushed / 2 + 1)) $pushed
+exec {input}>&-
 wait $push || fail "the push failed when the leader was killed"
 [[ $(field rows <"$dir/pushed.json") == "$pushed" ]] || fail "the push did not write all rows: $(cat "$dir/pushed.json")"
 start "$killed"
@@ -223,6 +229,26 @@ done
 check_rows $((pushed + loaded))
 check_keys loaded $loaded
 passed "$loads files are loaded once, although the leader was killed during $hits of the loads"
+
+# Blobs that were pending at a kill are removed soon after the next election. Later ones can stay for 90 s, if a compaction dropped them
+# before a follower saw them in use. The short form does not wait for those.
+awaited=(-mindepth 1)
+if [[ $is_short ]]; then
+  awaited+=(! -newer "$dir/started-$killed")
+  not_checked "blobs that became pending after the last kill (needs the long form)"
+fi
+# Lists temporary files, pending blobs, and other blobs that nothing refers to.
+leftovers_on() {
+  local report
+  # A node that loses an election between an upload and its use keeps the upload for an hour or more, unless it is restarted.
+  find "$dir/node-$1/tmp" -mindepth 1 ! \( -name 'upload-*' -newer "$dir/started-$1" \)
+  find "$dir/node-$1/blobs/pending" "${awaited[@]}"
+  report=$(cli_on "$1" verify) || echo "verify failed: $report"
+  [[ $(sed --quiet '/"unreferenced blobs, kept"/,$p' <<<"$report" | field count) == 0 ]] || echo "unreferenced blobs: $report"
+}
+is_clean() { leftovers_on "$1" >"$dir/leftovers" 2>&1 && [[ ! -s $dir/leftovers ]]; }
+for node in 1 2 3; do until_true "node $node keeps files of interrupted loads; see $dir/leftovers" is_clean "$node"; done
+passed "no node keeps temporary files or unreferenced blobs of the interrupted loads"
 
 # Writes when a lookup began, when it was answered, and its `as_of`.
 look_up() {
@@ -286,9 +312,9 @@ make_leader() {
 
 faketime=$(compgen -G '/usr/lib*/*/faketime/libfaketimeMT.so.1' || true)
 if [[ $is_short ]]; then
-  :
+  not_checked "a wrong clock (needs the long form)"
 elif [[ ! $faketime ]]; then
-  echo "– not checked: a wrong clock (needs libfaketime)"
+  not_checked "a wrong clock (needs libfaketime)"
 else
   wrong=$(($(leader) % 3 + 1))
   end_node "$wrong" TERM
@@ -314,9 +340,9 @@ fi
 
 small=$(($(leader) % 3 + 1))
 if [[ $is_short ]]; then
-  :
+  not_checked "a full disk (needs the long form)"
 elif ! mkdir "$dir/small" || ! mount -t tmpfs -o size=1G tmpfs "$dir/small" 2>/dev/null; then
-  echo "– not checked: a full disk (needs root)"
+  not_checked "a full disk (needs root)"
 else
   disk=$dir/small
   end_node "$small" TERM
