@@ -240,7 +240,7 @@ fi
 # Lists temporary files, pending blobs, and other blobs that nothing refers to.
 leftovers_on() {
   local report
-  # A node that loses an election between an upload and its use keeps the upload for an hour or more, unless it is restarted.
+  # A node that loses an election between an upload and its use keeps the upload for an hour, unless it is restarted.
   find "$dir/node-$1/tmp" -mindepth 1 ! \( -name 'upload-*' -newer "$dir/started-$1" \)
   find "$dir/node-$1/blobs/pending" "${awaited[@]}"
   report=$(cli_on "$1" verify) || echo "verify failed: $report"

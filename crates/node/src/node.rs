@@ -63,7 +63,7 @@ struct Inner {
     replica: Replica,
     background: Background,
     online: Online,
-    uploads: Uploads,
+    uploads: Arc<Uploads>,
     notices: RecentNotices,
     turns: Turns,
     files: StoredFiles,

@@ -131,11 +131,12 @@ impl Node {
 
     /// Starts the remaining background tasks, which run until the node stops.
     fn begin_tasks(&self, begun: impl IntoIterator<Item = JoinHandle<()>>) {
-        let Inner { background, online, work, tasks, .. } = self.inner.as_ref();
-        let stop = work.stop();
+        let Inner { background, online, replica, uploads, work, tasks, .. } = self.inner.as_ref();
+        let (stop, commands) = (work.stop(), replica.commands.clone());
         let running = [
             tokio::spawn(background.clone().run(stop.clone())),
             tokio::spawn(online.clone().run_fills(stop.clone())),
+            tokio::spawn(uploads.clone().run_expiry(move || commands.now(), stop.clone())),
         ];
         tasks.lock().unwrap_or_else(PoisonError::into_inner).extend(running.into_iter().chain(begun));
     }
@@ -345,7 +346,7 @@ impl Inner {
                 DeltaTables::new(replica.clone(), &dir, on_disk, place),
             ),
             online: Online::new(replica.clone(), caches, peers),
-            uploads: Uploads::new(dir.tmp_dir(), reserve),
+            uploads: Arc::new(Uploads::new(dir.tmp_dir(), reserve)),
             notices: RecentNotices::default(),
             turns: Turns::default(),
             files,

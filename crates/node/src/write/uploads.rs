@@ -1,5 +1,5 @@
 //! Files that are uploaded before a request uses them. They are hashed on arrival and kept in the temporary directory.
-//! Their number is limited, and they are removed after use or when the node stops.
+//! Their number is limited, and they are removed after use, after an hour without use, or when the node stops.
 
 use std::{
     collections::BTreeMap,
@@ -10,6 +10,7 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -17,9 +18,14 @@ use lineate_types::{Hash, Hasher, TimestampUs, limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::{JoinHandle, spawn_blocking},
+    time::sleep,
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::{Error, Result, api::UploadInfo, blobs::DiskReserve};
+
+/// How often uploads that were not used in time are removed.
+const EXPIRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// The uploaded files that are not used yet.
 pub struct Uploads {
@@ -80,7 +86,7 @@ impl Uploads {
     /// # Errors
     /// Returns an error if there are too many uploads, or if the file cannot be created.
     pub async fn begin(&self, now: TimestampUs) -> Result<UploadSink<'_>> {
-        self.lock().retain(|_, upload| now.0.saturating_sub(upload.begun.0) < limits::UPLOAD_US);
+        self.expire(now);
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             return Err(Error::ResourceExhausted(format!(
                 "too many uploads (limit {}); retry later",
@@ -111,6 +117,18 @@ impl Uploads {
     /// The number of existing files: arriving, waiting or in use.
     pub fn count(&self) -> usize {
         limits::UPLOADS.saturating_sub(self.permits.available_permits())
+    }
+
+    /// Removes uploads that were not used in time, until the node stops. Their client may have died, or gone to another leader.
+    pub(crate) async fn run_expiry(self: Arc<Self>, now: impl Fn() -> TimestampUs, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            self.expire(now());
+            stop.run_until_cancelled(sleep(EXPIRY_PAUSE)).await;
+        }
+    }
+
+    fn expire(&self, now: TimestampUs) {
+        self.lock().retain(|_, upload| now.0.saturating_sub(upload.begun.0) < limits::UPLOAD_US);
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<Upload>>> {
@@ -177,4 +195,25 @@ impl Drop for Upload {
 
 fn full_or_io(path: &Path, cause: std::io::Error) -> Error {
     lineate_storage::Error::io("write an upload to", path, cause).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::SystemDisk;
+
+    #[tokio::test]
+    async fn an_unused_upload_is_removed_although_no_other_begins() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let reserve = DiskReserve::new(directory.path().to_owned(), Arc::new(SystemDisk));
+        let uploads = Arc::new(Uploads::new(directory.path().to_owned(), reserve));
+        for begun in [0, 1] {
+            uploads.begin(TimestampUs(begun)).await.expect("begins").finish().await.expect("finishes");
+        }
+        let expiry = uploads.clone().run_expiry(|| TimestampUs(limits::UPLOAD_US), CancellationToken::new());
+        assert!(expiry.now_or_never().is_none(), "it goes on");
+        assert_eq!(directory.path().read_dir().expect("is listed").count(), 1);
+    }
 }
