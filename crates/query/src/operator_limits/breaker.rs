@@ -21,7 +21,7 @@ use crate::Resources;
 
 const MIB: u64 = 1024 * 1024;
 /// A query is never stopped before its operators have passed on so many bytes.
-const SMALL_BYTES: u64 = 16 * MIB;
+pub(super) const SMALL_BYTES: u64 = 16 * MIB;
 /// A query is never stopped if the process grew by less, however much memory the store uses.
 const GROWTH_BYTES: u64 = 128 * MIB;
 /// How long a reading is used.
@@ -98,6 +98,11 @@ impl Watch {
         let resident = breaker.memory(now).map_or(u64::MAX, |memory| memory.resident_bytes);
         let lowest = breaker.state().stopped_from(now).unwrap_or(resident).min(resident);
         Self { breaker, lowest_bytes: AtomicU64::new(lowest), passed_bytes: AtomicU64::new(0) }
+    }
+
+    /// Whether the query has passed on too few bytes to be stopped.
+    pub(super) fn is_small(&self) -> bool {
+        self.passed_bytes.load(Relaxed) <= SMALL_BYTES
     }
 
     /// Checks whether the query may pass on a batch of so many bytes.

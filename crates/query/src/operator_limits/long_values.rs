@@ -35,9 +35,10 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_types::limits;
+use tokio::task::yield_now;
 
 use super::{
-    breaker::Watch,
+    breaker::{SMALL_BYTES, Watch},
     sizes::{Expression, Size, Value, item_count, width},
 };
 use crate::{Error, asof, error::passed_on, settings::BATCH_ROWS};
@@ -48,6 +49,8 @@ pub(super) const BATCH_BYTES: usize = limits::SQL_MEMORY_BYTES / 2;
 pub(super) const COPIED_BYTES: usize = BATCH_BYTES / BATCH_ROWS;
 /// Bytes that an operator makes in one step, if its batches can be split.
 const STEP_BYTES: usize = 64 * 1024 * 1024;
+/// What a new group counts for an aggregate that keeps an object for each group, such as `nth_value`.
+const ACCUMULATOR_BYTES: usize = 4 * 1024;
 /// A sort computes the keys of several batches at once, if they have fewer bytes (`sort_in_place_threshold_bytes`).
 const SORTED_AT_ONCE_BYTES: usize = 1024 * 1024;
 
@@ -157,6 +160,14 @@ fn rules(plan: &Plan, position: usize, input: &Schema) -> EngineResult<Vec<Rule>
         size.add_expression(expression, input, copies);
         Ok(TreeNodeRecursion::Continue)
     })?;
+    if let Some(stage) = plan.downcast_ref::<AggregateExec>()
+        && !stage.group_expr().is_empty()
+    {
+        // Each row can begin a group in each set.
+        for _ in stage.aggr_expr().iter().filter(|function| !function.groups_accumulator_supported()) {
+            size.add(Value::Constant(ACCUMULATOR_BYTES), copies);
+        }
+    }
     let is_window = plan.is::<WindowAggExec>() || plan.is::<BoundedWindowAggExec>();
     if copies > 0 || is_window || plan.is::<FilterExec>() {
         return Ok(vec![Rule::Steps(size)]);
@@ -255,6 +266,16 @@ impl Rule {
         parts
     }
 
+    /// The bytes of a batch with copies of the longest row, if that is too much for a small query. Otherwise 0.
+    fn large_copy_bytes(&self, batch: &RecordBatch) -> usize {
+        const SHORT_ROW_BYTES: usize = SMALL_BYTES as usize / BATCH_ROWS;
+        if !matches!(self, Self::Copied(_)) {
+            return 0;
+        }
+        let parts = self.split(batch, SHORT_ROW_BYTES).into_iter().map(|(_, bytes)| bytes);
+        parts.filter(|bytes| *bytes > SHORT_ROW_BYTES).max().unwrap_or(0).saturating_mul(BATCH_ROWS)
+    }
+
     /// Checks a batch. If the rule splits it, it replaces `steps`. An operator has at most one such rule.
     fn check(&self, batch: &RecordBatch, seen: &mut Seen, steps: &mut Vec<Range<usize>>) -> EngineResult<()> {
         let all = 0..batch.num_rows();
@@ -306,6 +327,14 @@ fn copied(batch: &RecordBatch, rows: Range<usize>) -> EngineResult<RecordBatch> 
     Ok(take_record_batch(batch, &UInt64Array::from_iter_values(rows.start as u64..rows.end as u64))?)
 }
 
+/// Returns a step. If it is large, the query can end before it. Otherwise, the query engine only pauses after many batches.
+async fn paused(step: EngineResult<RecordBatch>, is_large: bool) -> EngineResult<RecordBatch> {
+    if is_large {
+        yield_now().await;
+    }
+    step
+}
+
 /// # Errors
 /// Some values could have more bytes than are allowed.
 pub(super) fn within(what: &str, bytes: usize, most: usize) -> EngineResult<()> {
@@ -351,6 +380,7 @@ impl ExecutionPlan for MemoryGuardExec {
 
     fn execute(&self, part: usize, context: Arc<TaskContext>) -> EngineResult<SendableRecordBatchStream> {
         let watch = context.session_config().get_extension::<Watch>();
+        let watch_of_copies = watch.clone();
         let mut rules: Vec<(Rule, Seen)> =
             self.rules.iter().map(|rule| (rule.clone(), Seen::default())).collect();
         let rows = self.input.execute(part, context)?.map(move |batch| {
@@ -358,8 +388,14 @@ impl ExecutionPlan for MemoryGuardExec {
             let mut steps: Vec<Range<usize>> = iter::once(0..batch.num_rows()).collect();
             for (rule, seen) in &mut rules {
                 rule.check(&batch, seen, &mut steps)?;
+                // A join can make a huge batch of few rows. The guard after it would be too late, if many queries do so.
+                if let Some(watch) = watch_of_copies.as_ref().filter(|watch| watch.is_small()) {
+                    watch.check(rule.large_copy_bytes(&batch), Instant::now())?;
+                }
             }
-            Ok::<_, DataFusionError>(stream::iter(steps.into_iter().map(move |rows| copied(&batch, rows))))
+            let is_split = steps.len() > 1;
+            let parts = stream::iter(steps.into_iter().map(move |rows| copied(&batch, rows)));
+            Ok::<_, DataFusionError>(parts.then(move |part| paused(part, is_split)))
         });
         let rows = rows.try_flatten().map(move |batch: EngineResult<RecordBatch>| {
             let batch = batch?;

@@ -15,7 +15,7 @@ use datafusion::{
 use futures::{TryStreamExt, stream};
 use tokio::{task::yield_now, time::Instant};
 
-use super::windows::Kept;
+use super::{breaker::Watch, windows::Kept};
 use crate::settings::BATCH_ROWS;
 
 /// How many rows a join gets at first.
@@ -77,6 +77,7 @@ impl ExecutionPlan for PausingExec {
 
     fn execute(&self, part: usize, context: Arc<TaskContext>) -> EngineResult<SendableRecordBatchStream> {
         let passing = Passing {
+            watch: context.session_config().get_extension::<Watch>(),
             batches: self.input.execute(part, context)?,
             reader: self.reader.clone(),
             rest: None,
@@ -90,6 +91,7 @@ impl ExecutionPlan for PausingExec {
 
 /// Rows that are being passed on.
 struct Passing {
+    watch: Option<Arc<Watch>>,
     batches: SendableRecordBatchStream,
     reader: Reader,
     /// The rows of the last batch that a join did not get yet.
@@ -122,6 +124,10 @@ impl Passing {
         }
         yield_now().await;
         self.passed = Instant::now();
+        // A join collects its results before a guard sees them, and other queries can have grown during the pause.
+        if let Some(watch) = &self.watch {
+            watch.check(0, self.passed.into_std())?;
+        }
         Ok(Some((batch, self)))
     }
 }
