@@ -2,7 +2,7 @@
 //!
 //! The optimizer moves conditions below other operators, and replaces columns by what computes them. So the condition of
 //! `SELECT * FROM (SELECT x + x AS x FROM (SELECT x + x AS x FROM …)) WHERE x > 1` doubles with each level. Sizes are computed here
-//! without writing the expressions out.
+//! without writing the expressions out. Some operators, such as `BETWEEN`, are replaced by several copies of their operands. These count too.
 //!
 //! The optimizer also computes constants, so sizes include how long these can become. They are checked again after it, because each is copied to every row that is computed at the same time.
 //! So are aggregates and regular expressions, which need constants.
@@ -16,7 +16,7 @@ use datafusion::{
     },
     error::Result as EngineResult,
     logical_expr::{
-        BinaryExpr, Expr, Like, LogicalPlan,
+        BinaryExpr, Case, Expr, Like, LogicalPlan,
         Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch},
         expr::InList,
     },
@@ -43,9 +43,23 @@ const SMALL: u64 = 512;
 /// Bytes of all constant texts that an operator uses.
 const CONSTANT_BYTES: usize = limits::SQL_MEMORY_BYTES / BATCH_ROWS;
 
+/// How deeply subqueries in expressions can be nested. Optimizing them takes twice as long with each level.
+const NESTED_SUBQUERIES: usize = 12;
+
 /// The functions whose second argument is a regular expression.
 const WITH_PATTERN: [&str; 5] =
     ["regexp_count", "regexp_instr", "regexp_like", "regexp_match", "regexp_replace"];
+
+/// The functions whose comparison with a constant becomes two comparisons of their argument.
+const WITH_RANGE: [&str; 2] = ["date_part", "floor"];
+/// The most alternatives of a regular expression that become comparisons.
+const ALTERNATIVES: u64 = 4;
+/// The most items of a list after `IN` that become comparisons.
+const COMPARED_ITEMS: usize = 3;
+/// Only one in [`SHORT_CONDITION_SHARE`] copies of a condition of `CASE` counts if it has at most this size. Few long `CASE`s are replaced,
+/// and they cannot multiply without larger conditions.
+const SHORT_CONDITION: u64 = 4 * SMALL;
+const SHORT_CONDITION_SHARE: u64 = 8;
 
 /// The sizes of the expressions that compute columns, by the names of the columns. If several have a name, the largest one counts.
 type Sizes = HashMap<String, u64>;
@@ -58,6 +72,7 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     let only_reads =
         SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     only_reads.verify_plan(plan)?;
+    check_subqueries(plan, NESTED_SUBQUERIES)?;
     columns(plan, &Sizes::new(), &mut 0)?;
     Ok(())
 }
@@ -84,6 +99,20 @@ pub(crate) fn check_optimized(plan: &LogicalPlan) -> EngineResult<()> {
         Ok(TreeNodeRecursion::Continue)
     })?;
     Ok(())
+}
+
+/// Checks that a plan has at most so many levels of subqueries in expressions.
+fn check_subqueries(plan: &LogicalPlan, levels: usize) -> EngineResult<TreeNodeRecursion> {
+    plan.apply(|operator| {
+        operator.apply_subqueries(|subquery| {
+            let Some(left) = levels.checked_sub(1) else {
+                let why =
+                    format!("subqueries in expressions are nested more than {NESTED_SUBQUERIES} levels deep");
+                return Err(passed_on(Error::Invalid(why)));
+            };
+            check_subqueries(subquery, left)
+        })
+    })
 }
 
 /// Checks that a regular expression is the same for all rows. Otherwise, each row could have one that takes 10 MiB, and long to compile.
@@ -191,25 +220,85 @@ fn columns(plan: &LogicalPlan, outer: &Sizes, total: &mut u64) -> EngineResult<V
 
 /// The size of an expression with its columns written out.
 fn size(expression: &Expr, visible: &Sizes, total: &mut u64) -> EngineResult<u64> {
-    let mut size = 0_u64;
-    expression.apply(|part| {
-        size = size.saturating_add(match part {
-            Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
-                visible.get(&column.name).copied().unwrap_or(TERM)
-            }
-            Expr::Literal(value, _) => 1 + (operator_limits::constant_bytes(value) / UNIT_BYTES) as u64,
-            Expr::Placeholder(_) => TERM + LONG_TEXT,
-            Expr::ScalarFunction(call) if makes_long_texts(call.func.name()) => TERM + LONG_TEXT,
-            _ => TERM,
-        });
-        Ok(TreeNodeRecursion::Continue)
-    })?;
+    let size = written_out(expression, visible)?;
     *total = total.saturating_add(size.saturating_sub(SMALL));
     if size <= MOST && *total <= 2 * MOST {
         return Ok(size);
     }
-    let why = "an expression becomes too large, because it uses columns several times that are expressions or long texts";
+    let why = "an expression becomes too large, because it repeats columns that are expressions or long texts, or nests operators such as `BETWEEN`, `CASE` and `coalesce` too deeply";
     Err(passed_on(Error::Invalid(why.to_owned())))
+}
+
+/// The size of an expression with its columns written out, and with the copies that the optimizer can make of its operands.
+fn written_out(expression: &Expr, visible: &Sizes) -> EngineResult<u64> {
+    let mut size = match expression {
+        Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
+            visible.get(&column.name).copied().unwrap_or(TERM)
+        }
+        Expr::Literal(value, _) => 1 + (operator_limits::constant_bytes(value) / UNIT_BYTES) as u64,
+        Expr::Placeholder(_) => TERM + LONG_TEXT,
+        Expr::ScalarFunction(call) if makes_long_texts(call.func.name()) => TERM + LONG_TEXT,
+        _ => TERM,
+    };
+    let mut position = 0;
+    expression.apply_children(|operand| {
+        let once = written_out(operand, visible)?;
+        size = size.saturating_add(once.saturating_mul(copies(expression, position, once)));
+        position += 1;
+        Ok(if size <= MOST { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    })?;
+    Ok(size)
+}
+
+/// How many copies the optimizer can make of the operand at a position, which has a size (DataFusion 55.3).
+fn copies(expression: &Expr, position: usize, size: u64) -> u64 {
+    match (expression, position) {
+        (Expr::Between(_), 0) => 2,
+        // It is compared in two subqueries, and each comparison is a condition of `CASE`.
+        (Expr::SetComparison(_), 0) => 6,
+        (Expr::InList(InList { list, .. }), 0) => list.len().clamp(1, COMPARED_ITEMS) as u64,
+        (
+            Expr::BinaryExpr(BinaryExpr {
+                op: RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch,
+                ..
+            }),
+            0,
+        ) => ALTERNATIVES,
+        (Expr::ScalarFunction(call), _) => match call.func.name() {
+            // They become a `CASE`.
+            "coalesce" | "nvl" if position + 1 < call.args.len() => {
+                1 + condition_copies(call.args.len() - 1 - position, false, size)
+            }
+            "nvl2" if position == 0 => 2,
+            "array_has" if position == 1 => COMPARED_ITEMS as u64,
+            "regexp_like" if position == 0 => ALTERNATIVES,
+            name if WITH_RANGE.contains(&name) => 2,
+            _ => 1,
+        },
+        // Its operands are a condition and a result in turn.
+        (Expr::Case(Case { expr: None, when_then_expr: branches, .. }), _) if position.is_multiple_of(2) => {
+            // Only the first results are examined, because this is asked for each condition.
+            let has_constants = branches.iter().take(3).all(|(_, result)| !result.any_column_refs());
+            let following = branches.len().saturating_sub(position / 2);
+            match branches.first().map(|(_, result)| result.as_ref()) {
+                Some(Expr::Literal(ScalarValue::Boolean(_), _)) if has_constants => following as u64 + 1,
+                _ => condition_copies(following, has_constants, size),
+            }
+        }
+        _ => 1,
+    }
+}
+
+/// The copies of a condition of `CASE` that has a size, and is the first of so many. If the results are true or false, each branch
+/// repeats the conditions before it. That is done for two branches, or for any number if the results are constants.
+fn condition_copies(branches: usize, has_constants: bool, size: u64) -> u64 {
+    let all = branches as u64 + 1;
+    let of_two = all.min(3);
+    match has_constants {
+        true if size > SHORT_CONDITION => all,
+        true => of_two.max(all / SHORT_CONDITION_SHARE),
+        false => of_two,
+    }
 }
 
 /// Refuses the settings of the query engine. They show paths of the server.

@@ -3,13 +3,24 @@
 //! A query in a `WITH` clause is planned again wherever it is named. So a short statement can become a huge plan:
 //! `WITH a AS (SELECT 1), b AS (SELECT 2 FROM a, a AS x), c AS (SELECT 3 FROM b, b AS x), …` doubles with each query. This counts without
 //! planning, in one pass over the statement.
+//!
+//! Expressions are copied too: wherever their alias is named, for each grouping set, and for a comparison with `ALL` or `ANY`.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{collections::BTreeMap, ops::ControlFlow, ptr};
 
 use datafusion::sql::{
     parser::{CopyToSource, Statement},
-    sqlparser::ast::{Expr, GroupByExpr, ObjectName, Query, Select, Visit, Visitor},
+    sqlparser::ast::{
+        BinaryOperator, Expr, GroupByExpr, ObjectName, Query, Select, SelectItem, Value, Visit, Visitor,
+    },
 };
+
+/// The most copies of an operand of `ALL` or `ANY`.
+const COMPARED_COPIES: usize = 6;
+/// So many bytes of a text count as one more part of an expression.
+const PART_BYTES: usize = 128;
+/// The name of a column without an alias, and of any column that `GROUP BY` names by its position.
+const BY_POSITION: &str = "";
 
 /// The tables of a statement, with everything that it names written out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +35,31 @@ pub(super) struct Expansion {
     pub(super) grouped: usize,
     /// Whether a `GROUP BY` ends in `WITH ROLLUP` or something like that. The query engine would ignore it.
     pub(super) has_ignored_groups: bool,
+    /// How many operators, names and constants all expressions have, with their copies.
+    pub(super) parts: usize,
+    /// The most items of a `SELECT` list.
+    pub(super) selected: usize,
+    /// The most `*` of a `SELECT` list.
+    pub(super) wildcards: usize,
+}
+
+/// An expression that is being visited.
+#[derive(Default, Clone, Copy)]
+struct Around {
+    /// How often its operands are planned.
+    copies: usize,
+    /// Whether it is part of an item of a `SELECT` list. These cannot name aliases.
+    is_selected: bool,
+    /// The parts of the statement before it.
+    parts_before: usize,
+}
+
+/// A name that can be the alias of an expression.
+#[derive(Default)]
+struct Alias {
+    /// Of the largest expression with this name.
+    parts: usize,
+    uses: usize,
 }
 
 #[derive(Default)]
@@ -36,10 +72,17 @@ struct Counter {
     open: Vec<(usize, bool)>,
     nested: usize,
     /// The expressions around the one that is being visited, with it.
-    around: usize,
+    around: Vec<Around>,
     operators: usize,
     grouped: usize,
     has_ignored_groups: bool,
+    /// The names of the items of `SELECT` lists that will be visited, by their addresses.
+    items: BTreeMap<usize, String>,
+    aliases: BTreeMap<String, Alias>,
+    /// Without the copies for aliases.
+    parts: usize,
+    selected: usize,
+    wildcards: usize,
 }
 
 /// Counts the tables of a statement.
@@ -47,8 +90,10 @@ pub(super) fn expansion(statement: &Statement) -> Expansion {
     let mut counter = Counter { open: vec![(0, false)], ..Counter::default() };
     visit(statement, &mut counter);
     let tables = counter.open.first().map_or(0, |(tables, _)| *tables);
-    let Counter { nested, operators, grouped, has_ignored_groups, .. } = counter;
-    Expansion { tables, nested, operators, grouped, has_ignored_groups }
+    let copied = counter.aliases.values().map(|alias| alias.parts.saturating_mul(alias.uses));
+    let parts = copied.fold(counter.parts, usize::saturating_add);
+    let Counter { nested, operators, grouped, has_ignored_groups, selected, wildcards, .. } = counter;
+    Expansion { tables, nested, operators, grouped, has_ignored_groups, parts, selected, wildcards }
 }
 
 fn visit(statement: &Statement, counter: &mut Counter) {
@@ -85,7 +130,23 @@ fn grouped(expressions: &[Expr]) -> usize {
     columns
 }
 
+/// How often the operands of an expression are planned.
+fn copies(expression: &Expr) -> usize {
+    match expression {
+        Expr::AnyOp { compare_op: BinaryOperator::Eq, .. } => 1,
+        Expr::AnyOp { .. } | Expr::AllOp { .. } => COMPARED_COPIES,
+        Expr::Cube(items) => 2_usize.saturating_pow(u32::try_from(items.len()).unwrap_or(u32::MAX)),
+        Expr::Rollup(items) => items.len(),
+        _ => 1,
+    }
+}
+
 impl Counter {
+    fn use_alias(&mut self, name: String, uses: usize) {
+        let alias = self.aliases.entry(name).or_default();
+        alias.uses = alias.uses.saturating_add(uses);
+    }
+
     fn add(&mut self, more: usize) {
         if let Some((tables, _)) = self.open.last_mut() {
             *tables = tables.saturating_add(more);
@@ -98,7 +159,7 @@ impl Visitor for Counter {
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         for named in query.with.iter().flat_map(|with| &with.cte_tables) {
-            let address = std::ptr::from_ref(named.query.as_ref()).addr();
+            let address = ptr::from_ref(named.query.as_ref()).addr();
             self.names.insert(address, named.alias.name.value.to_lowercase());
         }
         self.open.push((0, query.with.is_some()));
@@ -108,7 +169,7 @@ impl Visitor for Counter {
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         let (tables, _) = self.open.pop().unwrap_or_default();
-        match self.names.remove(&std::ptr::from_ref(query).addr()) {
+        match self.names.remove(&ptr::from_ref(query).addr()) {
             Some(name) => {
                 let known = self.named.entry(name).or_default();
                 *known = tables.max(*known);
@@ -121,7 +182,25 @@ impl Visitor for Counter {
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
         if let GroupByExpr::Expressions(expressions, _) = &select.group_by {
             self.grouped = self.grouped.max(grouped(expressions));
+            let positions = expressions.iter().filter(|key| matches!(key, Expr::Value(_))).count();
+            self.use_alias(BY_POSITION.to_owned(), positions);
         }
+        let mut wildcards = 0_usize;
+        for item in &select.projection {
+            let (expression, name) = match item {
+                SelectItem::ExprWithAlias { expr, alias } => (expr, alias.value.to_lowercase()),
+                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAliases { expr, .. } => {
+                    (expr, BY_POSITION.to_owned())
+                }
+                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {
+                    wildcards += 1;
+                    continue;
+                }
+            };
+            self.items.insert(ptr::from_ref(expression).addr(), name);
+        }
+        self.selected = self.selected.max(select.projection.len());
+        self.wildcards = self.wildcards.max(wildcards);
         let (GroupByExpr::Expressions(_, ignored) | GroupByExpr::All(ignored)) = &select.group_by;
         self.has_ignored_groups |= !ignored.is_empty();
         ControlFlow::Continue(())
@@ -138,14 +217,41 @@ impl Visitor for Counter {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
-        self.around += 1;
-        self.operators = self.operators.max(self.around);
+    fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<()> {
+        let outer = self.around.last().copied().unwrap_or(Around { copies: 1, ..Around::default() });
+        let is_subquery =
+            matches!(expression, Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Exists { .. });
+        let is_item = self.items.contains_key(&ptr::from_ref(expression).addr());
+        let is_selected = (outer.is_selected || is_item) && !is_subquery;
+        self.around.push(Around {
+            copies: outer.copies.saturating_mul(copies(expression)),
+            is_selected,
+            parts_before: self.parts,
+        });
+        self.operators = self.operators.max(self.around.len());
+        self.parts = self.parts.saturating_add(outer.copies);
+        if let Expr::Identifier(name) = expression
+            && !is_selected
+        {
+            self.use_alias(name.value.to_lowercase(), outer.copies);
+        }
         ControlFlow::Continue(())
     }
 
-    fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
-        self.around -= 1;
+    fn post_visit_expr(&mut self, expression: &Expr) -> ControlFlow<()> {
+        let around = self.around.pop().unwrap_or_default();
+        if let Expr::Value(constant) = expression
+            && let Value::SingleQuotedString(text) = &constant.value
+        {
+            self.parts = self.parts.saturating_add(around.copies.saturating_mul(text.len() / PART_BYTES));
+        }
+        if let Some(name) = self.items.remove(&ptr::from_ref(expression).addr()) {
+            let parts = self.parts.saturating_sub(around.parts_before);
+            for known in [name, BY_POSITION.to_owned()] {
+                let alias = self.aliases.entry(known).or_default();
+                alias.parts = alias.parts.max(parts);
+            }
+        }
         ControlFlow::Continue(())
     }
 }

@@ -33,6 +33,8 @@ const STEPS_PER_TOKEN: usize = 16;
 const FREE_STEPS: usize = 1_024;
 /// How deeply `WITH` clauses can be nested. Finding the tables of a statement takes twice as long with each level.
 const NESTED_WITH: usize = 8;
+/// How many parts all expressions can have, with their copies. The longest list of numbers has so many.
+const PARTS: usize = limits::SQL_BYTES / 2;
 
 /// A parsed statement.
 pub(crate) struct Parsed {
@@ -56,11 +58,15 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
         ));
     }
     check_show(&parsed.statement)?;
-    let Expansion { tables, nested, operators, grouped, has_ignored_groups } = expansion(&parsed.statement);
+    let Expansion { tables, nested, operators, grouped, has_ignored_groups, parts, selected, wildcards } =
+        expansion(&parsed.statement);
     within("tables", tables, limits::SQL_TABLES)?;
     within("nested `WITH` clauses", nested, NESTED_WITH)?;
     within("nested operators", operators, OPERATORS)?;
     within("columns in sets of a `GROUP BY`", grouped, limits::SQL_TERMS)?;
+    within("items in a `SELECT` list", selected, limits::SQL_TERMS)?;
+    within("`*` in a `SELECT` list", wildcards, limits::SQL_TABLES)?;
+    within("parts of expressions, with their copies for aliases, groups, `ALL` and `ANY`", parts, PARTS)?;
     if has_ignored_groups {
         let why = "write `GROUP BY ROLLUP (a, b)` instead of `GROUP BY a, b WITH ROLLUP`";
         return Err(Error::Invalid(why.to_owned()));
@@ -304,7 +310,15 @@ mod tests {
         let types = format!("SELECT CAST(1 AS {}INT{})", "ARRAY<".repeat(2_000), ">".repeat(2_000));
         let cube = format!("SELECT 1 FROM t GROUP BY CUBE ({})", vec!["a"; 40].join(", "));
         let other = format!("x'' OR {}1{}", "position(".repeat(40), ")".repeat(40));
+        let all = (0..16).fold("a".to_owned(), |inner, _| format!("({inner} > ALL([true, a]))"));
+        let list = |item: &str, count: usize| vec![item; count].join(", ");
+        let aliased = format!("SELECT a IN ({}) AS x FROM t", list("7", 1_000));
         for (statement, why) in [
+            (format!("SELECT {all} FROM t"), "parts of expressions"),
+            (format!("{aliased} GROUP BY x HAVING true IN ({})", list("x", 1_000)), "parts of expressions"),
+            (format!("{aliased} GROUP BY {}", list("1", 1_000)), "parts of expressions"),
+            (format!("SELECT {}", list("1", 10_000)), "10000 items"),
+            (format!("SELECT {} FROM t", list("*", 100)), "100 `*`"),
             (format!("SELECT * FROM t WHERE {ors}"), "words and operators"),
             (format!("SELECT * FROM {joins}"), "100 tables"),
             (format!("SELECT '{}'", "x".repeat(limits::SQL_BYTES)), "bytes"),

@@ -96,7 +96,14 @@ async fn small_statements_cannot_become_huge_plans() {
     for _ in 0..14 {
         constant = format!("SELECT x || x AS x FROM ({constant})");
     }
+    let mut subqueries = "WITH t0 AS (SELECT 1 AS x)".to_owned();
+    for level in 1..=30 {
+        subqueries += &format!(", t{level} AS (SELECT (SELECT x FROM t{}) AS x)", level - 1);
+    }
+    let branches: Vec<String> = (0..650).map(|number| format!("WHEN value = {number} THEN false")).collect();
     for (statement, why) in [
+        (format!("{subqueries} SELECT * FROM t30"), "levels deep"),
+        (format!("SELECT CASE {} END FROM generate_series(1, 3)", branches.join(" ")), "becomes too large"),
         (format!("SELECT 1 FROM ({constant}) WHERE x > 'a'"), "becomes too large"),
         (nested, "a type has more than"),
         (wide, "consist of more than"),
@@ -106,6 +113,45 @@ async fn small_statements_cannot_become_huge_plans() {
         let refusal = store.refusal(&statement).await;
         assert!(refusal.contains(why), "{refusal}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operators_that_copy_operands_cannot_be_nested_deeply() {
+    let store = Store::open().await;
+    for form in [
+        "(@ BETWEEN true AND true)",
+        "coalesce(@, true)",
+        "nvl(@, true)",
+        "CASE WHEN @ THEN value > 1 WHEN value > 4 THEN true ELSE false END",
+    ] {
+        let nested = |levels: usize| {
+            let inner = (0..levels).fold("(value > 1)".to_owned(), |inner, _| form.replace('@', &inner));
+            format!("SELECT count({inner}) AS x FROM generate_series(1, 3)")
+        };
+        assert_eq!(store.sql(&nested(3)).await, "x\n3\n", "{form}");
+        let refusal = store.refusal(&nested(18)).await;
+        assert!(refusal.contains("becomes too large"), "{form}: {refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_case_can_have_hundreds_of_conditions() {
+    let store = Store::open().await;
+    let branches: Vec<String> =
+        (0..300).map(|number| format!("WHEN value = {number} THEN 'n{number}'")).collect();
+    let named = format!("SELECT CASE {} END AS x FROM generate_series(7, 7)", branches.join(" "));
+    assert_eq!(store.sql(&named).await, "x\nn7\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_of_one_batch_cannot_take_all_memory() {
+    let store = Store::with_timeouts(SqlTimeouts { query: Duration::from_secs(2), idle: MINUTE }).await;
+    let values: Vec<String> =
+        (1..=100).map(|nth| format!("nth_value(value, {nth} ORDER BY value)")).collect();
+    let sets = "CUBE (value, value + 1, value + 2, value + 3, value + 4, value + 5)";
+    let grouped = format!("SELECT {} FROM generate_series(1, 100000) GROUP BY {sets}", values.join(", "));
+    let refusal = store.ask(query(&grouped)).await.expect_err("it has too many groups");
+    assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,4 +193,24 @@ async fn a_query_ends_before_the_process_runs_out_of_memory() {
     assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
     assert!(refusal.to_string().contains("running out of memory"), "{refusal}");
     assert_eq!(store.sql("SELECT sum(value) AS x FROM generate_series(1, 3)").await, "x\n6\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_of_few_long_rows_ends_if_memory_runs_out() {
+    /// The machine is full after the first reading.
+    fn read_memory() -> Option<Memory> {
+        const GIB: u64 = 1024 * 1024 * 1024;
+        static READINGS: AtomicU64 = AtomicU64::new(0);
+        let (resident_bytes, limit_bytes) = (READINGS.fetch_add(1, Ordering::Relaxed).min(1) * GIB, GIB);
+        Some(Memory { resident_bytes, available_bytes: limit_bytes - resident_bytes, limit_bytes })
+    }
+    let (mut store, timeouts) = (Store::open().await, SqlTimeouts { query: MINUTE, idle: MINUTE });
+    let resources = Resources { read_memory, ..Resources::default() };
+    store.engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    // Its tables have less than 16 MiB, and it has no results. So only the copies make it large.
+    let long = "SELECT repeat('x', 30000 + value % 2) AS x FROM generate_series(1, 10)";
+    let never = "length(a.x || b.value) < 0";
+    let joined = format!("SELECT b.value FROM ({long}) AS a JOIN generate_series(1, 100000) AS b ON {never}");
+    let refusal = store.refusal(&joined).await;
+    assert!(refusal.contains("running out of memory"), "{refusal}");
 }
