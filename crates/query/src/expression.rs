@@ -23,7 +23,12 @@ use lineate_node::expressions::{CompiledExpression, Expression};
 use lineate_segment::schema::{arrow_type, lineate_type_of};
 use lineate_types::DataType;
 
-use crate::{Error, Result, plan_checks::check_constants, settings::state_of_expressions, statement};
+use crate::{
+    Error, Result,
+    plan_checks::{check_constants, check_size},
+    settings::state_of_expressions,
+    statement,
+};
 
 /// The functions and settings of all expressions.
 static ENGINE: LazyLock<SessionState> = LazyLock::new(state_of_expressions);
@@ -44,6 +49,7 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let schema = DFSchema::try_from(columns.clone())?;
     let planned = ENGINE.create_logical_expr_from_sql_expr(parsed, &schema)?;
     check(&planned)?;
+    check_size(&planned)?;
     let used = planned.column_refs().into_iter();
     let mut inputs: Vec<usize> = used.filter_map(|column| schema.maybe_index_of_column(column)).collect();
     inputs.sort_unstable();
@@ -206,6 +212,13 @@ mod tests {
             let refusal = compile(text, &columns()).expect_err(text).to_string();
             assert!(refusal.contains(why), "{text}: {refusal}");
         }
+    }
+
+    #[test]
+    fn an_expression_that_doubles_with_each_operator_is_refused() {
+        let text = format!("amount > 1{}", " BETWEEN true AND true".repeat(20));
+        let refusal = compile(&text, &columns()).expect_err("is too large").to_string();
+        assert!(refusal.contains("becomes too large"), "{refusal}");
     }
 
     #[test]

@@ -101,6 +101,15 @@ pub(crate) fn check_optimized(plan: &LogicalPlan) -> EngineResult<()> {
     Ok(())
 }
 
+/// Checks that an expression over stored columns does not become too large when it is simplified.
+///
+/// # Errors
+/// It could.
+pub(crate) fn check_size(expression: &Expr) -> Result<()> {
+    size(expression, &Sizes::new(), &mut 0)?;
+    Ok(())
+}
+
 /// Checks that a plan has at most so many levels of subqueries in expressions.
 fn check_subqueries(plan: &LogicalPlan, levels: usize) -> EngineResult<TreeNodeRecursion> {
     plan.apply(|operator| {
