@@ -10,14 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use datafusion::{
-    error::{DataFusionError, Result as EngineResult},
-    prelude::SessionConfig,
-};
+use datafusion::{error::Result as EngineResult, prelude::SessionConfig};
 use lineate_os::Memory;
+use lineate_types::ErrorKind;
 
 use super::long_values::BATCH_BYTES;
-use crate::Resources;
+use crate::{Error, Resources, error::passed_on};
 
 const MIB: u64 = 1024 * 1024;
 /// A query is never stopped before its operators have passed on so many bytes.
@@ -124,12 +122,14 @@ impl Watch {
         if state.stopped_from(now).is_none() {
             state.stopped = Some((now, lowest));
         }
-        Err(DataFusionError::ResourcesExhausted(format!(
+        let message = format!(
             "the query was stopped, because the server is running out of memory: it grew by {} MiB, and {} MiB are left; \
              compute fewer or shorter texts and lists, or run fewer queries at a time",
             grown / MIB,
             memory.available_bytes / MIB
-        )))
+        );
+        // Not the engine's own error for this. After that, a join would run its input again, to spill it.
+        Err(passed_on(Error::Engine { kind: ErrorKind::ResourceExhausted, message }))
     }
 }
 
