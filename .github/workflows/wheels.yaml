@@ -13,7 +13,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {system: ubuntu-latest, target: x86_64}
+          # As in xtask/src/wheel.rs.
+          - {system: ubuntu-latest, target: x86_64, linker: "-- -Clink-arg=-Wl,--icf=all"}
           - {system: ubuntu-24.04-arm, target: aarch64}
           - {system: macos-latest, target: aarch64}
           - {system: macos-15-intel, target: x86_64}
@@ -28,7 +29,7 @@ jobs:
           working-directory: python
           target: ${{ matrix.target }}
           manylinux: "2_28"
-          args: --release --out dist
+          args: --release --out dist ${{ matrix.linker }}
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.system }}

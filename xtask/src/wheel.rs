@@ -4,6 +4,10 @@ use std::path::Path;
 
 use crate::{Error, process, python};
 
+/// Lets the linker merge functions with the same code, such as the copies that crates make of a generic one. Only LLD can, which Rust uses by
+/// default for this one target.
+const MERGE_FUNCTIONS: [&str; 2] = ["--", "-Clink-arg=-Wl,--icf=all"];
+
 /// Builds the wheel and writes it into a directory, which is relative to the root.
 ///
 /// # Errors
@@ -15,5 +19,8 @@ pub fn build(root: &Path, directory: &Path) -> Result<(), Error> {
     // The package builds itself through maturin, which would warn that pip does not call it directly.
     maturin.env("MATURIN_NO_MISSING_BUILD_BACKEND_WARNING", "1");
     maturin.args(["-m", "maturin", "build", "--release", "--out"]).arg(root.join(directory));
+    if cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu")) {
+        maturin.args(MERGE_FUNCTIONS);
+    }
     process::show(&mut maturin).map(|_| ())
 }
