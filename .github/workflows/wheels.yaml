@@ -29,7 +29,7 @@ jobs:
           working-directory: python
           target: ${{ matrix.target }}
           manylinux: "2_28"
-          args: --release --out dist ${{ matrix.linker }}
+          args: --release --compression-level 9 --out dist ${{ matrix.linker }}
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.system }}

@@ -18,7 +18,9 @@ pub fn build(root: &Path, directory: &Path) -> Result<(), Error> {
     maturin.current_dir(root.join("python"));
     // The package builds itself through maturin, which would warn that pip does not call it directly.
     maturin.env("MATURIN_NO_MISSING_BUILD_BACKEND_WARNING", "1");
-    maturin.args(["-m", "maturin", "build", "--release", "--out"]).arg(root.join(directory));
+    maturin
+        .args(["-m", "maturin", "build", "--release", "--compression-level", "9", "--out"])
+        .arg(root.join(directory));
     if cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu")) {
         maturin.args(MERGE_FUNCTIONS);
     }
