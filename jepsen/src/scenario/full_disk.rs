@@ -92,8 +92,7 @@ async fn fill_and_free(seed: u64) -> Result<Summary> {
 async fn warm_up(server: &Server, client: &Client, history: &Shared, random: &mut Random) -> Result<()> {
     let workload = Workload::start(history, client, &server.address, random);
     tokio::time::sleep(Duration::from_millis(800)).await;
-    workload.expect_the_end();
-    workload.join().await
+    workload.finish().await
 }
 
 /// Writes until everything is refused, and reads all the while.

@@ -18,7 +18,7 @@ pub(super) async fn run(context: Context, mut random: Random) -> Result<()> {
 }
 
 async fn work(context: &Context, random: &mut Random) -> Result<()> {
-    loop {
+    while context.goes_on() {
         let (index, files) = {
             let mut history = context.history.lock();
             let count = random.between(1, 1_500);
@@ -37,6 +37,7 @@ async fn work(context: &Context, random: &mut Random) -> Result<()> {
         context.history.lock().load_done(index, Some(report));
         tokio::time::sleep(random.pause_ms(0, 60)).await;
     }
+    Ok(())
 }
 
 /// Sends files.

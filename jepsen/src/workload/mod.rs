@@ -50,6 +50,7 @@ pub struct Context {
     pub client: Client,
     address: String,
     dying: Arc<AtomicBool>,
+    finishing: Arc<AtomicBool>,
     moments: Arc<Moments>,
 }
 
@@ -65,8 +66,7 @@ pub struct Moments {
 /// The running clients of one round.
 pub struct Workload {
     clients: JoinSet<Result<()>>,
-    dying: Arc<AtomicBool>,
-    moments: Arc<Moments>,
+    context: Context,
 }
 
 impl Workload {
@@ -77,9 +77,9 @@ impl Workload {
             client: client.clone(),
             address: address.to_owned(),
             dying: Arc::default(),
+            finishing: Arc::default(),
             moments: Arc::default(),
         };
-        let (dying, moments) = (context.dying.clone(), context.moments.clone());
         let mut clients = JoinSet::new();
         for _ in 0..PUSHERS {
             clients.spawn(pusher::run(context.clone(), random.fork()));
@@ -88,18 +88,31 @@ impl Workload {
             clients.spawn(reader::run(context.clone(), random.fork()));
         }
         clients.spawn(loader::run(context.clone(), random.fork()));
-        clients.spawn(trainer::run(context, random.fork()));
-        Self { clients, dying, moments }
+        clients.spawn(trainer::run(context.clone(), random.fork()));
+        Self { clients, context }
     }
 
     /// Moments in which a crash is of interest.
     pub fn moments(&self) -> &Moments {
-        &self.moments
+        &self.context.moments
     }
 
     /// From now on a failure is not a violation. Call this before the server is killed.
     pub fn expect_the_end(&self) {
-        self.dying.store(true, Ordering::SeqCst);
+        self.context.dying.store(true, Ordering::SeqCst);
+    }
+
+    /// Lets the clients of a healthy server end after their current requests. Unlike [`Self::join`], it abandons none. A server can
+    /// still carry out an abandoned request after a check has found it void.
+    ///
+    /// # Errors
+    /// A client saw a violation, or was refused.
+    pub async fn finish(mut self) -> Result<()> {
+        self.context.finishing.store(true, Ordering::SeqCst);
+        while let Some(ended) = self.clients.join_next().await {
+            ended??;
+        }
+        Ok(())
     }
 
     /// Waits until the clients have ended.
@@ -127,6 +140,11 @@ impl Workload {
 impl Context {
     fn is_dying(&self) -> bool {
         self.dying.load(Ordering::SeqCst)
+    }
+
+    /// Whether a client begins another request.
+    fn goes_on(&self) -> bool {
+        !self.finishing.load(Ordering::SeqCst)
     }
 
     /// Whether a failure ends a client's work quietly.

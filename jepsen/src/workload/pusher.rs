@@ -36,10 +36,10 @@ async fn work(context: &Context, random: &mut Random) -> Result<()> {
         let (index, request) = begin(context, session, sequence, random)?;
         under_way.push_back((sequence, index));
         requests.send(request).await.map_err(|_| Error::Harness("the push was closed".into()))?;
-        while under_way.len() as u64 >= window {
-            let ack = next(&mut acks).await?;
-            let Some((sequence, index)) = under_way.pop_front() else { break };
-            take(context, sequence, index, ack)?;
+        let is_last = !context.goes_on();
+        while is_last || under_way.len() as u64 >= window {
+            let Some((sequence, index)) = under_way.pop_front() else { return Ok(()) };
+            take(context, sequence, index, next(&mut acks).await?)?;
         }
         if random.percent(10) {
             window = random.between(1, WINDOW);

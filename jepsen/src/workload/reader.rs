@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) async fn run(context: Context, mut random: Random) -> Result<()> {
     let worked = async {
-        loop {
+        while context.goes_on() {
             let count = random.between(1, 20);
             let keys: Vec<i64> = (0..count).map(|_| random.below(ENTITIES) as i64).collect();
             look_up(&context.history, &context.client, &keys).await?;
@@ -21,6 +21,7 @@ pub(super) async fn run(context: Context, mut random: Random) -> Result<()> {
                 tokio::time::sleep(random.pause_ms(0, 10)).await;
             }
         }
+        Ok(())
     };
     let worked = worked.await;
     context.forgive(worked)

@@ -20,10 +20,11 @@ const LABELS: usize = 400;
 
 pub(super) async fn run(context: Context, mut random: Random) -> Result<()> {
     let worked = async {
-        loop {
+        while context.goes_on() {
             tokio::time::sleep(random.pause_ms(50, 500)).await;
             round(&context, &mut random).await?;
         }
+        Ok(())
     };
     let worked = worked.await;
     context.forgive(worked)
