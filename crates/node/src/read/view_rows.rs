@@ -228,6 +228,16 @@ impl ViewRows {
         &self.runs
     }
 
+    /// The runs that may have rows in a range of buckets, end exclusive.
+    pub fn runs_in(&self, buckets: &Range<u16>) -> HistoryRuns {
+        let overlaps =
+            |info: &SegmentInfo| info.first_bucket.0 < buckets.end && buckets.start <= info.last_bucket.0;
+        let is_wanted =
+            |place: usize| self.segments.get(place).is_none_or(|segment| overlaps(segment.info()));
+        let runs = self.runs.iter().enumerate().filter(|(place, _)| is_wanted(*place));
+        runs.map(|(_, run)| run.clone()).collect()
+    }
+
     /// The runs that may have rows that were committed after a time.
     pub fn runs_after(&self, time: TimestampUs) -> HistoryRuns {
         let is_later = |segment: Option<&Arc<Segment>>| {
