@@ -1,8 +1,14 @@
 //! Joins labels that are in memory, for queries. Nothing is stored or recorded, and no rows are sealed.
 //!
-//! The columns are those that a training set with the same labels and snapshot has.
+//! The columns are those that a training set with the same labels and snapshot has. Several threads match and gather, in the same order as
+//! for a training set (`schedule`). The calling thread starts them, so on Linux they have its priority.
 
-use std::{collections::BTreeMap, slice, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    iter, mem,
+    ops::Range,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, RecordBatchOptions},
@@ -10,14 +16,14 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_intake::SpineIntake;
-use lineate_node::{HistoryRuns, Node, OnDemandPlan, ServicePlan, WantedRows};
+use lineate_node::{Node, OnDemandPlan, ServicePlan, ViewRows, WantedRows};
 use lineate_segment::{
     matcher::{Spine, Visibility},
     row_bytes::least_row_bytes,
     run::column_bytes,
     segment::ReadCounts,
 };
-use lineate_types::{BucketRange, HistoryId, TimestampUs, ViewDefinition, limits};
+use lineate_types::{BucketRange, HistoryId, TimestampUs, limits};
 
 use super::{
     answers::{Answers, Buffers},
@@ -25,13 +31,20 @@ use super::{
     labels::{KeySets, SortedLabels},
     matches::{RunMatches, match_runs},
     memory::Room,
+    schedule::{Schedule, Task},
+    window::lock,
+    workers,
 };
-use crate::{Result, create::spine_intake};
+use crate::{Result, create::spine_intake, threads};
 
 /// Bytes of the features that are in memory at the same time, roughly.
 const WINDOW_BYTES: usize = 2 * limits::TRAINING_BATCH_BYTES;
 /// The fewest and the most labels to join at a time.
 const WINDOW_LABELS: (u64, u64) = (1_024, 262_144);
+/// The labels of a batch for sorting. Each thread encodes the keys of some batches.
+const SORTED_LABELS: usize = 8_192;
+/// Why a view and its shares exist.
+const VIEW: &str = "invariant: tasks are planned for the views of the service";
 
 /// A service at a snapshot, whose features can be joined with labels.
 pub struct LabelJoin {
@@ -40,10 +53,21 @@ pub struct LabelJoin {
     time_column: String,
     /// Each feature with its name and type in storage.
     features: Vec<SchemaRef>,
-    /// The runs of each view.
-    runs: Vec<HistoryRuns>,
+    /// The rows of each view.
+    rows: Vec<Arc<ViewRows>>,
     /// For each view, which rows are visible.
     visibility: Vec<Visibility>,
+}
+
+/// The state of a view that the threads share.
+struct ViewState {
+    /// The buckets that each task matches.
+    shares: Vec<Range<u16>>,
+    /// The positions of its wanted features in the service.
+    features: Vec<usize>,
+    matches: Mutex<Vec<RunMatches>>,
+    /// One reference for each feature that has not begun, so that the last feature frees the answers.
+    answers: Mutex<Vec<Arc<Answers>>>,
 }
 
 /// Returns the columns of labels that are joined with a service: those of the labels, then the features.
@@ -79,16 +103,19 @@ impl LabelJoin {
         up_to: TimestampUs,
         reads: &Arc<ReadCounts>,
     ) -> Result<Self> {
-        let mut views: BTreeMap<HistoryId, Arc<ViewDefinition>> = BTreeMap::new();
+        let mut histories: BTreeMap<HistoryId, Arc<ViewRows>> = BTreeMap::new();
+        let mut rows = Vec::new();
         for view in &plan.views {
-            views.entry(view.view.history).or_insert_with(|| view.view.clone());
+            let of_view = match histories.get(&view.view.history).cloned() {
+                Some(opened) => opened,
+                None => {
+                    let (view, reads) = (view.view.clone(), reads.clone());
+                    Arc::new(node.open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?)
+                }
+            };
+            histories.insert(view.view.history, of_view.clone());
+            rows.push(of_view);
         }
-        let mut histories: BTreeMap<HistoryId, HistoryRuns> = BTreeMap::new();
-        for (history, view) in views {
-            let rows = node.open_rows(view, up_to, WantedRows::EVERYTHING, reads.clone()).await?;
-            histories.insert(history, rows.runs().clone());
-        }
-        let runs = plan.views.iter().map(|view| histories.get(&view.view.history).cloned());
         let visibility = plan.views.iter().map(|view| Visibility {
             mode: view.view.default_mode(),
             default_mode: view.view.default_mode(),
@@ -100,7 +127,7 @@ impl LabelJoin {
             intake: spine_intake(&plan, time_column)?,
             time_column: time_column.to_owned(),
             features: features(&plan),
-            runs: runs.map(Option::unwrap_or_default).collect(),
+            rows,
             visibility: visibility.collect(),
             plan,
         })
@@ -150,18 +177,8 @@ impl LabelJoin {
             wanted.contains(&(own + feature)) || computed.is_some_and(|on_demand| on_demand.uses(feature))
         };
         if wanted.iter().any(|column| *column >= own) {
-            let sorted = KeySets::of(&self.plan).sort(slice::from_ref(labels), &self.time_column)?;
-            for (view, plan) in self.plan.views.iter().enumerate() {
-                let features: Vec<usize> =
-                    plan.columns.iter().copied().filter(|column| is_wanted(*column)).collect();
-                if features.is_empty() {
-                    continue;
-                }
-                let answers = Answers::new(self.matches(view, &sorted)?, labels.num_rows());
-                for feature in features {
-                    columns.insert(own + feature, self.gather(&answers, feature, room)?);
-                }
-            }
+            let stored = self.stored(labels, is_wanted, room)?;
+            columns.extend(stored.into_iter().map(|(feature, values)| (own + feature, values)));
         }
         if let Some(on_demand) = computed {
             let request =
@@ -179,32 +196,82 @@ impl LabelJoin {
         Ok(RecordBatch::try_new_with_options(Arc::new(schema), columns, &options)?)
     }
 
-    /// Finds the rows of a view that answer the labels.
-    fn matches(&self, view: usize, labels: &SortedLabels) -> Result<Vec<RunMatches>> {
-        let of_view = self.runs.get(view).zip(self.visibility.get(view));
-        let (runs, visibility) = of_view.expect("invariant: every view was opened");
-        let labels: &Spine = labels.of_view(view);
-        // The keys and times of a part are in memory. If there are few keys, each is looked up.
-        if labels.keys().len() <= limits::LOAD_KEYS {
-            return Ok(match_runs(runs, &labels.whole(), visibility)?.0);
-        }
-        let mut matches = Vec::new();
-        for range in BucketRange::all() {
-            matches.extend(match_runs(runs, &labels.buckets(range.buckets()), visibility)?.0);
-        }
-        Ok(matches)
+    /// Returns the wanted stored features for some labels, each with its position in the service, in any order.
+    fn stored(
+        &self,
+        labels: &RecordBatch,
+        is_wanted: impl Fn(usize) -> bool,
+        room: &Room,
+    ) -> Result<Vec<(usize, ArrayRef)>> {
+        let sorted = self.sort(labels)?;
+        let views = self.plan.views.iter().enumerate().map(|(view, plan)| ViewState {
+            shares: shares(sorted.of_view(view)),
+            features: plan.columns.iter().copied().filter(|feature| is_wanted(*feature)).collect(),
+            matches: Mutex::default(),
+            answers: Mutex::default(),
+        });
+        let views: Vec<ViewState> = views.collect();
+        let (buffers, gathered) = (Buffers::default(), Mutex::new(Vec::new()));
+        let work = |task: Task| -> Result<()> {
+            let state = task.view().and_then(|view| views.get(view)).expect(VIEW);
+            match task {
+                Task::Match { view, share } => {
+                    let buckets = state.shares.get(share).expect(VIEW);
+                    let matches = self.matches(view, sorted.of_view(view), buckets)?;
+                    lock(&state.matches).extend(matches);
+                }
+                Task::Place { .. } => {
+                    let matches = mem::take(&mut *lock(&state.matches));
+                    let answers = Arc::new(Answers::new(matches, labels.num_rows()));
+                    *lock(&state.answers) = vec![answers; state.features.len()];
+                }
+                Task::Column { column, .. } => {
+                    let answers = lock(&state.answers).pop();
+                    let answers = answers.expect("invariant: features follow when a view is placed");
+                    let values = self.gather(&answers, column, &buffers, room)?;
+                    lock(&gathered).push((column, values));
+                }
+                Task::Write { .. } => {}
+            }
+            Ok(())
+        };
+        // A view without wanted features is not matched.
+        let schedule = Schedule::new(views.iter().map(|view| (view.shares.len(), view.features.clone())));
+        workers::run(threads::available().min(schedule.tasks()), schedule, work, |_| Ok(()))?;
+        Ok(gathered.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn sort(&self, labels: &RecordBatch) -> Result<SortedLabels> {
+        let rows = labels.num_rows();
+        let starts = (0..rows).step_by(SORTED_LABELS);
+        let batches = starts.map(|start| labels.slice(start, SORTED_LABELS.min(rows - start)));
+        KeySets::of(&self.plan).sort(&batches.collect::<Vec<_>>(), &self.time_column)
+    }
+
+    /// Finds the rows of a view that answer the labels in a range of buckets.
+    fn matches(&self, view: usize, labels: &Spine, buckets: &Range<u16>) -> Result<Vec<RunMatches>> {
+        let (rows, visibility) = self.rows.get(view).zip(self.visibility.get(view)).expect(VIEW);
+        Ok(match_runs(&rows.runs_in(buckets), &labels.buckets(buckets.clone()), visibility)?.0)
     }
 
     /// Gathers a feature for all labels.
-    fn gather(&self, answers: &Answers, feature: usize, room: &Room) -> Result<ArrayRef> {
+    fn gather(&self, answers: &Answers, feature: usize, buffers: &Buffers, room: &Room) -> Result<ArrayRef> {
         let feature = self.features.get(feature).expect("invariant: a view has features of its service");
         let mut parts: Vec<ArrayRef> = Vec::new();
-        answers.gather(feature, &Buffers::default(), room, &mut |values| {
+        answers.gather(feature, buffers, room, &mut |values| {
             parts.push(values.clone());
             room.take(column_bytes(values))
         })?;
         let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
         Ok(concat(&parts)?)
+    }
+}
+
+/// Splits the buckets for matching. The keys and times of a share are in memory. If there are few keys, each is looked up.
+fn shares(labels: &Spine) -> Vec<Range<u16>> {
+    match labels.keys().len() <= limits::LOAD_KEYS {
+        true => iter::once(0..limits::BUCKETS).collect(),
+        false => BucketRange::all().map(BucketRange::buckets).collect(),
     }
 }
 

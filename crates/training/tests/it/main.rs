@@ -3,6 +3,7 @@
 mod contract;
 mod cut_off;
 mod flights;
+mod label_join;
 mod online;
 mod progress;
 mod recall;
