@@ -10,12 +10,14 @@ use arrow::{
 };
 use arrow_flight::{
     FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, IpcMessage, SchemaAsIpc, SchemaResult, Ticket,
-    encode::FlightDataEncoderBuilder, error::FlightError,
+    encode::{FlightDataEncoderBuilder, GRPC_TARGET_MAX_FLIGHT_SIZE_BYTES},
+    error::FlightError,
 };
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_ledger::Record;
 use lineate_node::Error as NodeError;
 use lineate_proto::v1::DatasetTicket;
+use lineate_segment::run::batch_bytes;
 use lineate_state::meta::DatasetState;
 use lineate_training::DatasetRows;
 use lineate_types::{HasKind, Hash};
@@ -147,8 +149,18 @@ pub(super) fn encoded(
     batches: impl Stream<Item = Result<RecordBatch, Status>> + Send + 'static,
 ) -> Events<FlightData> {
     let batches = batches.map_err(|status| FlightError::Tonic(Box::new(status)));
-    let data = FlightDataEncoderBuilder::new().with_schema(schema).build(batches);
-    data.map_err(Status::from).boxed()
+    let messages = batches.map_ok(|batch| stream::iter(messages_of(batch).map(Ok))).try_flatten();
+    // The encoder would split by the size of buffers. If columns share one, it counts that for each, and sends tiny messages.
+    let encoder = FlightDataEncoderBuilder::new().with_schema(schema).with_max_flight_data_size(usize::MAX);
+    encoder.build(messages).map_err(Status::from).boxed()
+}
+
+/// Splits a batch into parts that fit into the messages of any client, if its rows are about equally long.
+fn messages_of(batch: RecordBatch) -> impl Iterator<Item = RecordBatch> {
+    let rows = batch.num_rows();
+    let messages = batch_bytes(&batch).div_ceil(GRPC_TARGET_MAX_FLIGHT_SIZE_BYTES).max(1);
+    let at_once = rows.div_ceil(messages).max(1);
+    (0..rows).step_by(at_once).map(move |first| batch.slice(first, at_once.min(rows - first)))
 }
 
 fn describe(app: &App, state: &DatasetState) -> Result<FlightInfo> {
