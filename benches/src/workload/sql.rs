@@ -62,16 +62,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     }
     let spread = |seconds: fn(&Joined) -> f64| Spread::of(joined.iter().map(seconds));
     let queried = spread(|joined| joined.queried_s);
-    let of_labels = format!(
-        "`training_set(…)` in a query, times creating and reading a training set ({} creating alone)",
-        ratio(queried.median, spread(|joined| joined.created_s).median)
-    );
-    let of_labels = Goal::at_most(
-        1.05,
-        "x",
-        of_labels,
-        queried.over(spread(|joined| joined.created_s + joined.pulled_s)),
-    );
+    let of_labels = "`training_set(…)` in a query, times creating a training set";
+    let of_labels = Goal::at_most(1.05, "x", of_labels, queried.over(spread(|joined| joined.created_s)));
     let by_key = rows
         .first()
         .map(|query| Goal::at_most(2.0, " ms", "`SELECT` of a row by its key, p50", query.p50_ms));
@@ -86,8 +78,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
              for a processor on this machine."
                 .into(),
             "A training set that is created and then read, and `training_set(…)` in a query, which stores nothing. \
-             The query sends all rows to the client, so its goal is about *create and pull*. *Create* alone sends none; \
-             that factor has no goal."
+             The query sends all rows to the client, and *create* alone sends none."
                 .into(),
         ],
         goals: by_key.into_iter().chain([keep_p99, of_labels]).collect(),
