@@ -35,7 +35,10 @@ const LAYERS: &[Layer] = &[
         name: "training",
         may_import: &["types", "storage", "ledger", "segment", "intake", "state", "node"],
     },
-    Layer { name: "query", may_import: &["types", "os", "ledger", "segment", "state", "node", "training"] },
+    Layer {
+        name: "query",
+        may_import: &["types", "os", "storage", "ledger", "segment", "state", "node", "training"],
+    },
     Layer { name: "proto", may_import: &["types"] },
     Layer { name: "tls", may_import: &["types", "os"] },
     Layer { name: "evidence", may_import: &["types", "os", "ledger"] },

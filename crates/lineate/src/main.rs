@@ -27,7 +27,7 @@ mod signing;
 mod target;
 mod telemetry;
 
-use std::process::ExitCode;
+use std::{env, process::ExitCode};
 
 use clap::Parser;
 
@@ -35,6 +35,9 @@ fn main() -> ExitCode {
     allocator::keep_free_memory();
     // If this fails, fewer segments and connections are open at once.
     let _ = lineate_os::raise_descriptor_limit();
+    if env::args_os().nth(1).is_some_and(|first| first == lineate_query::EXECUTOR_COMMAND) {
+        return lineate_query::execute();
+    }
     let cli = match cli::Cli::try_parse() {
         Ok(cli) => cli,
         Err(refusal) => return cli::refuse(&refusal),

@@ -17,8 +17,9 @@ use unix as system;
 #[cfg(windows)]
 use windows as system;
 
-pub use memory::{Memory, memory};
+pub use memory::{Memory, memory, resident_bytes_of};
 pub use system::{
+    child::{Connection, become_expendable, own_program, parent_connection, spawn_connected},
     files::{
         CAN_LOCK_DIRECTORIES, CAN_READ_LOCKED_FILES, Directory, FileExt, FileVersion, allocated_bytes,
         exchange_directories, is_same_file, open_directory_lock, open_locked, open_to_sync, rename_closed,

@@ -31,6 +31,11 @@ pub fn memory() -> Option<Memory> {
     Some(Memory { resident_bytes, available_bytes, limit_bytes })
 }
 
+/// The memory of another process, like [`Memory::resident_bytes`]. `None` if it has ended, or on other systems than Linux.
+pub fn resident_bytes_of(process: u32) -> Option<u64> {
+    bytes_of("RssAnon:", &fs::read_to_string(format!("/proc/{process}/status")).ok()?)
+}
+
 /// Parses a line such as `MemTotal: 16 kB`.
 fn bytes_of(name: &str, lines: &str) -> Option<u64> {
     let value = lines.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,6 +1,11 @@
 //! The errors of queries.
 
-use std::{error::Error as _, io, time::Duration};
+use std::{
+    error::Error as _,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 
 use arrow::error::ArrowError;
 use datafusion::{common::SchemaError, error::DataFusionError};
@@ -33,7 +38,13 @@ pub(crate) enum Error {
     /// A training set cannot be read.
     #[error(transparent)]
     Training(#[from] lineate_training::Error),
-    /// The query engine returned an error.
+    /// Rows cannot be read or decoded.
+    #[error(transparent)]
+    Segment(#[from] lineate_segment::Error),
+    /// The process at the other end has ended.
+    #[error("the connection between the server and the process of the query was closed")]
+    Disconnected,
+    /// The query engine or the other process returned an error.
     #[error("{message}")]
     Engine {
         /// What the caller can do about it.
@@ -46,6 +57,18 @@ pub(crate) enum Error {
 /// The result type of this crate.
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
+impl Error {
+    /// A limit was reached. Clients do not repeat such a query on another node.
+    pub(crate) fn exhausted(message: String) -> Self {
+        Self::Engine { kind: ErrorKind::ResourceExhausted, message }
+    }
+
+    /// A bug.
+    pub(crate) fn internal(message: impl Into<String>) -> Self {
+        Self::Engine { kind: ErrorKind::Internal, message: message.into() }
+    }
+}
+
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
@@ -56,6 +79,8 @@ impl HasKind for Error {
             Self::State(error) => error.kind(),
             Self::Node(error) => error.kind(),
             Self::Training(error) => error.kind(),
+            Self::Segment(error) => error.kind(),
+            Self::Disconnected => ErrorKind::Unavailable,
             Self::Engine { kind, .. } => *kind,
         }
     }
@@ -101,21 +126,23 @@ fn of_schema(cause: &SchemaError) -> String {
     )
 }
 
-/// Describes an error of the files with what does not fit into memory. The query engine opens no others. Only the log says where they are.
+/// Describes an error of the files with what does not fit into memory. The query engine opens no others. Their paths are left out.
 fn of_temporary_file(cause: &io::Error) -> (ErrorKind, String) {
-    tracing::warn!(%cause, "a temporary file of a query failed");
     // The query engine wraps errors of the system in others.
     let (mut first, mut next) = (cause, cause.source());
     while let Some(inner) = next {
         (first, next) = (inner.downcast_ref().unwrap_or(first), inner.source());
     }
     match first.kind() {
-        // The last one stands for the limit of all queries.
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::Other => {
+        // Without space, their directory is missing. The last one stands for the limit of the query.
+        io::ErrorKind::StorageFull
+        | io::ErrorKind::NotFound
+        | io::ErrorKind::QuotaExceeded
+        | io::ErrorKind::Other => {
             let why = "the query needs more disk space than there is for queries; sort or join fewer rows";
             (ErrorKind::ResourceExhausted, why.to_owned())
         }
-        _ => (ErrorKind::Unavailable, "a temporary file of the query cannot be written or read".to_owned()),
+        other => (ErrorKind::Unavailable, format!("a temporary file of the query cannot be used: {other}")),
     }
 }
 
@@ -128,6 +155,21 @@ impl From<Error> for lineate_node::Error {
     }
 }
 
+impl From<ArrowError> for Error {
+    fn from(error: ArrowError) -> Self {
+        Self::Node(error.into())
+    }
+}
+
+/// Runs work whose end another process waits for. A panic becomes an error.
+pub(crate) fn without_panic<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
+        Err(Error::internal(format!("the query panicked: {text}")))
+    })
+}
+
 /// Wraps an error, so that the query engine passes it on.
 pub(crate) fn passed_on(error: impl Into<Error>) -> DataFusionError {
     DataFusionError::External(Box::new(error.into()))
@@ -138,6 +180,13 @@ mod tests {
     use std::fmt;
 
     use super::*;
+
+    #[test]
+    fn a_panic_becomes_an_error_with_its_message() {
+        let error =
+            without_panic::<()>(|| std::panic::resume_unwind(Box::new("on purpose"))).expect_err("it panics");
+        assert_eq!(error.to_string(), "the query panicked: on purpose");
+    }
 
     #[test]
     fn a_failing_disk_is_no_fault_of_the_caller() {

@@ -4,8 +4,9 @@
 //! `SELECT * FROM (SELECT x + x AS x FROM (SELECT x + x AS x FROM …)) WHERE x > 1` doubles with each level. Sizes are computed here
 //! without writing the expressions out. Some operators, such as `BETWEEN`, are replaced by several copies of their operands. These count too.
 //!
-//! The optimizer also computes constants, so sizes include how long these can become. They are checked again after it, because each is copied to every row that is computed at the same time.
-//! So are aggregates and regular expressions, which need constants.
+//! The optimizer also computes constants, so sizes include how long these can become.
+//!
+//! A query that passes and still is too large only ends its executor. These checks tell its author at once, and why.
 
 use std::collections::HashMap;
 
@@ -16,7 +17,7 @@ use datafusion::{
     },
     error::Result as EngineResult,
     logical_expr::{
-        BinaryExpr, Case, Expr, Like, LogicalPlan,
+        BinaryExpr, Case, Expr, LogicalPlan,
         Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch},
         expr::InList,
     },
@@ -25,9 +26,12 @@ use datafusion::{
 use lineate_types::limits;
 
 use crate::{
-    Error, Result, aggregate_limits::check_aggregate, catalog::INFORMATION_SCHEMA, error::passed_on,
-    functions::makes_long_texts, operator_limits, settings::BATCH_ROWS, statement::no_settings,
+    BATCH_ROWS, Error, Result,
+    error::passed_on,
+    expression::makes_long_texts,
+    statement::{INFORMATION_SCHEMA, no_settings},
     type_limits::check_columns,
+    value_sizes,
 };
 
 /// The size of an operator, a function or a column. A short constant has the size 1, so that lists can be long.
@@ -40,15 +44,11 @@ const UNIT_BYTES: usize = 256;
 const LONG_TEXT: u64 = (limits::SQL_TEXT_BYTES / UNIT_BYTES) as u64;
 /// What expressions have beyond this size is added up for the whole statement, and can be twice [`MOST`].
 const SMALL: u64 = 512;
-/// Bytes of all constant texts that an operator uses.
+/// Bytes of all constant texts of an on-demand feature.
 const CONSTANT_BYTES: usize = limits::SQL_MEMORY_BYTES / BATCH_ROWS;
 
 /// How deeply subqueries in expressions can be nested. Optimizing them takes twice as long with each level.
 const NESTED_SUBQUERIES: usize = 12;
-
-/// The functions whose second argument is a regular expression.
-const WITH_PATTERN: [&str; 5] =
-    ["regexp_count", "regexp_instr", "regexp_like", "regexp_match", "regexp_replace"];
 
 /// The functions whose comparison with a constant becomes two comparisons of their argument.
 const WITH_RANGE: [&str; 2] = ["date_part", "floor"];
@@ -77,30 +77,6 @@ pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
     Ok(())
 }
 
-/// Checks the constants, aggregates and regular expressions of a statement that was optimized.
-///
-/// # Errors
-/// They could need very much memory.
-pub(crate) fn check_optimized(plan: &LogicalPlan) -> EngineResult<()> {
-    plan.apply_with_subqueries(|operator| {
-        let mut bytes = 0;
-        operator.apply_expressions(|expression| {
-            expression.apply(|part| {
-                check_aggregate(part).and_then(|()| check_pattern(part)).map_err(passed_on)?;
-                Ok(TreeNodeRecursion::Continue)
-            })?;
-            bytes += check_constants(expression)?;
-            Ok(TreeNodeRecursion::Continue)
-        })?;
-        // Each row of `VALUES` has constants of its own.
-        if !matches!(operator, LogicalPlan::Values(_)) {
-            within("all constants together are texts", bytes, CONSTANT_BYTES)?;
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(())
-}
-
 /// Checks that an expression over stored columns does not become too large when it is simplified.
 ///
 /// # Errors
@@ -124,32 +100,12 @@ fn check_subqueries(plan: &LogicalPlan, levels: usize) -> EngineResult<TreeNodeR
     })
 }
 
-/// Checks that a regular expression is the same for all rows. Otherwise, each row could have one that takes 10 MiB, and long to compile.
-fn check_pattern(part: &Expr) -> Result<()> {
-    let pattern = match part {
-        Expr::BinaryExpr(BinaryExpr {
-            op: RegexMatch | RegexIMatch | RegexNotMatch | RegexNotIMatch,
-            right,
-            ..
-        }) => Some(right.as_ref()),
-        Expr::SimilarTo(Like { pattern, .. }) => Some(pattern.as_ref()),
-        Expr::ScalarFunction(call) if WITH_PATTERN.contains(&call.func.name()) => call.args.get(1),
-        _ => None,
-    };
-    match pattern {
-        Some(pattern) if pattern.any_column_refs() || pattern.is_volatile() => Err(Error::Invalid(format!(
-            "the regular expression `{pattern}` differs between rows; write it in the statement, or use `LIKE`"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Checks the constants of an expression that was optimized. Returns the size of the texts among them, except in lists: these are only
-/// compared with each row.
+/// Checks the constants of an expression that was optimized. Each is copied to every row that is computed at the same time, except
+/// those in lists: these are only compared with each row.
 ///
 /// # Errors
 /// They are long texts.
-pub(crate) fn check_constants(expression: &Expr) -> EngineResult<usize> {
+pub(crate) fn check_constants(expression: &Expr) -> EngineResult<()> {
     let (mut all, mut listed) = (0, 0);
     expression.apply(|part| {
         if let Expr::InList(InList { list, .. }) = part {
@@ -160,9 +116,7 @@ pub(crate) fn check_constants(expression: &Expr) -> EngineResult<usize> {
         all += bytes;
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let copied = all - listed;
-    within("all constants together are texts", copied, CONSTANT_BYTES)?;
-    Ok(copied)
+    within("all constants together are texts", all - listed, CONSTANT_BYTES)
 }
 
 fn within(what: &str, bytes: usize, most: usize) -> EngineResult<()> {
@@ -244,7 +198,7 @@ fn written_out(expression: &Expr, visible: &Sizes) -> EngineResult<u64> {
         Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
             visible.get(&column.name).copied().unwrap_or(TERM)
         }
-        Expr::Literal(value, _) => 1 + (operator_limits::constant_bytes(value) / UNIT_BYTES) as u64,
+        Expr::Literal(value, _) => 1 + (value_sizes::constant_bytes(value) / UNIT_BYTES) as u64,
         Expr::Placeholder(_) => TERM + LONG_TEXT,
         Expr::ScalarFunction(call) if makes_long_texts(call.func.name()) => TERM + LONG_TEXT,
         _ => TERM,

@@ -13,10 +13,10 @@ use lineate_types::limits;
 
 use crate::{Error, Result, error::passed_on};
 
-/// How deeply types can be nested. Those of stored rows have up to [`limits::TYPE_DEPTH`] levels, and a map counts twice.
-const DEPTH: usize = 4 * limits::TYPE_DEPTH;
+/// How deeply types can be nested. Deeper ones cannot be decoded.
+const DEPTH: usize = limits::INTAKE_TYPE_DEPTH;
 /// How many types the columns of an operator can consist of. A query that uses a column several times in one value doubles its type.
-const TYPES: usize = 4 * limits::FEATURES_PER_SERVICE;
+pub(crate) const TYPES: usize = 4 * limits::FEATURES_PER_SERVICE;
 
 /// Refuses types in statements that are too large, and leaves the others to the query engine.
 #[derive(Debug)]
@@ -76,22 +76,6 @@ pub(crate) fn check_columns(columns: &Fields) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Whether a parameter can have a type. Some values in lists take no bytes, but memory as soon as a statement converts them.
-pub(crate) fn is_parameter(data_type: &DataType) -> bool {
-    let is_item = |item: &DataType| {
-        let is_sized =
-            matches!(item, DataType::Null | DataType::Dictionary(..) | DataType::FixedSizeBinary(17..));
-        !item.is_nested() && !is_sized
-    };
-    match data_type {
-        DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => {
-            is_item(item.data_type())
-        }
-        DataType::Dictionary(_, values) => is_item(values),
-        other => !other.is_nested(),
-    }
 }
 
 fn too_deep() -> Error {

@@ -239,14 +239,13 @@ pub const RESERVED_DESCRIPTORS: u64 = 256;
 pub const SQL_BYTES: usize = 1024 * 1024;
 /// Words and operators of one SQL statement, not counting values. They limit how deeply it can be nested.
 pub const SQL_TERMS: usize = 8_192;
-/// Bytes of one text in an SQL statement, of one parameter, and of a text that a function builds from short ones. There can be one for each
-/// row that is computed at the same time.
+/// Bytes of one text in an SQL statement, of one parameter, and of a text that an on-demand feature builds from short ones.
 pub const SQL_TEXT_BYTES: usize = 32 * 1024;
 /// Tables of one SQL statement. A query in its `WITH` clause counts wherever it is named.
 pub const SQL_TABLES: usize = 64;
 /// SQL queries of one server that run at the same time. Others wait.
 pub const SQL_QUERIES: usize = 16;
-/// Threads that compute for SQL queries.
+/// Threads that compute for one SQL query.
 pub const SQL_THREADS: usize = 16;
 /// Bytes of memory that the operators of all SQL queries keep. If they need more, they write to the disk, or the query fails.
 pub const SQL_MEMORY_BYTES: usize = 1024 * 1024 * 1024;

@@ -1,8 +1,11 @@
 //! `lineate sql`, embedded and on a server.
 
-use std::thread;
+use std::{
+    fs, thread,
+    time::{Duration, Instant},
+};
 
-use crate::program::{Place, run_in, serve, serve_with};
+use crate::program::{Place, run_in, serve, serve_with, spawn_in};
 
 const HISTORY: &str = "SELECT origin, temp, note FROM weather__history ORDER BY 1, 2";
 const AS_CSV: &str = "\
@@ -33,6 +36,42 @@ fn a_query_has_the_same_answer_with_and_without_a_server() {
     assert_eq!(refused.code, Some(1));
     let (kind, message) = refused.error();
     assert!(kind == "not_found" && message.contains("did you mean `weather`?"), "{kind}: {message}");
+}
+
+/// The children of a process, according to Linux.
+fn children_of(parent: u32) -> Vec<String> {
+    let is_child = |process: &fs::DirEntry| {
+        let status = fs::read_to_string(process.path().join("status")).unwrap_or_default();
+        status.lines().any(|line| line == format!("PPid:\t{parent}"))
+    };
+    let processes = fs::read_dir("/proc").expect("Linux").flatten().filter(is_child);
+    processes.map(|process| process.path().display().to_string()).collect()
+}
+
+#[test]
+fn the_process_of_a_query_ends_with_its_server() {
+    let place = Place::new();
+    place.prepare();
+    let server = serve(place.path());
+    let endless = "SELECT sum(value % 7) FROM generate_series(1, 1000000000000000)";
+    let _client = spawn_in(place.path(), &["--addr", &server.address, "sql", endless]);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let wait_until = |what: &str, is_true: &dyn Fn() -> bool| {
+        while !is_true() {
+            assert!(Instant::now() < deadline, "{what}");
+            thread::sleep(Duration::from_millis(10));
+        }
+    };
+    let parent = server.process.id();
+    let is_expendable = |child: &String| {
+        fs::read_to_string(format!("{child}/oom_score_adj")).is_ok_and(|score| score.trim() == "1000")
+    };
+    wait_until("an executor starts", &|| children_of(parent).iter().any(is_expendable));
+    let children = children_of(parent);
+    server.process.kill().expect("is killed");
+    // One that has ended has no program, even if nothing has waited for it.
+    let has_ended = |child: &String| fs::read_link(format!("{child}/exe")).is_err();
+    wait_until("the executor ends", &|| children.iter().all(has_ended));
 }
 
 #[test]

@@ -303,7 +303,7 @@ impl ViewRows {
 
     /// Reads a share of the rows in any order. If the ranges of some calls have each bucket once, these calls return each row once, though
     /// not always with the range of its bucket. Faster than [`Self::read`], because segments of which all rows are wanted are not merged.
-    /// These come in batches of at most `batch_rows`.
+    /// These come in batches of at most `batch_rows`. `except` has places of [`Self::whole_segments`] that the caller reads itself.
     ///
     /// # Errors
     /// Those of [`Self::read`].
@@ -312,6 +312,7 @@ impl ViewRows {
         buckets: Range<u16>,
         columns: &[usize],
         batch_rows: usize,
+        except: &BTreeSet<usize>,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
         let columns = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
@@ -319,8 +320,9 @@ impl ViewRows {
         let mut merged: Vec<&dyn RowSource> = Vec::new();
         for (place, run) in self.runs.iter().enumerate() {
             match self.segments.get(place) {
-                Some(segment) if self.rows >= UNMERGED_ROWS && self.wants_all_of(segment.info()) => {
-                    let rows = share_of(segment.info(), &buckets);
+                Some(_) if except.contains(&place) => {}
+                Some(segment) if self.is_read_whole(segment.info()) => {
+                    let rows = segment.info().share_of(&buckets);
                     segment.read_rows(rows, &columns.stored, batch_rows, &mut take)?;
                 }
                 _ => merged.push(run.as_ref()),
@@ -329,9 +331,24 @@ impl ViewRows {
         self.merge(&merged, buckets, &columns.stored, None, take)
     }
 
-    fn wants_all_of(&self, segment: &SegmentInfo) -> bool {
+    /// Returns the stored form of some columns, and the segments whose rows can be taken as they are stored, each with its place.
+    ///
+    /// # Errors
+    /// A column does not exist.
+    pub fn whole_segments(&self, columns: &[usize]) -> Result<(SchemaRef, Vec<(usize, SegmentInfo)>)> {
+        let corrections = &self.visibility.corrections;
+        let stored = ShownColumns::new(&self.view, columns, corrections.clone())?.stored;
+        let is_converted = !corrections.is_empty() && stored.column_with_name(COMMIT_TIME_COLUMN).is_some();
+        let segments = self.segments.iter().map(|segment| segment.info()).enumerate();
+        let whole = segments.filter(|(_, info)| !is_converted && self.is_read_whole(info));
+        Ok((stored, whole.map(|(place, info)| (place, info.clone())).collect()))
+    }
+
+    /// Whether all rows of a segment are wanted, and the history is too large to merge it needlessly.
+    fn is_read_whole(&self, segment: &SegmentInfo) -> bool {
         let is_committed = |times: TimeRange| self.after < times.min && times.max <= self.visibility.snapshot;
-        self.versions == WantedVersions::All
+        self.rows >= UNMERGED_ROWS
+            && self.versions == WantedVersions::All
             && self.keys.is_none()
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
@@ -412,16 +429,6 @@ impl ViewRows {
             (!step.is_empty()).then_some(step)
         })
     }
-}
-
-/// The rows that a range of buckets would have in a segment, if all its buckets had equally many.
-fn share_of(segment: &SegmentInfo, buckets: &Range<u16>) -> Range<u32> {
-    let (first, end) = (segment.first_bucket.0, segment.last_bucket.0 + 1);
-    let row = |bucket: u16| {
-        let row = segment.rows * u64::from(bucket.clamp(first, end) - first) / u64::from(end - first);
-        u32::try_from(row).expect("invariant: the key index of an open segment counts its rows in 32 bits")
-    };
-    row(buckets.start)..row(buckets.end)
 }
 
 /// Some keys in the order of runs.

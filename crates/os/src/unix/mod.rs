@@ -1,5 +1,6 @@
 //! Linux and macOS.
 
+pub(crate) mod child;
 pub(crate) mod files;
 pub(crate) mod permissions;
 pub(crate) mod process;

@@ -1,15 +1,16 @@
-//! Parses statements. They are bounded before anything else sees them, because planning a statement cannot be interrupted.
+//! Parses statements. They are bounded before anything else sees them, because a short statement can take very long to plan.
 
 mod asof;
 mod dialect;
 mod expansion;
+mod selection;
 
 use std::cell::Cell;
 
 use asof::nest_asof_joins;
+use datafusion::prelude::SessionConfig;
 use datafusion::sql::{
     parser::{DFParserBuilder, Statement},
-    resolve::resolve_table_references,
     sqlparser::{
         ast,
         keywords::Keyword,
@@ -19,8 +20,12 @@ use datafusion::sql::{
 use dialect::SqlDialect;
 use expansion::{Expansion, expansion};
 use lineate_types::limits;
+pub(crate) use selection::Selection;
 
-use crate::{Error, Result, catalog::INFORMATION_SCHEMA};
+use crate::{BATCH_ROWS, Error, Result};
+
+/// The schema of the SQL standard that lists all others.
+pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";
 
 /// How deeply parentheses and subqueries can be nested.
 const DEPTH: usize = 50;
@@ -82,6 +87,8 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
 pub(crate) fn parse_expression(text: &str) -> Result<ast::Expr> {
     let wrong = || Error::Invalid(format!("`{text}` is not one expression"));
     let parsed = parse_within(&format!("SELECT {text}"), limits::EXPRESSION_TERMS)?;
+    let parts = expansion(&parsed.statement).parts;
+    within("parts of expressions, with their copies for `ALL` and `ANY`", parts, PARTS)?;
     let Parsed { statement: Statement::Statement(statement), parameters: 0 } = parsed else {
         return Err(wrong());
     };
@@ -159,13 +166,12 @@ pub(crate) fn no_settings() -> Error {
     Error::Invalid("a statement cannot show or change settings".to_owned())
 }
 
-/// Whether a statement reads the names of all tables.
-///
-/// # Errors
-/// A name has too many parts.
-pub(crate) fn lists_tables(statement: &Statement) -> Result<bool> {
-    let (tables, _) = resolve_table_references(statement, true)?;
-    Ok(tables.iter().any(|table| table.schema() == Some(INFORMATION_SCHEMA)))
+/// The settings that change what statements and expressions mean.
+pub(crate) fn config() -> SessionConfig {
+    let mut config = SessionConfig::new().with_batch_size(BATCH_ROWS);
+    // Not every client knows the newer types for text.
+    config.options_mut().sql_parser.map_string_types_to_utf8view = false;
+    config
 }
 
 fn within(what: &str, actual: usize, limit: usize) -> Result<()> {
@@ -295,6 +301,9 @@ mod tests {
         let long = vec!["a"; limits::EXPRESSION_TERMS].join(" + ");
         let refusal = parse_expression(&long).expect_err("too long").to_string();
         assert!(refusal.contains("words and operators"), "{refusal}");
+        let copied = (0..16).fold("a".to_owned(), |inner, _| format!("({inner} > ALL([true, a]))"));
+        let refusal = parse_expression(&copied).expect_err("too large").to_string();
+        assert!(refusal.contains("parts of expressions"), "{refusal}");
     }
 
     #[test]

@@ -1,20 +1,16 @@
-//! A query ends when its result is dropped, its time is over, its client takes no rows, or it needs too much memory.
+//! A query ends when its result is dropped, its time is over, its client takes no rows, or its plan is too large.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures::{StreamExt, TryStreamExt};
 use lineate_node::sql::{Query, SqlTimeouts};
-use lineate_query::{Memory, Resources};
 use lineate_types::{ErrorKind, HasKind, limits};
 use tokio_util::sync::CancellationToken;
 
 use crate::store::{Store, query};
 
-const ENDLESS: &str = "SELECT value FROM generate_series(1, 1000000000000000)";
-const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const ENDLESS: &str = "SELECT value FROM generate_series(1, 1000000000000000)";
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_ends_with_its_time() {
@@ -144,73 +140,14 @@ async fn a_case_can_have_hundreds_of_conditions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_groups_of_one_batch_cannot_take_all_memory() {
-    let store = Store::with_timeouts(SqlTimeouts { query: Duration::from_secs(2), idle: MINUTE }).await;
-    let values: Vec<String> =
-        (1..=100).map(|nth| format!("nth_value(value, {nth} ORDER BY value)")).collect();
-    let sets = "CUBE (value, value + 1, value + 2, value + 3, value + 4, value + 5)";
-    let grouped = format!("SELECT {} FROM generate_series(1, 100000) GROUP BY {sets}", values.join(", "));
-    let refusal = store.ask(query(&grouped)).await.expect_err("it has too many groups");
-    assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn long_values_are_computed_for_few_rows_at_a_time() {
+async fn long_values_are_returned_few_at_a_time() {
     let store = Store::open().await;
     let long = "SELECT repeat('x', 30000 + value % 2) AS x FROM generate_series(1, 4096)";
     let mut rows = store.engine.run(query(long)).await.expect("begins");
     let mut count = 0;
     while let Some(batch) = rows.batches.try_next().await.expect("computes") {
-        assert!(batch.num_rows() <= 2_048, "{} rows", batch.num_rows());
+        assert!(batch.num_rows() <= 128, "{} rows", batch.num_rows());
         count += batch.num_rows();
     }
     assert_eq!(count, 4_096);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn long_values_are_not_collected_into_a_huge_batch() {
-    let store = Store::open().await;
-    let long = "SELECT repeat(repeat('x', 30000 + value % 2), 4) AS x FROM generate_series(1, 8192)";
-    let refusal = store.refusal(&format!("SELECT min(x), max(x) FROM ({long})")).await;
-    assert!(refusal.contains("of one batch of rows"), "{refusal}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_query_ends_before_the_process_runs_out_of_memory() {
-    /// The process grows with each reading, until the machine is full.
-    fn read_memory() -> Option<Memory> {
-        const GIB: u64 = 1024 * 1024 * 1024;
-        static READINGS: AtomicU64 = AtomicU64::new(0);
-        let (resident_bytes, limit_bytes) = (READINGS.fetch_add(1, Ordering::Relaxed).min(8) * GIB, 8 * GIB);
-        Some(Memory { resident_bytes, available_bytes: limit_bytes - resident_bytes, limit_bytes })
-    }
-    let (mut store, timeouts) = (Store::open().await, SqlTimeouts { query: MINUTE, idle: MINUTE });
-    let resources = Resources { read_memory, ..Resources::default() };
-    store.engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
-    let counting = store.ask(query(&format!("SELECT sum(value % 7) FROM ({ENDLESS})"))).await;
-    let refusal = counting.expect_err("it is endless");
-    // Clients do not repeat a request after this kind of error.
-    assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
-    assert!(refusal.to_string().contains("running out of memory"), "{refusal}");
-    assert_eq!(store.sql("SELECT sum(value) AS x FROM generate_series(1, 3)").await, "x\n6\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_join_of_few_long_rows_ends_if_memory_runs_out() {
-    /// The machine is full after the first reading.
-    fn read_memory() -> Option<Memory> {
-        const GIB: u64 = 1024 * 1024 * 1024;
-        static READINGS: AtomicU64 = AtomicU64::new(0);
-        let (resident_bytes, limit_bytes) = (READINGS.fetch_add(1, Ordering::Relaxed).min(1) * GIB, GIB);
-        Some(Memory { resident_bytes, available_bytes: limit_bytes - resident_bytes, limit_bytes })
-    }
-    let (mut store, timeouts) = (Store::open().await, SqlTimeouts { query: MINUTE, idle: MINUTE });
-    let resources = Resources { read_memory, ..Resources::default() };
-    store.engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
-    // Its tables have less than 16 MiB, and it has no results. So only the copies make it large.
-    let long = "SELECT repeat('x', 30000 + value % 2) AS x FROM generate_series(1, 10)";
-    let never = "length(a.x || b.value) < 0";
-    let joined = format!("SELECT b.value FROM ({long}) AS a JOIN generate_series(1, 100000) AS b ON {never}");
-    let refusal = store.refusal(&joined).await;
-    assert!(refusal.contains("running out of memory"), "{refusal}");
 }

@@ -47,9 +47,9 @@ async fn plan_and_read(store: &Store, asked: Query) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether a task of the query panicked. The engine returns that as an error, with the message of the runtime.
+/// Whether a task of the query panicked, or its executor ended without being stopped. The engine returns both as errors.
 fn is_panic(error: &Error) -> bool {
-    error.to_string().contains("panicked")
+    ["panicked", "the process of the query ended"].iter().any(|words| error.to_string().contains(words))
 }
 
 fn one_of<'t>(random: &mut SeededRng, texts: &[&'t str]) -> &'t str {

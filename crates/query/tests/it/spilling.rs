@@ -10,7 +10,10 @@ use futures::TryStreamExt;
 use lineate_node::sql::SqlTimeouts;
 use lineate_query::Resources;
 
-use crate::store::{Store, query};
+use crate::{
+    executors::resources,
+    store::{Store, query},
+};
 
 const MEMORY_BYTES: usize = 16 * 1024 * 1024;
 /// Each has 32 bytes, so they do not fit.
@@ -29,8 +32,7 @@ fn table() -> String {
 async fn spilled(statement: &str) -> Vec<RecordBatch> {
     let (store, long) = (Store::open().await, Duration::from_secs(600));
     // With one thread, the memory is divided in the same way on every machine.
-    let resources =
-        Resources { memory_bytes: MEMORY_BYTES, threads: NonZeroUsize::MIN, ..Resources::default() };
+    let resources = Resources { memory_bytes: MEMORY_BYTES, threads: NonZeroUsize::MIN, ..resources() };
     let timeouts = SqlTimeouts { query: long, idle: long };
     let engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
     let mut rows = engine.run(query(statement)).await.expect("begins");
@@ -64,6 +66,27 @@ async fn a_sort_spills_and_returns_all_rows_in_order() {
 async fn a_sort_spills_rows_that_are_narrower_than_their_keys() {
     let batches = spilled(&format!("SELECT k, t FROM ({}) ORDER BY k, t", table())).await;
     assert!(column(&batches, 1).eq(sorted_ids().map(|id| Some(ROWS - id))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorts_of_several_queries_share_the_memory() {
+    let (store, long) = (Store::open().await, Duration::from_secs(600));
+    // One of these sorts fits.
+    let resources = Resources { memory_bytes: 6 * MEMORY_BYTES, threads: NonZeroUsize::MIN, ..resources() };
+    let timeouts = SqlTimeouts { query: long, idle: long };
+    let engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    let (mut begun, mut spilled) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        let mut rows = engine.run(query(&format!("{} ORDER BY k, t", table()))).await.expect("begins");
+        begun.push((rows.batches.try_next().await.expect("answers").expect("rows"), rows));
+        spilled.push(store.node.data_dir().usage().expect("measures").tmp_bytes > MEMORY_BYTES as u64 / 2);
+    }
+    assert_eq!((spilled.first(), spilled.last()), (Some(&false), Some(&true)));
+    for (first, rows) in begun {
+        let mut batches = vec![first];
+        batches.extend(rows.batches.try_collect::<Vec<_>>().await.expect("answers"));
+        assert!(column(&batches, 0).eq(sorted_ids().map(Some)));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

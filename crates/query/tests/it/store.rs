@@ -16,6 +16,8 @@ use lineate_training::DatasetRequest;
 use lineate_types::{Name, Principal, TimestampUs, limits};
 use tempfile::TempDir;
 
+use crate::executors::resources;
+
 /// A store, and an engine for queries about it.
 pub(crate) struct Store {
     pub(crate) node: Node,
@@ -56,7 +58,7 @@ impl Store {
             signing_key: None,
         };
         let node = Node::open(options).await.expect("the store opens");
-        let engine = lineate_query::start(node.clone(), timeouts).expect("starts");
+        let engine = lineate_query::start_with(node.clone(), timeouts, resources()).expect("starts");
         let store = Self { node, engine, _directory: directory };
         for definitions in [include_str!("../sql/flights.json"), include_str!("../sql/hotels.json")] {
             store.apply(serde_json::from_str(definitions).expect("JSON")).await.expect("applies");

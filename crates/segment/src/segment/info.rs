@@ -1,5 +1,7 @@
 //! The description of a segment in the manifest.
 
+use std::ops::Range;
+
 use lineate_types::{Bucket, BucketRange, Hash, HistoryId, TimestampUs};
 use minicbor::{Decode, Encode};
 
@@ -88,6 +90,17 @@ impl SegmentInfo {
     pub fn bucket_range(&self) -> Option<BucketRange> {
         let range = self.first_bucket.range();
         (range == self.last_bucket.range()).then_some(range)
+    }
+
+    /// Returns the rows that a range of buckets would have, if all buckets of the segment had equally many.
+    pub fn share_of(&self, buckets: &Range<u16>) -> Range<u32> {
+        let (first, end) = (self.first_bucket.0, self.last_bucket.0 + 1);
+        let row = |bucket: u16| {
+            let row = self.rows * u64::from(bucket.clamp(first, end) - first) / u64::from(end - first);
+            // A segment with more rows cannot be opened: its key index counts them in 32 bits.
+            u32::try_from(row).unwrap_or(u32::MAX)
+        };
+        row(buckets.start)..row(buckets.end)
     }
 
     /// Returns the range of commit times, or `None` before the commit.

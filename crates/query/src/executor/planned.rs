@@ -1,0 +1,148 @@
+//! Statements that the query engine plans.
+
+use std::{sync::Arc, time::Duration};
+
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::{
+    catalog::default_table_source::source_as_provider,
+    common::tree_node::TreeNodeRecursion,
+    execution::{SessionState, TaskContext},
+    logical_expr::{Expr, LogicalPlan},
+    physical_plan::ExecutionPlan,
+};
+
+use super::{catalog::Schemas, functions, session::Session, table::Table};
+use crate::{
+    Error, Result, plan_checks,
+    statement::{self, Parsed},
+};
+
+/// A statement that is planned for one session.
+pub(super) struct Planned {
+    session: Arc<Session>,
+    state: SessionState,
+    plan: LogicalPlan,
+    /// How many values the statement needs.
+    parameters: usize,
+}
+
+impl Planned {
+    /// Plans a statement, starting from a state without tables.
+    ///
+    /// # Errors
+    /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
+    pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
+        let Parsed { statement, parameters } = statement::parse(sql)?;
+        state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
+        state.register_catalog_list(Arc::new(Schemas(session.clone())));
+        functions::register(&mut state, &session)?;
+        state.mark_start_execution();
+        // `now()` is in whole microseconds, like the times of labels.
+        if let Some(now) = &mut state.execution_props_mut().query_execution_start_time {
+            *now -= Duration::from_nanos(u64::from(now.timestamp_subsec_nanos() % 1_000));
+        }
+        let plan = state.statement_to_plan(statement).await?;
+        plan_checks::check(&plan)?;
+        Ok(Self { session, state, plan, parameters })
+    }
+
+    /// The columns of the result.
+    ///
+    /// # Errors
+    /// The statement has an error that is only found when it is optimized.
+    pub(super) async fn columns(self) -> Result<SchemaRef> {
+        if self.session.parameters.is_empty() && self.parameters > 0 {
+            return Ok(self.plan.schema().inner().clone());
+        }
+        let (state, plan) = self.with_values()?;
+        columns_of(&state, plan).await
+    }
+
+    /// The operators that compute the rows, with so much space for temporary files.
+    ///
+    /// # Errors
+    /// Values for parameters are missing, or a table cannot be opened.
+    pub(super) async fn physical(
+        self,
+        disk_bytes: u64,
+    ) -> Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>)> {
+        let (mut state, plan) = self.with_values()?;
+        state.runtime_env().disk_manager.set_max_temp_directory_size(disk_bytes)?;
+        if only_selects(&plan)? {
+            // A large view is read in parts anyway. For few rows, more tasks cost more than the condition.
+            state.config_mut().options_mut().optimizer.enable_round_robin_repartition = false;
+        } else {
+            state.config_mut().options_mut().execution.collect_statistics = has_joins(&plan)?;
+        }
+        Ok((state.create_physical_plan(&plan).await?, state.task_ctx()))
+    }
+
+    /// Replaces the parameters by their values.
+    fn with_values(self) -> Result<(SessionState, LogicalPlan)> {
+        let values = self.session.parameters.clone();
+        if values.len() != self.parameters {
+            let (wanted, given) = (self.parameters, values.len());
+            return Err(Error::Invalid(format!(
+                "the statement has {wanted} parameters, but got {given} values"
+            )));
+        }
+        let plan = if values.is_empty() { self.plan } else { self.plan.with_param_values(values)? };
+        Ok((self.state, plan))
+    }
+
+    /// The types of the parameters. An unknown one is null.
+    pub(super) fn parameter_types(&self) -> Result<SchemaRef> {
+        let mut known = self.plan.get_parameter_fields()?;
+        let fields = (1..=self.parameters).map(|number| {
+            let name = format!("${number}");
+            let field = known.remove(&name).flatten();
+            Field::new(name, field.map_or(DataType::Null, |field| field.data_type().clone()), true)
+        });
+        Ok(Arc::new(Schema::new(fields.collect::<Vec<_>>())))
+    }
+}
+
+/// The columns with which the rows of a plan are sent.
+async fn columns_of(state: &SessionState, plan: LogicalPlan) -> Result<SchemaRef> {
+    // The optimizers can change the type of a computed column, and whether it can be null. Only the physical plan knows both.
+    if !only_selects(&plan)? {
+        return Ok(state.create_physical_plan(&plan).await?.schema());
+    }
+    let analyzed = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})?;
+    Ok(analyzed.schema().inner().clone())
+}
+
+/// Whether a plan only selects rows and columns of one view, such as a row by its key. Its columns are those of the view, however it is
+/// optimized.
+fn only_selects(plan: &LogicalPlan) -> Result<bool> {
+    let mut selects = true;
+    plan.apply_with_subqueries(|operator| {
+        selects &= match operator {
+            LogicalPlan::Projection(projection) => projection.expr.iter().all(is_column),
+            LogicalPlan::Filter(_) | LogicalPlan::Limit(_) | LogicalPlan::SubqueryAlias(_) => true,
+            LogicalPlan::TableScan(scan) => {
+                source_as_provider(&scan.source)?.downcast_ref::<Table>().is_some_and(Table::is_view)
+            }
+            _ => false,
+        };
+        Ok(if selects { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    })?;
+    Ok(selects)
+}
+
+/// Whether a plan has a join, or a subquery that can become one.
+fn has_joins(plan: &LogicalPlan) -> Result<bool> {
+    let mut joins = false;
+    plan.apply_with_subqueries(|operator| {
+        joins |= matches!(operator, LogicalPlan::Join(_) | LogicalPlan::Subquery(_));
+        Ok(if joins { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    Ok(joins)
+}
+
+fn is_column(expression: &Expr) -> bool {
+    match expression {
+        Expr::Alias(alias) => is_column(&alias.expr),
+        other => matches!(other, Expr::Column(_)),
+    }
+}

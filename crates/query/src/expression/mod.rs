@@ -1,0 +1,246 @@
+//! Compiles the expressions of on-demand features. Lookups and training sets evaluate them on their own threads, without a runtime.
+//!
+//! Invariant: the value of an expression depends on nothing but its inputs. So a training set has the values that a lookup had.
+
+mod few_steps;
+mod long_texts;
+
+use std::sync::{Arc, LazyLock};
+
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    datatypes::{DataType as ArrowType, SchemaRef},
+};
+use datafusion::{
+    common::{
+        DFSchema,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
+    logical_expr::{Expr, Volatility, simplify::SimplifyContext},
+    optimizer::simplify_expressions::ExprSimplifier,
+    physical_expr::{PhysicalExpr, expressions::cast},
+    sql::sqlparser::ast::ExprWithAlias,
+};
+use lineate_node::expressions::{CompiledExpression, Expression};
+use lineate_segment::schema::{arrow_type, lineate_type_of};
+use lineate_types::DataType;
+pub(crate) use long_texts::makes_long_texts;
+
+use crate::{
+    Error, Result,
+    plan_checks::{check_constants, check_size},
+    statement,
+    type_limits::TypeLimits,
+};
+
+/// The functions and settings of all expressions. They run in the server, so their functions are bounded.
+static ENGINE: LazyLock<SessionState> = LazyLock::new(|| {
+    SessionStateBuilder::new()
+        .with_config(statement::config())
+        .with_type_planner(Arc::new(TypeLimits))
+        .with_expr_planners(SessionStateDefaults::default_expr_planners())
+        .with_scalar_functions(long_texts::bounded(SessionStateDefaults::default_scalar_functions()))
+        .build()
+});
+
+/// Functions that are said to be constant, but change with the release.
+const OF_RELEASE: [&str; 1] = ["version"];
+
+/// Compiles an expression over some columns.
+///
+/// # Errors
+/// The expression is invalid, too large, or has other values each time.
+pub fn compile(text: &str, columns: &SchemaRef) -> lineate_node::Result<CompiledExpression> {
+    Ok(compiled(text, columns)?)
+}
+
+fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
+    let parsed = ExprWithAlias { expr: statement::parse_expression(text)?, alias: None };
+    let schema = DFSchema::try_from(columns.clone())?;
+    let planned = ENGINE.create_logical_expr_from_sql_expr(parsed, &schema)?;
+    check(&planned)?;
+    check_size(&planned)?;
+    let used = planned.column_refs().into_iter();
+    let mut inputs: Vec<usize> = used.filter_map(|column| schema.maybe_index_of_column(column)).collect();
+    inputs.sort_unstable();
+
+    let columns = Arc::new(columns.project(&inputs).map_err(lineate_node::Error::from)?);
+    let schema = DFSchema::try_from(columns.clone())?;
+    let context = SimplifyContext::builder()
+        .with_schema(Arc::new(schema.clone()))
+        .with_config_options(ENGINE.config().options().clone());
+    let simplifier = ExprSimplifier::new(context.build());
+    // Some functions exist only until they are simplified.
+    let simplified = simplifier.simplify(simplifier.coerce(planned, &schema)?)?;
+    check_constants(&simplified)?;
+    let computed = ENGINE.create_physical_expr(simplified, &schema)?;
+    let found = computed.data_type(&columns)?;
+    let data_type = type_of(&found).ok_or_else(|| {
+        Error::Invalid(format!(
+            "its values are of type {found}, but they must be numbers, text, times or other single values; use CAST"
+        ))
+    })?;
+    let expression = Computed(cast(computed, &columns, arrow_type(&data_type))?);
+    // What fails without rows always fails.
+    expression.evaluate(&RecordBatch::new_empty(columns))?;
+    Ok(CompiledExpression { data_type, inputs, expression: Arc::new(expression) })
+}
+
+/// Checks that an expression consists of constants, columns, operators and functions that return the same each time.
+///
+/// # Errors
+/// It has something else.
+fn check(expression: &Expr) -> Result<()> {
+    let mut refused = None;
+    expression.apply(|part| {
+        refused = refusal(part);
+        Ok(if refused.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    })?;
+    refused.map_or(Ok(()), |why| Err(Error::Invalid(why)))
+}
+
+/// Why a part of an expression is not allowed.
+fn refusal(part: &Expr) -> Option<String> {
+    match part {
+        Expr::ScalarFunction(call) => {
+            let name = call.func.name();
+            let is_constant = call.func.signature().volatility == Volatility::Immutable;
+            (!is_constant || OF_RELEASE.contains(&name)).then(|| {
+                format!(
+                    "`{name}` does not always return the same, so training sets could not repeat it; send its value as a column of `request`"
+                )
+            })
+        }
+        Expr::Alias(_)
+        | Expr::Column(_)
+        | Expr::Literal(..)
+        | Expr::BinaryExpr(_)
+        | Expr::Like(_)
+        | Expr::SimilarTo(_)
+        | Expr::Not(_)
+        | Expr::IsNotNull(_)
+        | Expr::IsNull(_)
+        | Expr::IsTrue(_)
+        | Expr::IsFalse(_)
+        | Expr::IsUnknown(_)
+        | Expr::IsNotTrue(_)
+        | Expr::IsNotFalse(_)
+        | Expr::IsNotUnknown(_)
+        | Expr::Negative(_)
+        | Expr::Between(_)
+        | Expr::Case(_)
+        | Expr::Cast(_)
+        | Expr::TryCast(_)
+        | Expr::InList(_) => None,
+        other => Some(format!("`{other}` is not a value of one row")),
+    }
+}
+
+/// The type of a feature with the values of an expression. `None` for lists and other nested values.
+fn type_of(found: &ArrowType) -> Option<DataType> {
+    Some(match found {
+        ArrowType::Int8 | ArrowType::Int16 | ArrowType::UInt8 | ArrowType::UInt16 => DataType::Int32,
+        ArrowType::UInt32 | ArrowType::UInt64 => DataType::Int64,
+        ArrowType::Float16 => DataType::Float32,
+        ArrowType::LargeUtf8 | ArrowType::Utf8View => DataType::String,
+        ArrowType::LargeBinary | ArrowType::BinaryView => DataType::Bytes,
+        ArrowType::FixedSizeBinary(16) => DataType::Uuid,
+        ArrowType::Timestamp(..) => DataType::Timestamp,
+        ArrowType::Date64 => DataType::Date,
+        ArrowType::Dictionary(_, values) => type_of(values)?,
+        found if found.is_nested() => return None,
+        found => lineate_type_of(found)?,
+    })
+}
+
+/// A compiled expression.
+#[derive(Debug)]
+struct Computed(Arc<dyn PhysicalExpr>);
+
+impl Expression for Computed {
+    fn evaluate(&self, rows: &RecordBatch) -> lineate_node::Result<ArrayRef> {
+        let values = self.0.evaluate(rows).and_then(|values| values.into_array_of_size(rows.num_rows()));
+        Ok(values.map_err(Error::from)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::{
+        array::{AsArray, Float64Array, StringArray},
+        datatypes::{Field, Float64Type, Schema},
+    };
+
+    use super::*;
+
+    fn columns() -> SchemaRef {
+        let field = |name: &str, data_type: ArrowType| Field::new(name, data_type, true);
+        Arc::new(Schema::new(vec![
+            field("amount", ArrowType::Float64),
+            field("country", ArrowType::Utf8),
+            field("customer__average", ArrowType::Float64),
+        ]))
+    }
+
+    #[test]
+    fn expressions_say_their_type_and_the_columns_that_they_use() {
+        for (text, data_type, inputs) in [
+            ("amount / customer__average", "float64", vec![0, 2]),
+            ("upper(country) = 'DE'", "bool", vec![1]),
+            ("coalesce(customer__average, 0) > 5", "bool", vec![2]),
+            ("CASE WHEN amount > 10 THEN 'high' ELSE country END", "string", vec![0, 1]),
+            ("CAST(amount AS DECIMAL(10, 2))", "decimal(10,2)", vec![0]),
+            ("character_length(country)", "int32", vec![1]),
+            ("date_trunc('day', to_timestamp(country))", "timestamp", vec![1]),
+            ("1 + 1", "int64", vec![]),
+        ] {
+            let compiled = compile(text, &columns()).unwrap_or_else(|error| panic!("{text}: {error}"));
+            assert_eq!(
+                (compiled.data_type.to_string(), compiled.inputs),
+                (data_type.to_owned(), inputs),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_what_can_be_repeated_is_compiled() {
+        for (text, why) in [
+            ("amount * random()", "`random` does not always return the same"),
+            ("now()", "`now` does not"),
+            ("uuid()", "`uuid` does not"),
+            ("version()", "`version` does not"),
+            ("sum(amount)", "sum"),
+            ("(SELECT 1)", "is not a value of one row"),
+            ("amount + tip", "tip"),
+            ("make_array(amount)", "single values"),
+            ("CAST(NULL AS BIGINT[2000000000]) IS NULL", "no fixed length"),
+            ("repeat('x', 30000) || repeat('y', 30000) || country", "a constant becomes a text of"),
+            ("NULL", "use CAST"),
+            ("amount amount", "not one expression"),
+        ] {
+            let refusal = compile(text, &columns()).expect_err(text).to_string();
+            assert!(refusal.contains(why), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn an_expression_that_doubles_with_each_operator_is_refused() {
+        let text = format!("amount > 1{}", " BETWEEN true AND true".repeat(20));
+        let refusal = compile(&text, &columns()).expect_err("is too large").to_string();
+        assert!(refusal.contains("becomes too large"), "{refusal}");
+    }
+
+    #[test]
+    fn expressions_are_computed_without_a_runtime() {
+        let CompiledExpression { expression, .. } =
+            compile("amount * 2 + character_length(country)", &columns()).expect("compiles");
+        let amounts: ArrayRef = Arc::new(Float64Array::from(vec![Some(1.5), None]));
+        let countries: ArrayRef = Arc::new(StringArray::from(vec!["DE", "FR"]));
+        let rows =
+            RecordBatch::try_from_iter([("amount", amounts), ("country", countries)]).expect("a table");
+        let values = expression.evaluate(&rows).expect("computes");
+        assert_eq!(values.as_primitive::<Float64Type>().iter().collect::<Vec<_>>(), [Some(5.0), None]);
+    }
+}

@@ -1,0 +1,154 @@
+//! The tables, one module each. The rows of views and training sets are read from their files; [`system`] has tables about the store.
+//!
+//! There is one catalog. Each project is a schema in it. Everything here blocks.
+
+mod dataset;
+mod joined_labels;
+mod system;
+mod table_name;
+mod view;
+mod view_source;
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use dataset::DatasetTable;
+use joined_labels::JoinedLabels;
+use lineate_node::sql::{self, SYSTEM, SchemaInfo};
+use lineate_segment::segment::{ReadCounts, SegmentInfo};
+use lineate_types::{Name, VersionedName};
+use table_name::{Shows, TableName};
+pub(super) use view::ViewTable;
+
+use super::session::Session;
+use crate::{
+    Error, Result,
+    protocol::{Part, Qualified, ScanRequest, ScanSize, TableKind, TableRef, required},
+};
+
+/// Takes rows. It fails if nothing reads them any more.
+pub(crate) type Take<'t> = dyn FnMut(RecordBatch) -> lineate_node::Result<()> + 't;
+
+/// Segments with their places in a scan, and the columns to read of them.
+pub(crate) type WholeSegments = (SchemaRef, Vec<(usize, SegmentInfo)>);
+
+/// A table, as one query sees it.
+pub(crate) trait Table {
+    fn schema(&self) -> SchemaRef;
+
+    fn kind(&self) -> TableKind {
+        TableKind::Other
+    }
+
+    /// Plans to read some rows and columns.
+    ///
+    /// # Errors
+    /// Statistics are wanted, and the rows cannot be opened.
+    fn scan(&self, request: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)>;
+}
+
+/// Rows that a scan reads, in one or more parts. Shown by `EXPLAIN`.
+pub(crate) trait Source: fmt::Display + Send + Sync {
+    /// Reads the rows of a part. Only a join has labels. Must end when `take` fails.
+    ///
+    /// # Errors
+    /// The rows cannot be read, or `take` fails.
+    fn read(&self, part: &Part, labels: Option<RecordBatch>, take: &mut Take<'_>) -> Result<()>;
+
+    /// The segments of which all rows are wanted, as they are stored.
+    ///
+    /// # Errors
+    /// The rows cannot be opened.
+    fn whole_segments(&self) -> Result<Option<WholeSegments>> {
+        Ok(None)
+    }
+
+    /// What was read of segments so far, for all parts. `None` if the rows are elsewhere.
+    fn reads(&self) -> Option<&ReadCounts> {
+        None
+    }
+}
+
+/// Opens a table. Only a join has `labels`.
+///
+/// # Errors
+/// There is none with this name, or the caller may not read its project.
+pub(super) fn open(
+    session: &Arc<Session>,
+    wanted: &TableRef,
+    labels: Option<SchemaRef>,
+) -> Result<Box<dyn Table>> {
+    Ok(match wanted {
+        TableRef::Named(table) if table.schema == SYSTEM => Box::new(system::open(session, &table.name)?),
+        TableRef::Named(table) => open_stored(session, table)?,
+        TableRef::Earlier { table, time } => Box::new(ViewTable::open(session, table)?.at(time)?),
+        TableRef::Joined { service, time_column } => {
+            Box::new(JoinedLabels::open(session, service, &required(labels)?, time_column)?)
+        }
+    })
+}
+
+/// The projects that the caller may read, and `system`.
+pub(super) fn schema_names(session: &Session) -> Vec<String> {
+    let projects = session.catalog.projects().into_iter().filter(|project| session.may_read(Some(project)));
+    projects.map(ToString::to_string).chain([SYSTEM.to_owned()]).collect()
+}
+
+/// The tables of a schema, in their newest versions. Others can be named, but are not listed.
+pub(super) fn table_names(session: &Session, schema: &str) -> Vec<String> {
+    if schema == SYSTEM {
+        return system::names();
+    }
+    let Some(project) = Name::new(schema).ok().filter(|project| session.may_read(Some(project))) else {
+        return Vec::new();
+    };
+    let views = session.catalog.views().filter(|view| view.project == project);
+    let views: BTreeSet<&Name> = views.map(|view| &view.name).collect();
+    let name = |name: &Name, shows: Shows| {
+        TableName { of: VersionedName { name: name.clone(), version: None }, shows }.to_string()
+    };
+    let of_views = views.into_iter().flat_map(|view| [name(view, Shows::View), name(view, Shows::History)]);
+    let datasets = dataset::names(session, &project);
+    of_views.chain(datasets.iter().map(|dataset| name(dataset, Shows::Dataset))).collect()
+}
+
+/// All schemas and their tables. With columns, those tables are left out whose columns cannot be read.
+pub(super) fn list(session: &Arc<Session>, with_columns: bool) -> Vec<SchemaInfo> {
+    let table = |schema: &str, name: String| {
+        if !with_columns {
+            return Some(sql::TableInfo { name, columns: None });
+        }
+        let named = TableRef::Named(Qualified { schema: schema.to_owned(), name: name.clone() });
+        let found = open(session, &named, None);
+        let found =
+            found.inspect_err(|error| tracing::warn!(schema, table = name, %error, "cannot list a table"));
+        Some(sql::TableInfo { columns: Some(found.ok()?.schema()), name })
+    };
+    let schema = |name: String| {
+        let tables =
+            table_names(session, &name).into_iter().filter_map(|found| table(&name, found)).collect();
+        SchemaInfo { name, tables }
+    };
+    schema_names(session).into_iter().map(schema).collect()
+}
+
+/// Opens a view, a history or a training set.
+fn open_stored(session: &Arc<Session>, table: &Qualified) -> Result<Box<dyn Table>> {
+    let project = session.project_of(table)?;
+    let TableName { of, shows } = table.name.parse()?;
+    if shows == Shows::Dataset {
+        return Ok(Box::new(DatasetTable::open(session, &project, &of)?));
+    }
+    match ViewTable::open(session, table) {
+        Ok(table) => Ok(Box::new(table)),
+        Err(_) if session.served.node.dataset(&project, &of).is_ok() => {
+            Err(Error::NotFound(format!("`{of}` is a training set; its table is `{of}__dataset`")))
+        }
+        Err(unknown) => Err(unknown),
+    }
+}
+
+/// The name of a training set or a service.
+fn versioned(named: &Qualified) -> Result<VersionedName> {
+    named.name.parse::<VersionedName>().map_err(|cause| Error::Invalid(cause.to_string()))
+}

@@ -1,0 +1,161 @@
+//! The rows of a view: those that lookups return, now or at another time, or all versions of them.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Schema, SchemaRef},
+};
+use lineate_node::{WantedRows, WantedVersions, history_schema};
+use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
+
+use super::{Shows, Source, Table, TableName, Take, versioned, view_source::ViewSource};
+use crate::{
+    Error, Result,
+    host::session::Session,
+    protocol::{Narrowed, Part, Qualified, ScanRequest, ScanSize, TableKind, Time},
+};
+
+/// Rows that are worth a part of their own, which is read at the same time as others.
+const PART_ROWS: u64 = 65_536;
+
+/// The rows of a view.
+pub(crate) struct ViewTable {
+    session: Arc<Session>,
+    view: Arc<ViewDefinition>,
+    versions: WantedVersions,
+    /// The commit time up to which it is read.
+    up_to: TimestampUs,
+    schema: SchemaRef,
+}
+
+impl ViewTable {
+    /// The rows that lookups return now, or all versions of all rows, with tombstones and commit times.
+    ///
+    /// # Errors
+    /// The view does not exist, the caller may not read it, or the name is that of a training set.
+    pub(crate) fn open(session: &Arc<Session>, table: &Qualified) -> Result<Self> {
+        let project = session.project_of(table)?;
+        let name: TableName = table.name.parse()?;
+        let versions = match name.shows {
+            Shows::View => WantedVersions::LatestAt(session.present()),
+            Shows::History => WantedVersions::All,
+            Shows::Dataset => {
+                return Err(Error::Invalid(format!("`{name}` is a training set, which never changes")));
+            }
+        };
+        let view = Arc::new(session.catalog.view(&project, &name.of)?.clone());
+        let schema = match versions {
+            WantedVersions::All => history_schema(&view),
+            WantedVersions::LatestAt(_) => {
+                // The mark of tombstones and the commit time are the last columns.
+                let whole = history_schema(&view);
+                let shown = whole.fields().len().saturating_sub(2);
+                Arc::new(Schema::new(whole.fields().iter().take(shown).cloned().collect::<Vec<_>>()))
+            }
+        };
+        Ok(Self { session: session.clone(), view, versions, up_to: session.up_to, schema })
+    }
+
+    pub(crate) fn view(&self) -> &ViewDefinition {
+        &self.view
+    }
+
+    /// Reads some columns of the rows of one key: from the hot table if it knows them, otherwise with a scan. No batch is empty.
+    ///
+    /// # Errors
+    /// The rows cannot be read, or `take` fails.
+    pub(crate) fn read_key(&self, key: EntityKey, columns: Vec<usize>, take: &mut Take<'_>) -> Result<()> {
+        let Self { session, view, versions, up_to, .. } = self;
+        let mut take = |batch: RecordBatch| if batch.num_rows() > 0 { take(batch) } else { Ok(()) };
+        // The hot table only has the rows that lookups return.
+        let is_latest = *versions == WantedVersions::LatestAt(session.corrections.time_of(*up_to));
+        if is_latest && let Some(row) = session.served.node.hot_row(view, &key, *up_to, &columns)? {
+            session.scanned.add(row.num_rows());
+            return Ok(take(row)?);
+        }
+        let wanted = WantedRows { versions: *versions, keys: Some(vec![key]), ..WantedRows::EVERYTHING };
+        ViewSource::new(session, view, *up_to, wanted, columns, 1).read(&Part::default(), None, &mut take)
+    }
+
+    /// The same table at another time.
+    ///
+    /// # Errors
+    /// The time is in the future, its training set does not exist, or a history is asked for its latest rows.
+    pub(super) fn at(self, time: &Time) -> Result<Self> {
+        let session = self.session.clone();
+        match time {
+            Time::AsOf(time) => Ok(self.earlier(*time, session.commit_time_at(*time)?)),
+            Time::LatestAt(_) if self.versions == WantedVersions::All => {
+                Err(Error::Invalid(format!("`latest_at` needs a view, not `{}__history`", self.view.name)))
+            }
+            Time::LatestAt(time) => {
+                session.commit_time_at(*time)?;
+                Ok(Self { versions: WantedVersions::LatestAt(*time), ..self })
+            }
+            // The node has applied all its rows, since it knows the training set.
+            Time::Snapshot(dataset) => {
+                let dataset =
+                    session.served.node.dataset(&session.project_of(dataset)?, &versioned(dataset)?)?;
+                let snapshot = dataset.draft.snapshot;
+                Ok(self.earlier(session.corrections.time_of(snapshot), snapshot))
+            }
+        }
+    }
+
+    /// The same table at a time of day, with the rows up to a commit time.
+    fn earlier(self, time: TimestampUs, up_to: TimestampUs) -> Self {
+        let versions = match self.versions {
+            WantedVersions::All => WantedVersions::All,
+            WantedVersions::LatestAt(_) => WantedVersions::LatestAt(time),
+        };
+        Self { versions, up_to, ..self }
+    }
+
+    /// All rows of the history, wanted or not.
+    fn stored_rows(&self) -> u64 {
+        let rows = self.session.served.node.rows();
+        let rows = rows.read();
+        let Some(history) = rows.history(self.view.history) else { return 0 };
+        let sealed = history.sealed.values().map(|sealed| sealed.segment.rows).sum::<u64>();
+        sealed + history.unsealed().map(|(_, run)| run.rows.rows() as u64).sum::<u64>()
+    }
+}
+
+impl Table for ViewTable {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn kind(&self) -> TableKind {
+        TableKind::View(ViewDefinition::clone(&self.view))
+    }
+
+    fn scan(&self, request: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {
+        let ScanRequest { columns, narrowed, limit, most_parts, wants_statistics, .. } = request;
+        let Self { session, view, versions, up_to, .. } = self;
+        // Only the number of all stored rows is known, and not how many of them are the latest ones or meet a condition.
+        let reads_all = *versions == WantedVersions::All
+            && *up_to == session.up_to
+            && narrowed.is_none()
+            && limit.is_none();
+        let wanted = match narrowed {
+            Some(Narrowed { keys, event_times }) => WantedRows { versions: *versions, keys, event_times },
+            None => WantedRows { versions: *versions, ..WantedRows::EVERYTHING },
+        };
+        let rows = match (&wanted.keys, versions) {
+            // Each key has at most one row.
+            (Some(keys), WantedVersions::LatestAt(_)) => keys.len() as u64,
+            _ => self.stored_rows(),
+        };
+        let parts = match &wanted.keys {
+            Some(_) => 1,
+            None => usize::try_from(rows / PART_ROWS).unwrap_or(most_parts).clamp(1, most_parts.max(1)),
+        };
+        session.scanned.plan(reads_all.then_some(rows));
+        let needs_statistics = wants_statistics && wanted.keys.is_none();
+        let source = ViewSource::new(session, view, *up_to, wanted, columns, parts);
+        let statistics = needs_statistics.then(|| source.statistics()).transpose()?;
+        Ok((Arc::new(source), ScanSize { parts, rows: Some(rows), statistics }))
+    }
+}

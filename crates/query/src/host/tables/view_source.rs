@@ -1,0 +1,115 @@
+//! Reads the rows of a view for a scan.
+
+use std::{fmt, sync::Arc};
+
+use arrow::array::RecordBatch;
+use lineate_node::{ViewRows, WantedRows, WantedVersions};
+use lineate_segment::segment::ReadCounts;
+use lineate_types::{TimestampUs, ViewDefinition};
+
+use super::{Source, Take, WholeSegments};
+use crate::{
+    BATCH_ROWS, Result,
+    host::session::Session,
+    once::Once,
+    protocol::{Part, RowStatistics},
+};
+
+/// Some rows of a view. They are opened when they are first needed, for all parts together.
+pub(super) struct ViewSource {
+    session: Arc<Session>,
+    view: Arc<ViewDefinition>,
+    up_to: TimestampUs,
+    wanted: WantedRows,
+    columns: Vec<usize>,
+    parts: usize,
+    opened: Once<ViewRows>,
+    reads: Arc<ReadCounts>,
+}
+
+impl ViewSource {
+    pub(super) fn new(
+        session: &Arc<Session>,
+        view: &Arc<ViewDefinition>,
+        up_to: TimestampUs,
+        wanted: WantedRows,
+        columns: Vec<usize>,
+        parts: usize,
+    ) -> Self {
+        let (session, view) = (session.clone(), view.clone());
+        let (opened, reads) = (Once::default(), Arc::default());
+        Self { session, view, up_to, wanted, columns, parts, opened, reads }
+    }
+
+    /// Opens the rows, and returns what is known about them. The scan reads these same runs. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub(super) fn statistics(&self) -> Result<RowStatistics> {
+        let known = self.open()?.statistics(&self.columns)?;
+        let ranges = known.ranges.iter().map(|range| range.map(|range| (range.min, range.max)));
+        Ok(RowStatistics { rows: known.rows, bytes: known.bytes, ranges: ranges.collect() })
+    }
+
+    fn open(&self) -> Result<Arc<ViewRows>> {
+        self.opened.get(|| {
+            let served = &self.session.served;
+            let (view, wanted, reads) = (self.view.clone(), self.wanted.clone(), self.reads.clone());
+            let (node, up_to) = (served.node.clone(), self.up_to);
+            Ok(served.wait(async move { node.open_rows(view, up_to, wanted, reads).await })??)
+        })
+    }
+}
+
+impl Source for ViewSource {
+    fn read(&self, part: &Part, _: Option<RecordBatch>, take: &mut Take<'_>) -> Result<()> {
+        if self.wanted.keys.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(());
+        }
+        let (rows, buckets) = (self.open()?, part.buckets(self.parts));
+        let mut counted = |batch: RecordBatch| {
+            self.session.scanned.add(batch.num_rows());
+            take(batch)
+        };
+        let except = part.except.iter().copied().collect();
+        let read = match part.limit {
+            // In the order of keys, so that the first rows do not depend on how they are divided among segments.
+            Some(_) => rows.read(buckets, &self.columns, part.limit, &mut counted),
+            None => rows.read_share(buckets, &self.columns, BATCH_ROWS, &except, &mut counted),
+        };
+        Ok(read?)
+    }
+
+    fn whole_segments(&self) -> Result<Option<WholeSegments>> {
+        if self.wanted.keys.is_some() || self.wanted.versions != WantedVersions::All {
+            return Ok(None);
+        }
+        Ok(Some(self.open()?.whole_segments(&self.columns)?))
+    }
+
+    fn reads(&self) -> Option<&ReadCounts> {
+        Some(&self.reads)
+    }
+}
+
+/// What `EXPLAIN` shows: `flights/weather@v1, latest at 2026-01-01T00:00:00.000000Z, 1 key`.
+impl fmt::Display for ViewSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let WantedRows { versions, keys, event_times } = &self.wanted;
+        write!(f, "{}/{}", self.view.project, self.view)?;
+        match versions {
+            WantedVersions::All => f.write_str(", all versions")?,
+            WantedVersions::LatestAt(time) => write!(f, ", latest at {time}")?,
+        }
+        if let Some(keys) = keys {
+            write!(f, ", {} {}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })?;
+        }
+        if event_times.min > TimestampUs::MIN {
+            write!(f, ", from {}", event_times.min)?;
+        }
+        if event_times.max < TimestampUs::MAX {
+            write!(f, ", until {}", event_times.max)?;
+        }
+        Ok(())
+    }
+}
