@@ -7,6 +7,7 @@ mod catalog;
 mod functions;
 mod host;
 mod memory;
+mod null_items;
 mod plain;
 mod planned;
 mod result;

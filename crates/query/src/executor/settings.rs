@@ -3,14 +3,14 @@
 use std::{num::NonZeroUsize, sync::Arc};
 
 use datafusion::execution::{
-    SessionState, SessionStateBuilder, SessionStateDefaults,
+    FunctionRegistry, SessionState, SessionStateBuilder, SessionStateDefaults,
     disk_manager::{DiskManagerBuilder, DiskManagerMode},
     memory_pool::TrackConsumersPool,
     runtime_env::RuntimeEnvBuilder,
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
 
-use super::{Setup, asof, host::Host, memory::SharedPool};
+use super::{Setup, asof, host::Host, memory::SharedPool, null_items::NullItems};
 use crate::{Error, Result, statement, type_limits::TypeLimits};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
@@ -63,5 +63,7 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions())
         .with_table_function_list(SessionStateDefaults::default_table_functions());
-    Ok(state.build())
+    let mut state = state.build();
+    state.register_function_rewrite(Arc::new(NullItems))?;
+    Ok(state)
 }

@@ -86,7 +86,9 @@ fn condition(random: &mut SeededRng, depth: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_condition_divides_the_rows() {
     let store = Store::with_rows().await;
-    for (round, mut random) in rounds("conditions", 30) {
+    // This one once lost a row.
+    let known = [(13_674, SeededRng::new(13_674))];
+    for (round, mut random) in known.into_iter().chain(rounds("conditions", 30)) {
         let condition = condition(&mut random, 3);
         let table = one_of(&mut random, &["weather", "weather__history"]);
         let mut parts = Vec::new();
