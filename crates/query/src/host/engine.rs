@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
+use futures::{
+    FutureExt, StreamExt,
+    future::{self, BoxFuture},
+    stream,
+};
 use lineate_node::{
     Error as NodeError, Listed, Node,
     api::Progress,
@@ -113,13 +117,14 @@ impl Engine {
         let mut answering = self.answering(query, Purpose::Run).await?;
         let first = cancelled.run_until_cancelled(answering.next()).await.ok_or(NodeError::Cancelled)?;
         let Some(Output::Columns(schema)) = first? else { return Err(out_of_order()) };
-        let (sender, batches) = mpsc::channel(1);
+        let (sender, mut batches) = mpsc::channel(1);
         let running = Running { answering, listed, cancelled };
         // A task of its own, so that the query ends in time even if nothing reads it.
         let forwarding = AbortOnDropHandle::new(tokio::spawn(forward(running, sender, until, timeouts)));
-        let batches = stream::unfold((batches, forwarding), |(mut batches, forwarding)| async {
-            Some((batches.recv().await?, (batches, forwarding)))
-        });
+        // The channel also ends if the task panics or is dropped. Then the rows must not look complete.
+        let failure = stream::once(forwarding)
+            .filter_map(|ended| future::ready(ended.err().map(|cause| Err(cause.into()))));
+        let batches = stream::poll_fn(move |context| batches.poll_recv(context)).chain(failure);
         Ok(QueryRows { schema, batches: batches.boxed() })
     }
 
