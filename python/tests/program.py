@@ -17,7 +17,7 @@ KINDS = {"invalid", "not_found", "already_exists", "conflict", "not_leader", "un
 KINDS |= {"unauthenticated", "permission_denied", "corrupt", "internal"}
 FOREIGN = ("LINEATE_", "OTEL_", "RUST_")
 DEADLINE_S = 120
-# The panics of readers on hostile bytes are caught in silence; any that is heard is a bug.
+# The panics of libraries on hostile or damaged bytes are caught in silence; any that is heard is a bug.
 PANIC = re.compile(r"panicked at")
 
 

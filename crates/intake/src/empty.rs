@@ -6,7 +6,7 @@ use arrow::{
     array::{RecordBatch, RecordBatchOptions, new_empty_array},
     datatypes::{DataType as ArrowType, Schema},
 };
-use lineate_segment::ipc::catch_panic;
+use lineate_storage::catch_panic;
 use lineate_types::limits;
 
 use crate::{Error, Result};
@@ -24,7 +24,7 @@ pub(crate) fn empty_batch(schema: &Schema) -> Result<RecordBatch> {
     }
     // A schema from the network can contain invalid types, and Arrow panics on some of them.
     let columns = schema.fields().iter().map(|field| {
-        catch_panic(|| new_empty_array(field.data_type())).ok_or_else(|| Error::ColumnType {
+        catch_panic(|| new_empty_array(field.data_type())).map_err(|_| Error::ColumnType {
             column: field.name().clone(),
             why: format!("its type {} is invalid", field.data_type()),
         })

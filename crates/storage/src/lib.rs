@@ -21,6 +21,7 @@ pub mod log;
 mod member_file;
 mod seeded_rng;
 mod staging;
+mod unwinding;
 
 pub use clock_file::{ClockFile, ClockSetting};
 pub use data_dir::{
@@ -31,3 +32,4 @@ pub use error::{Error, Result};
 pub use member_file::{Founding, Member};
 pub use seeded_rng::SeededRng;
 pub use staging::{publish_store, stage_store};
+pub use unwinding::catch_panic;

@@ -8,7 +8,8 @@ use arrow::{
     error::ArrowError,
 };
 use bytes::Bytes;
-use lineate_segment::{decoded_bytes::row_bytes, ipc::catch_panic, run::column_bytes};
+use lineate_segment::{decoded_bytes::row_bytes, run::column_bytes};
+use lineate_storage::catch_panic;
 use lineate_types::limits;
 use parquet::{
     arrow::arrow_reader::{
@@ -234,9 +235,9 @@ impl Damage for ArrowError {
 /// Runs the Parquet decoder, and converts panics on malicious input to errors.
 fn guarded<T, E: Damage>(decode: impl FnOnce() -> std::result::Result<T, E>) -> Result<T> {
     match catch_panic(decode) {
-        Some(Ok(decoded)) => Ok(decoded),
-        Some(Err(cause)) => Err(Error::Format(format!("the parquet file is damaged: {}", cause.why()))),
-        None => Err(Error::Format("the parquet file is damaged: it cannot be decoded".into())),
+        Ok(Ok(decoded)) => Ok(decoded),
+        Ok(Err(cause)) => Err(Error::Format(format!("the parquet file is damaged: {}", cause.why()))),
+        Err(_) => Err(Error::Format("the parquet file is damaged: it cannot be decoded".into())),
     }
 }
 

@@ -10,8 +10,9 @@ use arrow::{
     ipc::{self, MessageHeader, convert::fb_to_schema, reader},
 };
 use bytes::Bytes;
+use lineate_storage::catch_panic;
 
-use super::{IpcLimits, catch_panic, check};
+use super::{IpcLimits, check};
 use crate::{Error, Result};
 
 /// Decodes messages one by one, as Flight sends them: first a schema, then dictionaries and batches.
@@ -158,8 +159,8 @@ fn too_many(what: &'static str, limit: usize) -> Error {
 /// Runs Arrow's decoder, and converts panics on malicious input to errors.
 fn guarded<T>(decode: impl FnOnce() -> std::result::Result<T, ArrowError>) -> Result<T> {
     match catch_panic(decode) {
-        Some(Ok(decoded)) => Ok(decoded),
-        Some(Err(cause)) => Err(Error::Format(format!("arrow data is damaged: {cause}"))),
-        None => Err(Error::Format("arrow data is damaged: it cannot be decoded".into())),
+        Ok(Ok(decoded)) => Ok(decoded),
+        Ok(Err(cause)) => Err(Error::Format(format!("arrow data is damaged: {cause}"))),
+        Err(_) => Err(Error::Format("arrow data is damaged: it cannot be decoded".into())),
     }
 }

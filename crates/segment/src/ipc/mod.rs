@@ -11,12 +11,10 @@ mod batch_writer;
 mod check;
 mod decoder;
 mod stream;
-mod unwinding;
 
 pub use batch_writer::{BatchWriter, EncodedBatch, encode_schema};
 pub use decoder::IpcDecoder;
 pub use stream::{IpcMessage, decode_ipc_stream, decode_rows, encode_ipc, encode_rows, next_message};
-pub use unwinding::catch_panic;
 
 /// The maximum number of dictionary messages in a finite stream.
 const DICTIONARIES: usize = 65_536;

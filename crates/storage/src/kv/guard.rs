@@ -1,14 +1,13 @@
 //! Guards calls to a third-party engine. A panic is reported as corruption, and any failure poisons the store.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::OnceLock,
     thread,
     time::Duration,
 };
 
-use crate::{Error, Result};
+use crate::{Error, Result, catch_panic};
 
 /// How long to wait for a free file descriptor: five minutes.
 const DESCRIPTOR_ATTEMPTS: u32 = 3_000;
@@ -63,17 +62,9 @@ pub(super) fn caught<T>(
     directory: &Path,
     call: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
-    match catch_unwind(AssertUnwindSafe(call)) {
-        Ok(result) => result,
-        Err(panic) => {
-            let reason = panic
-                .downcast_ref::<String>()
-                .cloned()
-                .or_else(|| panic.downcast_ref::<&str>().map(|&text| text.to_owned()))
-                .unwrap_or_else(|| "unknown reason".to_owned());
-            Err(Error::corrupt(directory.display().to_string(), format!("{engine} panicked: {reason}")))
-        }
-    }
+    catch_panic(call).unwrap_or_else(|reason| {
+        Err(Error::corrupt(directory.display().to_string(), format!("{engine} panicked: {reason}")))
+    })
 }
 
 /// Repeats a step while the process has no free file descriptor. That usually passes, and a failure would poison the store.
@@ -94,7 +85,7 @@ pub(super) fn waiting_for_descriptors<T>(mut step: impl FnMut() -> Result<T>) ->
 
 /// Closes a store. If its files are damaged, the engine may panic, which is ignored.
 pub(super) fn close<T>(store: T) {
-    let _ = catch_unwind(AssertUnwindSafe(|| drop(store)));
+    let _ = catch_panic(|| drop(store));
 }
 
 #[cfg(test)]
@@ -111,6 +102,12 @@ mod tests {
         assert!(guard.run(|| Err::<(), _>(Error::invalid("later"))).is_err());
         let refused = guard.check_alive().expect_err("poisoned").to_string();
         assert!(refused.contains("page 7 is gone"), "{refused}");
+    }
+
+    #[test]
+    fn a_panic_of_the_engine_is_not_printed() {
+        let guard = EngineGuard::new("an engine", Path::new("kv"));
+        assert!(guard.run(|| Ok(crate::unwinding::is_silent())).expect("runs"));
     }
 
     #[test]

@@ -1,15 +1,9 @@
 //! Opens sled, which may fail or panic if its files are damaged.
 
-use std::{
-    fs, io,
-    panic::{AssertUnwindSafe, catch_unwind},
-    path::Path,
-    thread,
-    time::Duration,
-};
+use std::{fs, io, path::Path, thread, time::Duration};
 
 use crate::{
-    Error, Result,
+    Error, Result, catch_panic,
     disk::OsDisk,
     kv::quarantine::{make_directory, sync_directory},
 };
@@ -109,8 +103,9 @@ impl OpenError {
 fn open_once(config: &::sled::Config) -> std::result::Result<::sled::Db, OpenError> {
     let config = config.clone();
     let opening = thread::Builder::new().name("sled-open".to_owned()).spawn(move || {
-        let opened = catch_unwind(AssertUnwindSafe(|| config.open()));
-        opened.unwrap_or_else(|_| Err(::sled::Error::ReportableBug("sled panicked while opening".to_owned())))
+        let panicked =
+            |reason| ::sled::Error::ReportableBug(format!("sled panicked while opening: {reason}"));
+        catch_panic(|| config.open()).map_err(panicked)?
     });
     let opening = opening.map_err(|source| OpenError::Other(::sled::Error::Io(source)))?;
     match opening.join() {
