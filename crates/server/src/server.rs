@@ -263,7 +263,7 @@ async fn serve(app: App, listeners: &Listeners, stop: impl Future<Output = ()>) 
         Some(_) => app.bounds().drain_timeout.min(FAILED_DRAIN),
     };
     match &failure {
-        None => tracing::info!("stopping"),
+        None => tracing::info!(timeout = ?longest, "stopping after the requests in flight"),
         Some(Failure { reason, is_replaced: true, .. }) => tracing::info!(%reason, "opening the store again"),
         Some(Failure { reason, .. }) => tracing::error!(%reason, "the store failed, the server shuts down"),
     }

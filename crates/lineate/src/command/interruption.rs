@@ -4,6 +4,8 @@
 
 use std::pin::Pin;
 
+use tokio::sync::oneshot;
+
 use super::{Command, OPENING, PLANNING, access, cluster, confirm, dataset, ledger, model, run, signals};
 use crate::{
     error::Error,
@@ -172,17 +174,25 @@ impl Unfinished {
 /// Waits for an interrupt from the terminal. The command is then dropped, which looks to a node like a caller that
 /// disconnected, and an embedded store is closed cleanly. A second interrupt kills the process.
 ///
-/// Interrupts are caught from this call on, not only while the future is polled.
+/// Interrupts are caught from this call on, not only while the future is polled. If it is dropped before the first one, they
+/// are ignored.
 pub(super) fn interrupted() -> impl Future<Output = ()> {
     let listening = signals::interrupts();
-    async move {
-        // Without a handler the first interrupt ends the process, as it does any other.
-        let Ok(mut interrupts) = listening else { return std::future::pending().await };
+    let (first, noticed) = oneshot::channel();
+    // A task of its own also notices the second one while the command is blocked, such as on a full pipe.
+    tokio::spawn(async move {
+        let Ok(mut interrupts) = listening else { return };
         interrupts.recv().await;
-        tokio::spawn(async move {
+        if first.send(()).is_ok() {
             interrupts.recv().await;
             std::process::exit(INTERRUPTED.into());
-        });
+        }
+    });
+    async move {
+        // Without a handler the first interrupt ends the process, as it does any other.
+        if noticed.await.is_err() {
+            std::future::pending().await
+        }
     }
 }
 

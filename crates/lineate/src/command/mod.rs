@@ -234,6 +234,7 @@ async fn run_in_session(
         Command::Push(arguments) => push::run(arguments, session.client(), output, interrupts.wait()).await,
         // An interrupt only stops a query.
         Command::Sql(arguments) if arguments.has_prompt() => {
+            drop(interrupts);
             let _claim = Claim::take();
             sql::prompt::run(session.client(), output).await
         }
