@@ -1,5 +1,6 @@
 """SQL as a driver and a person send it, and the same queries in DuckDB."""
 
+import contextlib
 import datetime
 import itertools
 import json
@@ -169,6 +170,19 @@ def test_a_prompt_answers_one_statement_after_the_other(served):
     assert "SELECT * FROM sale;" in (served.directory / "lineate/sql_history").read_text()
 
 
+def test_a_second_interrupt_ends_a_query_whose_rows_nobody_reads(served):
+    words = [binary(), "--addr", served.address, "sql", "SELECT repeat('x', 4000000) AS long", "--format", "json"]
+    with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment()) as program:
+        # The rest of the row does not fit into the pipe.
+        assert program.stdout.read(1)
+        for _ in range(10 * DEADLINE_S):
+            program.send_signal(signal.SIGINT)
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                assert program.wait(0.1) == 130
+                return
+    pytest.fail("it ignores interrupts")
+
+
 SQL_FILES = ROOT / "crates/query/tests/sql"
 
 
@@ -316,3 +330,27 @@ def test_queries_have_the_answers_of_duckdb(place):
             cursor.execute(f"{columns} {left} ASOF JOIN {right} MATCH_CONDITION ({same}) ON a.sku = b.sku")
             expected = other.sql(f"{columns} {left} ASOF LEFT JOIN {right} ON a.sku = b.sku AND {same}")
             assert answer(cursor.fetch_arrow_table()) == answer(expected.to_arrow_table()), comparison
+
+
+PAIRS = "(SELECT i, nullif(i % 6, 0) AS a, nullif((i - i % 6) % 5, 0) AS b FROM generate_series(0, 29) AS s(i)) AS t"
+"""All pairs of a few numbers and null."""
+
+
+def condition(chosen: random.Random, depth: int) -> str:
+    """A condition for `PAIRS`. Most of its parts are about the same column, so that an optimizer can combine them."""
+    if depth and chosen.random() < 0.75:
+        left, right = condition(chosen, depth - 1), condition(chosen, depth - 1)
+        return chosen.choice(2 * [f"({left} AND {right})", f"({left} OR {right})"] + [f"(NOT {left})"])
+    value = chosen.choice(6 * ["a"] + ["b", "a + 1"])
+    items = chosen.choices(3 * list("12345") + ["NULL", "b", "nullif(1, 1)", "1 + 1"], k=chosen.randint(1, 5))
+    among = f"{value} {chosen.choice(['IN', 'NOT IN'])} ({', '.join(items)})"
+    compared = f"{value} {chosen.choice(['=', '=', '<>', '<>', '<', '>='])} {items[0]}"
+    return f"({chosen.choices([among, compared, 'a IS NULL', 'true', 'false'], [33, 24, 1, 1, 1])[0]})"
+
+
+def test_random_conditions_have_the_answers_of_duckdb(cursor):
+    for number in range(int(os.environ.get("LINEATE_SQL_ROUNDS", "150"))):
+        tested = condition(random.Random(number), 1 + number % 3)
+        for statement in (f"SELECT i, {tested} AS met FROM {PAIRS}", f"SELECT i FROM {PAIRS} WHERE {tested}"):
+            cursor.execute(statement)
+            assert answer(cursor.fetch_arrow_table()) == answer(duckdb.sql(statement).to_arrow_table()), statement

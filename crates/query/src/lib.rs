@@ -19,6 +19,7 @@ mod host;
 mod once;
 mod plan_checks;
 mod protocol;
+mod separate_lists;
 mod statement;
 pub mod tasks;
 mod type_limits;

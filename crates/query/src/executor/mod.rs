@@ -7,7 +7,6 @@ mod catalog;
 mod functions;
 mod host;
 mod memory;
-mod null_items;
 mod plain;
 mod planned;
 mod result;

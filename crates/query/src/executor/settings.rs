@@ -2,16 +2,19 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use datafusion::execution::{
-    FunctionRegistry, SessionState, SessionStateBuilder, SessionStateDefaults,
-    disk_manager::{DiskManagerBuilder, DiskManagerMode},
-    memory_pool::TrackConsumersPool,
-    runtime_env::RuntimeEnvBuilder,
+use datafusion::{
+    execution::{
+        SessionState, SessionStateBuilder, SessionStateDefaults,
+        disk_manager::{DiskManagerBuilder, DiskManagerMode},
+        memory_pool::TrackConsumersPool,
+        runtime_env::RuntimeEnvBuilder,
+    },
+    optimizer::Optimizer,
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
 
-use super::{Setup, asof, host::Host, memory::SharedPool, null_items::NullItems};
-use crate::{Error, Result, statement, type_limits::TypeLimits};
+use super::{Setup, asof, host::Host, memory::SharedPool};
+use crate::{Error, Result, separate_lists::SeparateLists, statement, type_limits::TypeLimits};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -53,8 +56,11 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
     let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).with_memory_pool(Arc::new(memory));
     let mut functions = SessionStateDefaults::default_scalar_functions();
     functions.retain(|function| !LEFT_OUT.contains(&function.name()));
+    let mut rules = Optimizer::new().rules;
+    rules.insert(0, Arc::new(SeparateLists));
     let state = SessionStateBuilder::new()
         .with_config(config)
+        .with_optimizer_rules(rules)
         .with_runtime_env(runtime.build_arc()?)
         .with_query_planner(Arc::new(asof::Planner))
         .with_type_planner(Arc::new(TypeLimits))
@@ -63,7 +69,5 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions())
         .with_table_function_list(SessionStateDefaults::default_table_functions());
-    let mut state = state.build();
-    state.register_function_rewrite(Arc::new(NullItems))?;
-    Ok(state)
+    Ok(state.build())
 }

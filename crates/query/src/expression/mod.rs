@@ -30,6 +30,7 @@ pub(crate) use long_texts::makes_long_texts;
 use crate::{
     Error, Result,
     plan_checks::{check_constants, check_size},
+    separate_lists::separate_lists,
     statement,
     type_limits::TypeLimits,
 };
@@ -71,8 +72,9 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
         .with_schema(Arc::new(schema.clone()))
         .with_config_options(ENGINE.config().options().clone());
     let simplifier = ExprSimplifier::new(context.build());
+    let typed = separate_lists(simplifier.coerce(planned, &schema)?)?.data;
     // Some functions exist only until they are simplified.
-    let simplified = simplifier.simplify(simplifier.coerce(planned, &schema)?)?;
+    let simplified = simplifier.simplify(typed)?;
     check_constants(&simplified)?;
     let computed = ENGINE.create_physical_expr(simplified, &schema)?;
     let found = computed.data_type(&columns)?;
@@ -169,6 +171,7 @@ impl Expression for Computed {
 mod tests {
     use arrow::{
         array::{AsArray, Float64Array, StringArray},
+        compute::{and_kleene, or_kleene},
         datatypes::{Field, Float64Type, Schema},
     };
 
@@ -230,6 +233,37 @@ mod tests {
         let text = format!("amount > 1{}", " BETWEEN true AND true".repeat(20));
         let refusal = compile(&text, &columns()).expect_err("is too large").to_string();
         assert!(refusal.contains("becomes too large"), "{refusal}");
+    }
+
+    #[test]
+    fn two_lists_give_what_each_gives_alone() {
+        let values = [Some(1.0), Some(2.0), Some(3.0), Some(5.0), None];
+        let amounts: Float64Array = values.iter().flat_map(|amount| [*amount; 5]).collect();
+        let averages: Float64Array = values.repeat(5).into();
+        let rows = [("amount", Arc::new(amounts) as ArrayRef), ("customer__average", Arc::new(averages))];
+        let rows = RecordBatch::try_from_iter(rows).expect("a table");
+        let computed = |text: &str| {
+            let CompiledExpression { expression, inputs, .. } = compile(text, &rows.schema()).expect(text);
+            expression.evaluate(&rows.project(&inputs).expect("has them")).expect(text).as_boolean().clone()
+        };
+        let lists =
+            ["1, 2", "3, 4", "1, NULL", "1, nullif(2, 2)", "1, customer__average", "customer__average"];
+        let tests = lists.iter().flat_map(|list| ["IN", "NOT IN"].map(|is| format!("amount {is} ({list})")));
+        let others = [
+            "(amount = 3 OR amount = 5)",
+            "NOT (amount <> 3 AND amount <> 5)",
+            "(true AND amount IN (3, 5))",
+        ];
+        let tests: Vec<String> = tests.chain(others.map(str::to_owned)).collect();
+        for (left, right) in tests.iter().flat_map(|left| tests.iter().map(move |right| (left, right))) {
+            let (first, second) = (computed(left), computed(right));
+            for (operator, expected) in
+                [("AND", and_kleene(&first, &second)), ("OR", or_kleene(&first, &second))]
+            {
+                let text = format!("{left} {operator} {right}");
+                assert_eq!(computed(&text), expected.expect("combines"), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -390,10 +390,11 @@ impl Qualified {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self {
-            kind: error.kind().as_str().to_owned(),
-            message: error.to_string().chars().take(FAILURE_CHARACTERS).collect(),
+        let mut message = error.to_string();
+        if let Some((end, _)) = message.char_indices().nth(FAILURE_CHARACTERS) {
+            message.replace_range(end.., "…");
         }
+        Self { kind: error.kind().as_str().to_owned(), message }
     }
 }
 
