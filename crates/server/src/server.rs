@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use lineate_evidence::{Signer, SigningOptions};
 use lineate_node::{
     Node,
@@ -287,7 +288,11 @@ async fn serve(app: App, listeners: &Listeners, stop: impl Future<Output = ()>) 
         Some(Failure { reason, .. }) => Err(Error::Stopped(reason)),
         None => {
             app.finish_metrics().await?;
-            node.shutdown().await?;
+            let closed = node.shutdown().await;
+            // A checkpoint can arrive while the last requests finish. The next start opens it.
+            if !node.failed().now_or_never().is_some_and(|failure| failure.is_replaced) {
+                closed?;
+            }
             tracing::info!("stopped");
             Ok(Ended::Stopped)
         }

@@ -614,20 +614,61 @@ fn without_a_majority_commands_say_so_within_seconds_and_the_node_stops() {
     assert!(took < Duration::from_secs(8), "it waits for the others: {took:?}");
 }
 
-#[test]
-fn a_node_that_was_away_for_too_long_begins_from_a_checkpoint_and_follows_on() {
+/// A cluster with a stopped node that lacks entries which the others no longer have. Returns its number, and the number of rows.
+fn with_a_node_far_behind() -> (Three, usize, u64) {
     let settings = [("LINEATE_LOG_BYTES", "512KiB"), ("LINEATE_LOG", "info,lineate_node=debug")];
     let mut three = Three::with(&settings).found();
     let leader = three.leader();
     let away = three.cluster.numbers().find(|number| *number != leader).expect("a follower");
     three.cluster.stop(away).expect("stops");
     let (mut rows, since) = (0, Instant::now());
-    while !three.output(three.leader()).contains("log truncated") {
+    let others = || three.cluster.numbers().filter(|number| *number != away);
+    while !others().all(|number| three.output(number).contains("log truncated")) {
         let more: String = (rows..rows + 5_000).map(row).collect();
         three.run_on(&three.cluster.addresses(), &["push", "v"], &more).json();
         rows += 5_000;
         assert!(since.elapsed() < DEADLINE, "the log is never truncated");
     }
+    (three, away, rows)
+}
+
+#[test]
+fn a_node_that_gets_a_checkpoint_while_it_stops_ends_well() {
+    let (mut three, away, rows) = with_a_node_far_behind();
+    let others: Vec<usize> = three.cluster.numbers().filter(|number| *number != away).collect();
+    let send = |three: &mut Three, numbers: &[usize], signal| {
+        for number in numbers {
+            three.cluster.server(*number).expect("runs").process.signal(signal).expect("signals");
+        }
+    };
+    send(&mut three, &others, Signal::STOP);
+    three.cluster.start(away).expect("starts again");
+    // The server waits for this request while parts of its body arrive.
+    let mut request = TcpStream::connect(three.cluster.address(away)).expect("connects");
+    let head = "POST /get-online-features HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+                Content-Length: 99999\r\nExpect: 100-continue\r\n\r\n";
+    request.write_all(head.as_bytes()).expect("writes");
+    let mut answer = [0; 12];
+    request.read_exact(&mut answer).expect("reads");
+    assert_eq!(String::from_utf8_lossy(&answer), "HTTP/1.1 100");
+    send(&mut three, &[away], Signal::TERM);
+    send(&mut three, &others, Signal::CONT);
+    // On a busy machine it can end before the checkpoint has arrived.
+    let process = &mut three.cluster.server(away).expect("runs").process;
+    drop(process.wait_until(|text| {
+        drop(request.write_all(b" "));
+        text.contains("begins again from a checkpoint").then_some(())
+    }));
+    drop(request);
+    let status = process.wait(DEADLINE).expect("waits");
+    assert!(status.is_some_and(|status| status.success()), "{status:?}: {}", three.output(away));
+    three.cluster.start(away).expect("starts again");
+    three.wait_for_rows(away, rows);
+}
+
+#[test]
+fn a_node_that_was_away_for_too_long_begins_from_a_checkpoint_and_follows_on() {
+    let (mut three, away, rows) = with_a_node_far_behind();
     three.cluster.start(away).expect("starts again");
     three.wait_for_rows(away, rows);
     assert!(three.output(away).contains("copying a checkpoint"), "it lacked entries that are gone");
