@@ -83,9 +83,11 @@ pub(super) fn waiting_for_descriptors<T>(mut step: impl FnMut() -> Result<T>) ->
     step()
 }
 
-/// Closes a store. If its files are damaged, the engine may panic, which is ignored.
+/// Closes a store. If its files are damaged, the engine may panic, which is only logged.
 pub(super) fn close<T>(store: T) {
-    let _ = catch_panic(|| drop(store));
+    if let Err(reason) = catch_panic(|| drop(store)) {
+        tracing::warn!(%reason, "failed to close a damaged key-value store");
+    }
 }
 
 #[cfg(test)]
