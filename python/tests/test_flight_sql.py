@@ -354,3 +354,22 @@ def test_random_conditions_have_the_answers_of_duckdb(cursor):
         for statement in (f"SELECT i, {tested} AS met FROM {PAIRS}", f"SELECT i FROM {PAIRS} WHERE {tested}"):
             cursor.execute(statement)
             assert answer(cursor.fetch_arrow_table()) == answer(duckdb.sql(statement).to_arrow_table()), statement
+
+
+def with_subqueries(chosen: random.Random, depth: int) -> str:
+    """A condition for `PAIRS` with `IN (SELECT …)`. Such a subquery can have nulls, be empty, or depend on the row."""
+    if depth and chosen.random() < 0.7:
+        left, right = with_subqueries(chosen, depth - 1), with_subqueries(chosen, depth - 1)
+        others = [f"NOT {left}", f"{left} IS NULL", f"{left} OR t.i < 9", f"CASE WHEN {left} THEN false ELSE true END"]
+        return f"({chosen.choice([f'{left} AND {right}', f'{left} OR {right}', *others])})"
+    value, item = chosen.choice(["t.a", "t.a", "t.i", "t.b + 1", "3", "9"]), chosen.choice(["u.a", "u.b", "u.i"])
+    rows = chosen.choice(["u.i < 4", "u.a > 3", "u.i > 99", "u.i > t.i + 20", "u.b = t.b", "u.a = t.b AND u.i < 12"])
+    table = PAIRS.removesuffix(" AS t")
+    return f"({value} {chosen.choice(['IN', 'NOT IN'])} (SELECT {item} FROM {table} AS u WHERE {rows}))"
+
+
+def test_random_subqueries_have_the_answers_of_duckdb(cursor):
+    for number in range(int(os.environ.get("LINEATE_SQL_ROUNDS", "100"))):
+        statement = f"SELECT i FROM {PAIRS} WHERE {with_subqueries(random.Random(number), number % 3)}"
+        cursor.execute(statement)
+        assert answer(cursor.fetch_arrow_table()) == answer(duckdb.sql(statement).to_arrow_table()), statement

@@ -4,14 +4,15 @@
 //! - An item is null or no constant. `a IN (b, 1) AND a IN (2, 3)` would be false even if `a` and `b` are 2.
 //! - The value is null. `a NOT IN (1, 2) OR a NOT IN (3, 4)` would be true for it, instead of unknown.
 //!
-//! So such a condition becomes the argument of a function that returns it, and that the optimizer knows nothing about.
+//! So such a condition becomes the argument of a function that returns it, and that the optimizer knows nothing about. This misses lists
+//! that only meet after other parts were simplified; `docs/sql.md` has an example.
 
 use std::sync::{Arc, LazyLock};
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
     common::{
-        tree_node::{Transformed, TreeNode},
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
         utils::take_function_args,
     },
     error::Result as EngineResult,
@@ -28,7 +29,7 @@ const NAME: &str = "as_written";
 static AS_WRITTEN: LazyLock<ScalarUDF> =
     LazyLock::new(|| AsWritten(Signature::exact(vec![DataType::Boolean], Volatility::Immutable)).into());
 
-/// Applies [`separate_lists`] to a plan. It must be the first rule, because each pass of the optimizer can bring other lists together.
+/// Applies [`separate_lists`] to a plan. It must come before the rules of the engine, because each of their passes can bring lists together.
 #[derive(Debug)]
 pub(crate) struct SeparateLists;
 
@@ -51,12 +52,29 @@ impl OptimizerRule for SeparateLists {
             let name = names.save(&expression);
             Ok(separate_lists(expression)?.update_data(|expression| name.restore(expression)))
         };
+        let is_filter = matches!(plan, LogicalPlan::Filter(_));
         plan.map_expressions(|expression| match expression {
+            // A filter treats false and null alike, so its terms may be combined. Scans need to see each of them.
+            _ if is_filter => map_terms(expression, &separate_lists),
             // Each of its members is a column with a name.
             Expr::GroupingSet(_) => expression.map_children(separate),
             _ => separate(expression),
         })
     }
+}
+
+/// Changes each of the conditions that are joined by `AND`.
+///
+/// # Errors
+/// Those of `change`.
+pub(crate) fn map_terms(
+    condition: Expr,
+    change: &impl Fn(Expr) -> EngineResult<Transformed<Expr>>,
+) -> EngineResult<Transformed<Expr>> {
+    condition.transform_down(|part| match part {
+        Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => Ok(Transformed::no(part)),
+        term => change(term).map(|term| Transformed { tnr: TreeNodeRecursion::Jump, ..term }),
+    })
 }
 
 /// Hides the lists that the optimizer must not combine.
@@ -71,6 +89,12 @@ pub(crate) fn separate_lists(expression: Expr) -> EngineResult<Transformed<Expr>
             Expr::ScalarFunction(call) if call.name() == NAME => {
                 let [condition] = take_function_args(NAME, call.args)?;
                 Transformed::yes(condition)
+            }
+            // `a = ANY([1, b])`, which becomes a list.
+            Expr::ScalarFunction(call)
+                if call.name() == "array_has" && call.args.first().is_some_and(varies) =>
+            {
+                Transformed::yes(hidden(Expr::ScalarFunction(call)))
             }
             Expr::InList(test) if !test.list.iter().all(is_value) => match test.list.as_slice() {
                 // The optimizer makes it `IN (SELECT …)`.
@@ -89,7 +113,16 @@ pub(crate) fn separate_lists(expression: Expr) -> EngineResult<Transformed<Expr>
 
 /// Whether an operator is a list, or one from which the optimizer makes lists.
 fn can_make_list(part: &Expr) -> bool {
-    matches!(part, Expr::InList(_) | Expr::Not(_) | Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }))
+    match part {
+        Expr::ScalarFunction(call) => call.name() == "array_has",
+        Expr::BinaryExpr(both) => both.op == Operator::Or,
+        other => matches!(other, Expr::InList(_) | Expr::Not(_)),
+    }
+}
+
+/// Whether an expression has columns, also those of a query around it.
+fn varies(expression: &Expr) -> bool {
+    expression.any_column_refs() || expression.contains_outer()
 }
 
 /// Whether an item is a constant that is not null.
@@ -131,13 +164,11 @@ fn list_value(condition: &Expr) -> Option<&Expr> {
         Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_logic_operator() => {
             let value = |side| compared_value(side).or_else(|| list_value(side));
             // The optimizer drops a constant side, or the whole condition.
-            if !right.any_column_refs() {
+            if !varies(right) {
                 return list_value(left);
             }
             let of_right = value(right)?;
-            value(left)
-                .map_or_else(|| !left.any_column_refs(), |of_left| of_left == of_right)
-                .then_some(of_right)
+            value(left).map_or_else(|| !varies(left), |of_left| of_left == of_right).then_some(of_right)
         }
         _ => None,
     }
@@ -148,7 +179,7 @@ fn compared_value(condition: &Expr) -> Option<&Expr> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq | Operator::NotEq, right }) = condition else {
         return None;
     };
-    match (left.any_column_refs(), right.any_column_refs()) {
+    match (varies(left), varies(right)) {
         (true, false) => Some(left),
         (false, true) => Some(right),
         _ => None,

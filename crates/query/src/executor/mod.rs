@@ -7,6 +7,7 @@ mod catalog;
 mod functions;
 mod host;
 mod memory;
+mod null_subqueries;
 mod plain;
 mod planned;
 mod result;

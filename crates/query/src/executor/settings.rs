@@ -13,7 +13,7 @@ use datafusion::{
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
 
-use super::{Setup, asof, host::Host, memory::SharedPool};
+use super::{Setup, asof, host::Host, memory::SharedPool, null_subqueries::NullSubqueries};
 use crate::{Error, Result, separate_lists::SeparateLists, statement, type_limits::TypeLimits};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
@@ -58,6 +58,7 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
     functions.retain(|function| !LEFT_OUT.contains(&function.name()));
     let mut rules = Optimizer::new().rules;
     rules.insert(0, Arc::new(SeparateLists));
+    rules.insert(0, Arc::new(NullSubqueries));
     let state = SessionStateBuilder::new()
         .with_config(config)
         .with_optimizer_rules(rules)
