@@ -154,8 +154,9 @@ async fn an_executor_that_is_killed_is_replaced() {
     assert_eq!(store.sql("SELECT 1 AS x").await, "x\n1\n");
     let idle = executors(&store);
     kill(&idle);
-    // Its parent can only see that it has ended when all its threads have.
-    while fs::read_dir(format!("/proc/{}/task", idle[0])).is_ok_and(|threads| threads.count() > 1) {
+    // Its parent can only see that it has ended when it is a zombie, and all its other threads are gone.
+    let has_ended = |status: &str| status.contains("State:\tZ") && status.contains("Threads:\t1\n");
+    while fs::read_to_string(format!("/proc/{}/status", idle[0])).is_ok_and(|status| !has_ended(&status)) {
         tokio::task::yield_now().await;
     }
     assert_eq!(store.sql("SELECT 2 AS x").await, "x\n2\n");
