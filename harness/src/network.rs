@@ -179,7 +179,7 @@ async fn serve(listener: std::net::TcpListener, link: Link, conditions: watch::R
 /// Forwards bytes in both directions until one end closes, or until the connection was cut and the network has healed.
 async fn relay(near: TcpStream, link: Link, conditions: watch::Receiver<Conditions>) {
     tokio::select! {
-        // Check this first, so that bytes that were held back are not delivered after healing.
+        // Check this first, so that bytes that are still on their way are not delivered after healing.
         biased;
         () = cut_and_healed(link, conditions.clone()) => {}
         _ = connect(near, link, conditions) => {}
@@ -246,7 +246,7 @@ async fn send(
     }
 }
 
-/// Writes what was read, when it is due and the link is open.
+/// Writes what was read, when it is due. If the link is cut then, this fails when it has healed.
 async fn arrive(
     mut parts: mpsc::Receiver<Part>,
     mut sink: OwnedWriteHalf,
@@ -257,8 +257,11 @@ async fn arrive(
         if due > Instant::now() {
             sleep_until(due).await;
         }
-        if conditions.wait_for(|conditions| conditions.partition.passes(from, to)).await.is_err() {
-            return Ok(());
+        let passes = |conditions: &Conditions| conditions.partition.passes(from, to);
+        if !passes(&conditions.borrow()) {
+            // An error means that the network is gone, which also ends the connection.
+            drop(conditions.wait_for(passes).await);
+            return Err(io::ErrorKind::ConnectionAborted.into());
         }
         sink.write_all(&bytes).await?;
     }
