@@ -2,16 +2,10 @@
 
 use std::fmt::Display;
 
-use arrow::{
-    datatypes::{DataType as ArrowType, Field},
-    error::ArrowError,
-};
+use arrow::{datatypes::DataType as ArrowType, error::ArrowError};
 use lineate_types::Name;
 
 use crate::Error;
-
-/// What to say about a column for which [`is_period`] holds.
-pub(crate) const PERIOD_ADVICE: &str = "is a pandas Period; convert it with `.dt.to_timestamp()`";
 
 /// A column or a value cannot be converted without loss.
 #[derive(Debug)]
@@ -55,16 +49,6 @@ impl ConversionError {
         }
     }
 
-    /// Explains the error if the foreign column is a pandas Period, whose numbers mean nothing to the user.
-    pub(crate) fn explain_period(self, foreign: &Field) -> Self {
-        match self {
-            Self::Type { .. } | Self::Value { .. } if is_period(foreign) => {
-                Self::Type { path: String::new(), why: format!("it {PERIOD_ADVICE}") }
-            }
-            other => other,
-        }
-    }
-
     /// Adds the name of the column and the number of the row.
     pub(crate) fn of_column(self, column: &str, rows: RowNumbers<'_>) -> Error {
         match self {
@@ -104,11 +88,6 @@ impl RowNumbers<'_> {
             },
         }
     }
-}
-
-/// Whether a column is a pandas Period, which is stored as a count of months, days or other periods.
-pub(crate) fn is_period(foreign: &Field) -> bool {
-    foreign.extension_type_name() == Some("pandas.period")
 }
 
 /// Returns the name of a foreign type in error messages. Types that also exist in definitions get the same names.

@@ -1,11 +1,17 @@
 //! Numbers that stand for times: seconds, milliseconds, microseconds or nanoseconds since 1970.
 //!
 //! The magnitude of a number tells its unit, as long as the time is between 1973 and 2100. Other numbers are refused: a
-//! time of 1971 in milliseconds looks like one of the year 2000 in seconds.
+//! time of 1971 in milliseconds looks like one of the year 2000 in seconds. So is a column whose numbers spell dates, such as
+//! `202401131000`.
 
-use std::fmt;
+use std::{
+    fmt,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
-use crate::conversion_error::excerpt;
+use lineate_types::TimestampUs;
+
+use crate::{conversion_error::excerpt, digit_dates::DigitDates};
 
 /// 1973-03-03, in seconds.
 const LEAST_SECONDS: i128 = 100_000_000;
@@ -14,9 +20,11 @@ const END_SECONDS: i128 = 4_102_444_800;
 /// Digits after the point that are kept: a fraction of a second may have microseconds.
 pub(crate) const FRACTION_DIGITS: u8 = 6;
 const MILLION: i128 = 1_000_000;
+/// How far from the present the times of a stream usually are.
+const RECENT: Duration = Duration::from_secs(7 * 86_400);
 
 /// The unit of an epoch time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EpochUnit {
     Seconds,
     Milliseconds,
@@ -57,44 +65,86 @@ impl fmt::Display for EpochUnit {
     }
 }
 
-/// The microseconds since 1970 of a whole number; see [`time_us`].
-pub(crate) fn of_integer(number: i64, of_column: &mut Option<EpochUnit>) -> Result<i64, String> {
-    time_us(i128::from(number) * MILLION, || number.to_string(), of_column)
+/// Reads the numbers of one column as times.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct EpochColumn {
+    /// The unit of the first number that is not zero, and its time.
+    first: Option<(EpochUnit, TimestampUs)>,
+    dates: DigitDates,
 }
 
-/// The microseconds since 1970 of a number, given in millionths. `of_column` is the unit of its column, which the first
-/// number sets. Zero is the same in every unit.
-///
-/// # Errors
-/// Its unit is not certain, or not that of the column, or it is finer than a microsecond.
-pub(crate) fn time_us(
-    millionths: i128,
-    shown: impl Fn() -> String,
-    of_column: &mut Option<EpochUnit>,
-) -> Result<i64, String> {
-    if millionths == 0 {
-        return Ok(0);
+impl EpochColumn {
+    /// The microseconds since 1970 of a whole number; see [`Self::time_us`].
+    pub(crate) fn of_integer(&mut self, number: i64) -> Result<i64, String> {
+        self.time_us(i128::from(number) * MILLION, || number.to_string())
     }
-    let found = EpochUnit::of(millionths).ok_or_else(|| {
-        format!(
-            "{} is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like \
-             2013-06-01T12:00:00Z",
-            excerpt(&shown())
-        )
-    })?;
-    let unit = *of_column.get_or_insert(found);
-    if found != unit {
-        return Err(format!(
-            "{} is in {found} since 1970, and earlier times of the column in {unit}",
-            excerpt(&shown())
-        ));
+
+    /// The microseconds since 1970 of a number, given in millionths. The first number sets the unit of the column. Zero is the same in
+    /// every unit.
+    ///
+    /// # Errors
+    /// Its unit is not certain, or not that of the column, or it is finer than a microsecond.
+    pub(crate) fn time_us(&mut self, millionths: i128, shown: impl Fn() -> String) -> Result<i64, String> {
+        if millionths == 0 {
+            return Ok(0);
+        }
+        let found = EpochUnit::of(millionths).ok_or_else(|| {
+            format!(
+                "{} is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like \
+                 2013-06-01T12:00:00Z",
+                excerpt(&shown())
+            )
+        })?;
+        if let Some((unit, _)) = self.first.filter(|(unit, _)| *unit != found) {
+            return Err(format!(
+                "{} is in {found} since 1970, and earlier times of the column in {unit}",
+                excerpt(&shown())
+            ));
+        }
+        // Millionths of a unit, divided by the units per second, are microseconds.
+        let (time, rest) = (millionths / found.per_second(), millionths % found.per_second());
+        let time = i64::try_from(time).ok().filter(|_| rest == 0);
+        let time = time.ok_or_else(|| format!("{} is finer than a microsecond", excerpt(&shown())))?;
+        self.first.get_or_insert((found, TimestampUs(time)));
+        self.dates.see(whole(millionths));
+        Ok(time)
     }
-    // Millionths of a unit, divided by the units per second, are microseconds.
-    let (time, rest) = (millionths / unit.per_second(), millionths % unit.per_second());
-    match i64::try_from(time) {
-        Ok(time) if rest == 0 => Ok(time),
-        _ => Err(format!("{} is finer than a microsecond", excerpt(&shown()))),
+
+    /// The unit and the first time, if there was a number.
+    pub(crate) fn first(self) -> Option<(EpochUnit, TimestampUs)> {
+        self.first
     }
+
+    /// Checks the column after its last number.
+    ///
+    /// # Errors
+    /// Its numbers spell dates.
+    pub(crate) fn check(self, column: &str) -> Result<(), String> {
+        let Some(((unit, _), date)) = self.first.zip(self.dates.example()) else { return Ok(()) };
+        let time = TimestampUs(Self::default().of_integer(date.number)?);
+        if is_recent(time, SystemTime::now()) {
+            return Ok(());
+        }
+        Err(format!(
+            "its numbers look like {date}, which as {unit} since 1970 would be {time}; {}; if they are {unit} since 1970, give them a \
+             type of times, or write them in microseconds like `{}us`",
+            date.advice(column),
+            time.0
+        ))
+    }
+}
+
+/// The number, given in millionths, if it has no fraction.
+pub(crate) fn whole(millionths: i128) -> Option<i64> {
+    let number = millionths / MILLION;
+    i64::try_from(number).ok().filter(|_| number * MILLION == millionths)
+}
+
+/// Whether a time is close to the present. From 2030 on, the current time in seconds spells a date now and then, and a stream of single
+/// rows must not stop for that.
+fn is_recent(time: TimestampUs, now: SystemTime) -> bool {
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Duration::from_micros(time.0.unsigned_abs()).abs_diff(now) <= RECENT
 }
 
 #[cfg(test)]
@@ -102,8 +152,8 @@ mod tests {
     use super::*;
 
     fn read(numbers: &[i128]) -> Result<Vec<i64>, String> {
-        let mut unit = None;
-        numbers.iter().map(|number| time_us(*number * MILLION, || number.to_string(), &mut unit)).collect()
+        let mut column = EpochColumn::default();
+        numbers.iter().map(|number| column.time_us(*number * MILLION, || number.to_string())).collect()
     }
 
     #[test]
@@ -112,7 +162,16 @@ mod tests {
         for per_second in [1, 1_000, 1_000_000, 1_000_000_000] {
             assert_eq!(read(&[0, noon * per_second]), Ok(vec![0, 1_370_088_000_000_000]));
         }
-        assert_eq!(time_us(noon * MILLION + 250_000, String::new, &mut None), Ok(1_370_088_000_250_000));
+        let with_fraction = EpochColumn::default().time_us(noon * MILLION + 250_000, String::new);
+        assert_eq!(with_fraction, Ok(1_370_088_000_250_000));
+    }
+
+    #[test]
+    fn a_time_is_recent_for_a_week() {
+        let time = TimestampUs(2_024_011_310_000_000);
+        let later = |days: u64| UNIX_EPOCH + Duration::from_secs(2_024_011_310 + days * 86_400);
+        assert_eq!([0, 7, 8].map(|days| is_recent(time, later(days))), [true, true, false]);
+        assert!(!is_recent(time, UNIX_EPOCH));
     }
 
     #[test]

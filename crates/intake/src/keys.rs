@@ -13,6 +13,7 @@ use crate::{
     Error, Notices, Result,
     arrow_columns::{ConversionOptions, convert, unpack},
     conversion_error::{ConversionError, RowNumbers, hint},
+    pandas_types,
     text::Builder,
 };
 
@@ -55,7 +56,7 @@ fn converted<'n>(
     let mut fields: Vec<Arc<Field>> = Vec::with_capacity(wanted.len());
     let mut columns: Vec<ArrayRef> = Vec::with_capacity(wanted.len());
     for (name, data_type) in wanted {
-        let column = entities.column_by_name(name.as_str()).ok_or_else(|| {
+        let (position, field) = entities.schema_ref().column_with_name(name.as_str()).ok_or_else(|| {
             let schema = entities.schema_ref();
             let present = schema.fields().iter().map(|field| field.name().as_str());
             Error::MissingColumn {
@@ -72,10 +73,12 @@ fn converted<'n>(
             column: name.as_str(),
             notices: &notices,
         };
-        let values = convert_column(column, &data_type, options);
+        let values = pandas_types::check_converted(field, name.as_str(), &notices)
+            .and_then(|()| convert_column(entities.column(position), &data_type, options));
         columns.push(values.map_err(|error| error.of_column(name.as_str(), RowNumbers::From(0)))?);
         fields.push(Arc::new(arrow_field(name.as_str(), &data_type, true)));
     }
+    notices.check_epochs()?;
     let row_count = RecordBatchOptions::new().with_row_count(Some(entities.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &row_count)?)
 }

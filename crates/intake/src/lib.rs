@@ -9,6 +9,8 @@
 //! - `names`: which column of a file is which column of the view;
 //! - `text`: parses NDJSON and CSV directly into canonical columns;
 //! - `arrow_columns`: casts Arrow columns of any type to canonical ones;
+//! - `epoch`, `digit_dates`: numbers that stand for times, and those that only seem to;
+//! - [`FileSchema`]: the types with which labels are stored, and rows are written to files;
 //! - `unpacked`: the size of rows whose columns share values, as dictionaries do;
 //! - [`values`]: formats canonical values as JSON and text.
 //!
@@ -24,19 +26,24 @@
 
 mod arrow_columns;
 mod conversion_error;
+mod digit_dates;
 mod empty;
 mod epoch;
+mod file_schema;
 mod files;
 pub mod infer;
 mod keys;
+mod leaf_types;
 mod names;
 mod notices;
+mod pandas_types;
 mod rows;
 mod spine;
 mod text;
 mod unpacked;
 pub mod values;
 
+pub use file_schema::FileSchema;
 pub use files::{FileFormat, ForeignFile, IntakeBatches};
 pub use keys::{convert_columns, convert_keys};
 pub use lineate_segment::{Error, Result};

@@ -16,7 +16,8 @@ use serde::Deserialize;
 
 use crate::{
     Error, Intake, NoticeKind, Result,
-    conversion_error::{PERIOD_ADVICE, RowNumbers, hint, is_period},
+    conversion_error::{RowNumbers, hint},
+    pandas_types::{PERIOD_ADVICE, is_period},
     rows::Column,
 };
 

@@ -1,16 +1,19 @@
 //! Notices report what was changed or left out while foreign data was read.
 //!
-//! There is one for everything that is left out, converted or found under another name. No value changes.
+//! There is one for everything that is left out, converted or found under another name. No value changes without one.
 
 use std::{
     collections::BTreeMap,
-    fmt,
+    fmt, iter,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use lineate_types::limits;
+use lineate_types::{TimestampUs, limits};
 
-use crate::epoch::EpochUnit;
+use crate::{
+    Error, Result,
+    epoch::{EpochColumn, EpochUnit},
+};
 
 /// What happened to a part of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -72,8 +75,11 @@ struct Noticed {
     count: usize,
     /// Columns that were left out after [`limits::NOTICES`] notices.
     left_out: u64,
-    /// The unit of the numbers in each column of times.
-    epochs: BTreeMap<String, EpochUnit>,
+    /// The columns whose numbers are read as times.
+    epochs: BTreeMap<String, EpochColumn>,
+    /// The time that the notice about such a column shows. All files of a load and all batches of a stream share it, so that they have the
+    /// same notice, which is shown once.
+    examples: Arc<Mutex<BTreeMap<(String, EpochUnit), TimestampUs>>>,
 }
 
 impl Notices {
@@ -125,14 +131,54 @@ impl Notices {
         self.add(NoticeKind::Converted, column, format_args!("{conversion} read as {wanted}"));
     }
 
-    /// The unit of the numbers that stand for times in the earlier rows of a column.
-    pub(crate) fn epoch_unit(&self, column: &str) -> Option<EpochUnit> {
-        self.noticed().epochs.get(column).copied()
+    /// Returns empty notices for the next file of a load, or the next batch of a stream.
+    pub(crate) fn anew(&self) -> Self {
+        let examples = self.noticed().examples.clone();
+        Self(Arc::new(Mutex::new(Noticed { examples, ..Noticed::default() })))
     }
 
-    /// Keeps the unit for the rows that follow.
-    pub(crate) fn keep_epoch_unit(&self, column: &str, unit: EpochUnit) {
-        self.noticed().epochs.insert(column.to_owned(), unit);
+    /// What is known about the numbers that stand for times in the earlier rows of a column.
+    pub(crate) fn epoch_column(&self, column: &str) -> EpochColumn {
+        self.noticed().epochs.get(column).copied().unwrap_or_default()
+    }
+
+    /// Keeps it for the rows that follow, and for [`Self::check_epochs`].
+    pub(crate) fn keep_epoch_column(&self, column: &str, numbers: EpochColumn) {
+        if numbers.first().is_some() {
+            self.noticed().epochs.insert(column.to_owned(), numbers);
+        }
+    }
+
+    /// Judges the columns whose numbers were read as times, after their last row, and notes what they became.
+    ///
+    /// # Errors
+    /// The numbers of a column spell dates.
+    pub(crate) fn check_epochs(&self) -> Result<()> {
+        let epochs = self.noticed().epochs.clone();
+        for (column, numbers) in epochs {
+            numbers.check(&column).map_err(|why| Error::ColumnType { column: column.clone(), why })?;
+            let Some((unit, first)) = numbers.first() else { continue };
+            let examples = self.noticed().examples.clone();
+            let mut examples = examples.lock().unwrap_or_else(PoisonError::into_inner);
+            let example = examples.entry((column.clone(), unit)).or_insert(first).to_string();
+            drop(examples);
+            let day = example.split('T').next().unwrap_or_default();
+            self.add(
+                NoticeKind::Converted,
+                &column,
+                format_args!("{unit} since 1970 read as timestamp, such as {day}"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the same batches, and then the error of [`Self::check_epochs`], if there is one.
+    pub(crate) fn checked<T, B: Iterator<Item = Result<T>>>(
+        &self,
+        batches: B,
+    ) -> impl Iterator<Item = Result<T>> + use<T, B> {
+        let notices = self.clone();
+        batches.chain(iter::once(()).filter_map(move |()| notices.check_epochs().err().map(Err)))
     }
 
     fn noticed(&self) -> MutexGuard<'_, Noticed> {
@@ -140,7 +186,7 @@ impl Notices {
     }
 }
 
-/// A conversion that loses nothing.
+/// A conversion to another kind of type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conversion {
     /// Integers for floats or decimals.
@@ -157,8 +203,8 @@ pub(crate) enum Conversion {
     Midnights,
     /// Text for times or dates.
     Text,
-    /// Numbers for times.
-    Epoch(EpochUnit),
+    /// Whole numbers in text for the nearest floats.
+    Rounded,
 }
 
 impl fmt::Display for Conversion {
@@ -171,7 +217,7 @@ impl fmt::Display for Conversion {
             Self::NaiveTimes => f.write_str("times without a zone"),
             Self::Midnights => f.write_str("times at 00:00"),
             Self::Text => f.write_str("text"),
-            Self::Epoch(unit) => write!(f, "{unit} since 1970"),
+            Self::Rounded => f.write_str("whole numbers with too many digits rounded and"),
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::{
     conversion_error::{ConversionError, RowNumbers},
     empty::empty_batch,
     names::{FoundColumns, explain_missing, index_columns},
+    pandas_types,
 };
 
 /// Reads foreign rows into one view version, and keeps the notices about them. A clone is cheap, and shares the notices.
@@ -91,7 +92,7 @@ impl Intake {
     /// Returns the same intake for other data, with its own notices.
     #[must_use]
     pub fn anew(&self) -> Self {
-        Self { notices: Notices::default(), ..self.clone() }
+        Self { notices: self.notices.anew(), ..self.clone() }
     }
 
     /// Returns the notices so far.
@@ -135,10 +136,12 @@ impl Intake {
     /// A column is missing or duplicated, a column or a value cannot be converted exactly, a key or event time is
     /// null, or a key or row is too long.
     pub fn convert(&self, foreign: &RecordBatch, first_row: u64) -> Result<RecordBatch> {
-        self.convert_columns(foreign, &self.find_in(foreign.schema_ref())?, first_row)
+        let rows = self.convert_columns(foreign, &self.find_in(foreign.schema_ref())?, first_row)?;
+        self.notices.check_epochs()?;
+        Ok(rows)
     }
 
-    /// As [`Intake::convert`], for a batch whose columns were found.
+    /// As [`Intake::convert`], for a batch whose columns were found. The caller checks the columns as a whole after the last batch.
     pub(crate) fn convert_columns(
         &self,
         foreign: &RecordBatch,
@@ -152,8 +155,9 @@ impl Intake {
             let found_at = |at: usize| foreign.columns().get(at).zip(foreign.schema_ref().fields().get(at));
             let converted = match position.map(found_at) {
                 Some(Some((found, field))) => {
-                    convert(found, &column.data_type, self.options(&column.name))
-                        .map_err(|error| error.explain_period(field).of_column(&column.name, rows))?
+                    pandas_types::check_converted(field, &column.name, &self.notices)
+                        .and_then(|()| convert(found, &column.data_type, self.options(&column.name)))
+                        .map_err(|error| error.of_column(&column.name, rows))?
                 }
                 Some(None) => {
                     return Err(Error::Invalid(format!("column `{}` is missing in a batch", column.name)));

@@ -1,5 +1,5 @@
-//! Converts spines: the time and key columns become canonical, and all other columns stay unchanged, except that the index
-//! of a data frame is left out.
+//! Converts spines: the time and key columns become canonical, and all other columns keep their values, except that the index
+//! of a data frame is left out. Those of a file get the types with which they are stored ([`FileSchema`]).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,13 +17,14 @@ use lineate_segment::{
 use lineate_types::{DataType, ErrorCode, KeyType, limits};
 
 use crate::{
-    Error, IntakeBatches, NoticeKind, Notices, Result,
+    Error, FileSchema, IntakeBatches, NoticeKind, Notices, Result,
     arrow_columns::{ConversionOptions, convert},
     conversion_error::{ConversionError, RowNumbers, hint},
     empty::empty_batch,
+    file_schema::intervals_with_months,
     files::{ConvertedBatches, ForeignFile, TypedBatches, open_typed},
     names::{explain_missing, is_row_index, similar},
-    unpacked_bytes,
+    pandas_types, unpacked_bytes,
 };
 
 /// The name of a spine in error messages.
@@ -130,9 +131,12 @@ impl SpineIntake {
     /// The time or a key column is missing or cannot be converted without loss, or a time is null. A column is
     /// duplicated, has the name of an output, or has a type without a logical hash.
     pub fn convert(&self, foreign: &RecordBatch, first_row: u64) -> Result<RecordBatch> {
-        self.convert_rows(foreign, RowNumbers::From(first_row))
+        let labels = self.convert_rows(foreign, RowNumbers::From(first_row))?;
+        self.notices.check_epochs()?;
+        Ok(labels)
     }
 
+    /// As [`SpineIntake::convert`], but the caller checks the columns as a whole after the last batch.
     pub(crate) fn convert_rows(&self, foreign: &RecordBatch, rows: RowNumbers<'_>) -> Result<RecordBatch> {
         let present: Vec<&str> =
             foreign.schema_ref().fields().iter().map(|field| field.name().as_str()).collect();
@@ -159,12 +163,14 @@ impl SpineIntake {
                 }
                 logical_type_text(field)
                     .map_err(|cause| Error::ColumnType { column: name.to_owned(), why: cause.to_string() })?;
+                pandas_types::note_kept(field, &self.notices);
                 fields.push(field.clone());
                 columns.push(column.clone());
                 continue;
             };
-            let converted = convert(column, &data_type, self.options(name));
-            let converted = converted.map_err(|error| error.explain_period(field).of_column(name, rows))?;
+            let converted = pandas_types::check_converted(field, name, &self.notices)
+                .and_then(|()| convert(column, &data_type, self.options(name)))
+                .map_err(|error| error.of_column(name, rows))?;
             if name == self.time_column {
                 if let Some(at) = converted.nulls().and_then(|nulls| nulls.iter().position(|valid| !valid)) {
                     return Err(ConversionError::value(at, "the time must not be null").of_column(name, rows));
@@ -193,14 +199,18 @@ impl SpineIntake {
         file.naming(|| {
             let format = file.format()?;
             match open_typed(file, format)? {
-                Some(TypedBatches { schema: foreign, batches, total_rows }) => {
-                    let schema = self.schema(&foreign)?;
-                    let intake = self.clone();
+                Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
+                    let stored = FileSchema::of_labels(self.schema(&foreign)?.as_ref(), &self.notices)?;
+                    if let Some(column) = losses.months.first() {
+                        return Err(intervals_with_months(column));
+                    }
+                    losses.note(&self.notices);
+                    let (intake, schema) = (self.clone(), stored.arrow().clone());
                     let convert = move |batch: &RecordBatch, first_row| {
                         check_unpacked(batch)?;
-                        intake.convert(batch, first_row)
+                        stored.convert(&intake.convert_rows(batch, RowNumbers::From(first_row))?)
                     };
-                    let batches = ConvertedBatches::new(batches, convert);
+                    let batches = self.notices.checked(ConvertedBatches::new(batches, convert));
                     Ok(IntakeBatches::new(file, schema, batches)
                         .with_total_rows(total_rows)
                         .with_remedy(REMEDY))

@@ -23,6 +23,7 @@ pub fn json(field: &Field, array: &ArrayRef, row: usize) -> Value {
         return Value::Null;
     }
     match field.data_type() {
+        DataType::Null => Value::Null,
         DataType::Boolean => array.as_boolean().value(row).into(),
         DataType::Int8 => array.as_primitive::<Int8Type>().value(row).into(),
         DataType::Int16 => array.as_primitive::<Int16Type>().value(row).into(),

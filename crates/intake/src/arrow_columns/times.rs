@@ -15,7 +15,6 @@ use super::{
     text_and_bytes, type_name,
 };
 use crate::{
-    epoch,
     notices::Conversion,
     text::value::{self, Zones},
 };
@@ -81,16 +80,13 @@ fn in_utc(instants: &ArrayRef) -> Result<ArrayRef, ConversionError> {
 
 /// Converts whole numbers since 1970. Their magnitude tells the unit.
 fn epoch_times(numbers: &ArrayRef, options: ConversionOptions<'_>) -> Result<ArrayRef, ConversionError> {
-    let mut unit = options.notices.epoch_unit(options.column);
+    let mut column = options.notices.epoch_column(options.column);
     let mut times = TimestampMicrosecondBuilder::with_capacity(numbers.len()).with_timezone("UTC");
     for (row, number) in numbers.as_primitive::<Int64Type>().iter().enumerate() {
-        let time = number.map(|number| epoch::of_integer(number, &mut unit)).transpose();
+        let time = number.map(|number| column.of_integer(number)).transpose();
         times.append_option(time.map_err(|why| ConversionError::value(row, why))?);
     }
-    if let Some(unit) = unit {
-        options.notices.keep_epoch_unit(options.column, unit);
-        options.converted(Conversion::Epoch(unit), &DataType::Timestamp);
-    }
+    options.notices.keep_epoch_column(options.column, column);
     Ok(Arc::new(times.finish()))
 }
 

@@ -9,7 +9,7 @@ use arrow::{
 use bytes::Bytes;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits, next_message};
 
-use super::{ForeignFile, TypedBatches};
+use super::{ForeignFile, Losses, TypedBatches};
 use crate::{Error, Result};
 
 const MAGIC: &[u8] = b"ARROW1";
@@ -28,7 +28,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     let places = places.collect::<Result<Vec<_>>>()?.into_iter();
     let schema = decoder.schema().cloned().ok_or_else(|| damaged("its footer has no schema"))?;
     let batches = Box::new(Batches { file: file.clone(), decoder, places });
-    Ok(TypedBatches { schema, batches, total_rows: None })
+    Ok(TypedBatches { schema, batches, total_rows: None, losses: Losses::default() })
 }
 
 fn damaged(why: impl Into<String>) -> Error {

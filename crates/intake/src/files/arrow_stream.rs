@@ -4,7 +4,7 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits, next_message};
 
-use super::{ForeignFile, TypedBatches};
+use super::{ForeignFile, Losses, TypedBatches};
 use crate::{Error, Result};
 
 pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
@@ -14,7 +14,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     messages.step()?;
     let schema = messages.decoder.schema().cloned();
     let schema = schema.ok_or_else(|| Error::Format("the arrow stream has no schema".into()))?;
-    Ok(TypedBatches { schema, batches: Box::new(messages), total_rows: None })
+    Ok(TypedBatches { schema, batches: Box::new(messages), total_rows: None, losses: Losses::default() })
 }
 
 struct Messages {

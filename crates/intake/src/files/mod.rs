@@ -12,6 +12,7 @@ mod batches;
 mod detect;
 mod handle;
 mod parquet;
+mod parquet_types;
 
 pub use batches::IntakeBatches;
 pub use detect::FileFormat;
@@ -22,6 +23,7 @@ pub(super) use batches::ConvertedBatches;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 
 use crate::{Intake, Result};
+use parquet_types::Losses;
 
 /// The batches of a file whose format has types.
 pub(super) type ForeignBatches = Box<dyn Iterator<Item = Result<RecordBatch>> + Send>;
@@ -32,6 +34,7 @@ pub(super) struct TypedBatches {
     pub(super) batches: ForeignBatches,
     /// The number of rows, if the file declares it.
     pub(super) total_rows: Option<u64>,
+    pub(super) losses: Losses,
 }
 
 /// Opens a file whose format has types. Returns `None` for text formats.
@@ -59,15 +62,16 @@ impl Intake {
             let format = file.format()?;
             let schema = self.schema().arrow().clone();
             let batches = match open_typed(file, format)? {
-                Some(TypedBatches { schema: foreign, batches, total_rows }) => {
+                Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
                     let found = intake.columns_of(&foreign)?;
+                    losses.note(&notices);
                     let convert = move |batch: &RecordBatch, first_row| {
                         intake.convert_columns(batch, &found, first_row)
                     };
-                    let batches = ConvertedBatches::new(batches, convert);
+                    let batches = notices.checked(ConvertedBatches::new(batches, convert));
                     IntakeBatches::new(file, schema, batches).with_total_rows(total_rows)
                 }
-                None => IntakeBatches::new(file, schema, intake.open_text(file, format)?),
+                None => IntakeBatches::new(file, schema, notices.checked(intake.open_text(file, format)?)),
             };
             Ok(batches.with_notices(notices))
         })

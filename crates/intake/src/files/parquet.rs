@@ -23,7 +23,7 @@ use parquet::{
     },
 };
 
-use super::{ForeignFile, TypedBatches, batch_sizer::BatchSizer};
+use super::{ForeignFile, TypedBatches, batch_sizer::BatchSizer, parquet_types};
 use crate::{Error, Result};
 
 /// The first and the last bytes of every Parquet file.
@@ -34,9 +34,10 @@ const LEAST_BYTES: u64 = 12;
 pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     check_ends(file)?;
     let metadata = guarded(|| ArrowReaderMetadata::load(file, ArrowReaderOptions::default()))?;
-    let schema = metadata.schema().clone();
     check_codecs(metadata.metadata())?;
     check_expansion(metadata.metadata(), file.bytes())?;
+    let (metadata, losses) = parquet_types::choose(file, metadata)?;
+    let schema = metadata.schema().clone();
     let total_rows = metadata.metadata().row_groups().iter().map(rows_of);
     let total_rows = total_rows.fold(0, u64::saturating_add);
     // A decoder has a fixed batch size. So each change opens another one, which decodes the first pages again.
@@ -47,7 +48,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     };
     let mut batches = Batches { file: file.clone(), metadata, sizer, rows: 0, total_rows, reader: None };
     batches.reader = Some(batches.open()?);
-    Ok(TypedBatches { schema, batches: Box::new(batches), total_rows: Some(total_rows) })
+    Ok(TypedBatches { schema, batches: Box::new(batches), total_rows: Some(total_rows), losses })
 }
 
 fn check_ends(file: &ForeignFile) -> Result<()> {
@@ -216,7 +217,7 @@ fn own_bytes(batch: &RecordBatch) -> usize {
 }
 
 /// The description of an error in Parquet data, from the Parquet or the Arrow reader.
-trait Damage {
+pub(super) trait Damage {
     fn why(self) -> String;
 }
 
@@ -233,7 +234,7 @@ impl Damage for ArrowError {
 }
 
 /// Runs the Parquet decoder, and converts panics on malicious input to errors.
-fn guarded<T, E: Damage>(decode: impl FnOnce() -> std::result::Result<T, E>) -> Result<T> {
+pub(super) fn guarded<T, E: Damage>(decode: impl FnOnce() -> std::result::Result<T, E>) -> Result<T> {
     match catch_panic(decode) {
         Ok(Ok(decoded)) => Ok(decoded),
         Ok(Err(cause)) => Err(Error::Format(format!("the parquet file is damaged: {}", cause.why()))),

@@ -1,24 +1,26 @@
 //! The columns of files: their types, and whether they have values.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray},
     compute::cast,
-    datatypes::{DataType as ArrowType, Field as ArrowField, Int64Type},
+    datatypes::{DataType as ArrowType, Field as ArrowField, Float64Type, Int64Type},
 };
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_types::{DataType, Field, Name};
+use lineate_types::{DataType, Field, Name, limits};
 
 use super::progress::{Pass, estimated_rows};
 use crate::{
     Error, FileFormat, ForeignFile, Result,
     arrow_columns::unpack,
-    conversion_error::{RowNumbers, is_period},
+    conversion_error::RowNumbers,
+    digit_dates::DigitDates,
     epoch::EpochUnit,
     files::{TypedBatches, open_typed},
     names::is_row_index,
-    text::{TextGuess, each_csv_row, each_object},
+    pandas_types::{PERIOD_ADVICE, is_period},
+    text::{Context, Doubt, TextGuess, each_csv_row, each_object},
 };
 
 /// The maximum length of a text that may be a key, in bytes.
@@ -27,6 +29,8 @@ const KEY_TEXT_BYTES: usize = 256;
 const DECIMAL_DIGITS: u8 = 38;
 /// One in this many rows may lack a value by mistake.
 const ROWS_PER_GAP: u64 = 20;
+/// The columns that data can have beside the features of a view: keys, times, and some that are left out.
+const OTHER_COLUMNS: usize = 64;
 
 /// What is known about a column after some rows.
 #[derive(Debug, Clone)]
@@ -40,6 +44,8 @@ pub(super) struct Column {
     pub(super) has_naive_times: bool,
     /// Whether its numbers could be times.
     pub(super) is_epoch: bool,
+    /// Its numbers that spell dates, such as 202401131000.
+    pub(super) digit_dates: DigitDates,
     /// Whether its values are short enough for a key.
     pub(super) is_short: bool,
     pub(super) is_index: bool,
@@ -69,6 +75,7 @@ impl Column {
             nulls: 0,
             has_naive_times: false,
             is_epoch: false,
+            digit_dates: DigitDates::default(),
             is_short: true,
             is_index: false,
             is_period: false,
@@ -90,6 +97,7 @@ impl Column {
             (left_out @ Found::LeftOut(_), _) | (_, left_out @ Found::LeftOut(_)) => left_out,
         };
         self.is_epoch = (self.is_epoch || self.values == 0) && (other.is_epoch || other.values == 0);
+        self.digit_dates.add(other.digit_dates);
         self.values += other.values;
         self.nulls += other.nulls;
         self.has_naive_times |= other.has_naive_times;
@@ -154,7 +162,21 @@ pub(super) fn look_at(
             None => columns.push(column),
         }
     }
-    Ok(())
+    check_count(columns.len())
+}
+
+/// Refuses data that is too wide for a view, before its values are read.
+fn check_count(columns: usize) -> Result<()> {
+    if columns > limits::FEATURES_PER_VIEW + OTHER_COLUMNS { Err(too_many_features()) } else { Ok(()) }
+}
+
+/// The error about data that is too wide for a view.
+pub(super) fn too_many_features() -> Error {
+    Error::Invalid(format!(
+        "the data has too many columns: a view has at most {} features; split them among several views, or join similar ones into a \
+         list or a vector",
+        limits::FEATURES_PER_VIEW
+    ))
 }
 
 /// Checks that a file has the columns of the files before, except for the index of a data frame.
@@ -178,7 +200,8 @@ fn of_typed(
     most_rows: usize,
     pass: &mut Pass<'_>,
 ) -> Result<Vec<Column>> {
-    let TypedBatches { schema, batches, total_rows } = typing;
+    let TypedBatches { schema, batches, total_rows, .. } = typing;
+    check_count(schema.fields().len())?;
     let mut columns: Vec<Column> = schema.fields().iter().map(|field| Column::new(field.name())).collect();
     let mut texts: Vec<TextGuess> = vec![TextGuess::default(); columns.len()];
     for (column, field) in columns.iter_mut().zip(schema.fields()) {
@@ -189,11 +212,12 @@ fn of_typed(
             ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64
         );
         column.found = match type_of(field) {
+            _ if column.is_period => Found::LeftOut(format!("it {PERIOD_ADVICE}")),
             Some(data_type) => Found::Type(data_type),
             None if field.data_type().is_null() => Found::NoValues,
             None => Found::LeftOut(format!("of a type that is not supported: {}", field.data_type())),
         };
-        column.is_epoch = field.data_type().is_integer();
+        column.is_epoch = field.data_type().is_integer() && !column.is_period;
     }
     let mut rows = 0;
     for batch in batches {
@@ -218,6 +242,7 @@ fn of_typed(
                     column.found = Found::Type(data_type);
                     column.has_naive_times = text.has_naive_times();
                 }
+                column.digit_dates = text.digit_dates();
                 column.is_foreign_date = text.is_foreign_date();
                 column.not_a_number = text.not_a_number().map(str::to_owned);
             }
@@ -242,13 +267,16 @@ fn look_at_array(
             column.is_short &= string.len() <= KEY_TEXT_BYTES;
             text.see(string);
         }
-    } else if column.is_epoch {
+    } else if array.data_type().is_integer() {
         let numbers = cast(&array, &ArrowType::Int64)?;
-        column.is_epoch = numbers
-            .as_primitive::<Int64Type>()
-            .iter()
-            .flatten()
-            .all(|number| EpochUnit::of(i128::from(number) * 1_000_000).is_some());
+        for number in numbers.as_primitive::<Int64Type>().iter().flatten() {
+            column.is_epoch = column.is_epoch && EpochUnit::of(i128::from(number) * 1_000_000).is_some();
+            column.digit_dates.see(Some(number));
+        }
+    } else if let Some(numbers) = array.as_primitive_opt::<Float64Type>() {
+        for number in numbers.iter().flatten() {
+            column.digit_dates.see((number.fract() == 0.0).then_some(number as i64));
+        }
     }
     Ok(())
 }
@@ -302,11 +330,14 @@ fn of_text(
 ) -> Result<Vec<Column>> {
     let mut positions: BTreeMap<String, usize> = BTreeMap::new();
     let mut columns: Vec<(Column, TextGuess)> = Vec::new();
-    let mut rows = 0_u64;
+    let (mut rows, count) = (0_u64, Cell::new(0));
     let mut see = |name: &str, see: &mut dyn FnMut(&mut TextGuess) -> Option<usize>| {
         let at = match positions.get(name) {
             Some(at) => *at,
+            // The row is refused when it ends.
+            None if check_count(columns.len()).is_err() => return,
             None => {
+                count.set(columns.len() + 1);
                 positions.insert(name.to_owned(), columns.len());
                 columns.push((Column::new(name), TextGuess::default()));
                 columns.len() - 1
@@ -321,34 +352,46 @@ fn of_text(
             None => column.nulls += 1,
         }
     };
-    match format {
-        FileFormat::Csv => each_csv_row(file, |header, record| {
+    let separator = match format {
+        FileFormat::Csv => Some(each_csv_row(file, check_count, |header, record| {
             for (name, (text, quoted)) in header.iter().zip(record.fields()) {
                 see(name, &mut |guess| (!text.is_empty() || quoted).then(|| guess.see(text)));
             }
             rows += 1;
             pass.add_row(file);
             rows < most_rows as u64
-        })?,
-        _ => each_object(
-            file,
-            |name, raw| {
-                see(name, &mut |guess| (raw.get() != "null").then(|| guess.see_json(raw)));
-            },
-            || pass.add_row(file),
-            most_rows,
-        )?,
-    }
+        })?),
+        _ => {
+            each_object(
+                file,
+                |name, raw| {
+                    see(name, &mut |guess| (raw.get() != "null").then(|| guess.see_json(raw)));
+                },
+                || {
+                    pass.add_row(file);
+                    check_count(count.get())
+                },
+                most_rows,
+            )?;
+            None
+        }
+    };
     let column = |(mut column, guess): (Column, TextGuess)| {
         column.found = guess.data_type().map_or(Found::NoValues, Found::Type);
+        let context = separator.filter(|_| column.is_type(&DataType::Float64));
+        let context = context.map(|separator| Context { separator, is_integer: false });
+        if let Some(Doubt::Refusal(why)) = context.and_then(|context| guess.points().doubt(context)) {
+            return Err(Error::ColumnType { column: column.name, why });
+        }
+        column.digit_dates = guess.digit_dates();
         column.has_naive_times = guess.has_naive_times();
         column.is_epoch = guess.is_epoch();
         column.is_foreign_date = guess.is_foreign_date();
         column.not_a_number = guess.not_a_number().map(str::to_owned);
         column.is_index = is_row_index(&column.name);
-        column
+        Ok(column)
     };
-    Ok(columns.into_iter().map(column).collect())
+    columns.into_iter().map(column).collect()
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@ mod rows;
 
 use std::collections::BTreeSet;
 
-use lineate_types::{DataType, DurationUs, Name, Period};
+use lineate_types::{DataType, DurationUs, Name, Period, limits};
 
-use crate::{Error, ForeignFile, Result};
+use crate::{Error, ForeignFile, Result, digit_dates::DigitDates};
 use columns::{Column, Found};
 pub use names::stem;
 pub use progress::InferProgress;
@@ -122,6 +122,7 @@ pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferPro
         if let Some(column) = columns.get_mut(at) {
             column.found = Found::LeftOut("the label, from which no model may learn".into());
             column.is_epoch = false;
+            column.digit_dates = DigitDates::default();
             column.is_foreign_date = false;
         }
     }
@@ -150,6 +151,11 @@ pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferPro
         not_a_number: column.not_a_number.clone(),
     });
     let inferred: Vec<InferredColumn> = inferred.collect();
+    if inferred.iter().filter(|column| matches!(column.role, Role::Feature(_))).count()
+        > limits::FEATURES_PER_VIEW
+    {
+        return Err(columns::too_many_features());
+    }
     let is_time = |column: &InferredColumn| {
         matches!(
             column.role,

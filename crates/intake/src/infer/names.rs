@@ -21,6 +21,25 @@ const CREATED: [&str; 12] = [
     "available",
     "published",
 ];
+/// Words for a time in the life of an entity, which many of its rows repeat.
+const LIFE: [&str; 16] = [
+    "signup",
+    "registered",
+    "registration",
+    "joined",
+    "birth",
+    "born",
+    "first",
+    "last",
+    "next",
+    "since",
+    "until",
+    "due",
+    "expires",
+    "expiry",
+    "expiration",
+    "deleted",
+];
 /// Words that the names of keys end with.
 const KEYS: [&str; 12] =
     ["id", "ids", "key", "code", "uuid", "guid", "sku", "symbol", "ticker", "station", "number", "no"];
@@ -83,6 +102,22 @@ pub(super) fn time_score(name: &str) -> usize {
     best.map_or(0, |position| {
         1 + TIMES.len() - position + usize::from(words.iter().any(|word| word == "event")) * 10
     })
+}
+
+/// Whether a name leaves no doubt that it is that of the event time.
+pub(super) fn is_event_time(name: &str) -> bool {
+    let words = words(name);
+    let is_time = |word: &String| TIMES.contains(&word.as_str()) && word != "day" || word == "utc";
+    match words.as_slice() {
+        [only] => matches!(only.as_str(), "timestamp" | "datetime"),
+        [first, rest @ ..] => first == "event" && rest.iter().all(is_time),
+        [] => false,
+    }
+}
+
+/// Whether a name is that of another time than the event's.
+pub(super) fn is_other_time(name: &str) -> bool {
+    is_created_time(name) || words(name).iter().any(|word| LIFE.contains(&word.as_str()))
 }
 
 /// Whether a name has this word.

@@ -10,7 +10,7 @@ use super::{
     key_type, keys, names, position,
     rows::Counted,
 };
-use crate::{Error, Result, conversion_error::PERIOD_ADVICE};
+use crate::{Error, Result, digit_dates::DigitDate, pandas_types::PERIOD_ADVICE};
 
 /// The maximum number of key candidates to compare.
 const MOST_KEYS: usize = 8;
@@ -44,33 +44,7 @@ pub(super) fn candidates(columns: &[Column], known: &Known) -> Result<Candidates
     let times = || columns.iter().enumerate().filter(|(_, column)| has_times(column) && !column.is_index);
     let event_time = match &known.event_time {
         Some(name) => position(columns, name)?,
-        None => {
-            // Of equal names, the first column.
-            let best = |is_wanted: fn(&Column) -> bool| {
-                let wanted = times().filter(|(_, column)| is_wanted(column));
-                wanted
-                    .map(|(at, column)| (names::time_score(&column.name), Reverse(at), column))
-                    .max_by_key(|(score, at, _)| (*score, *at))
-            };
-            let complete = best(|column| column.nulls == 0);
-            let with_gaps = best(Column::has_gaps);
-            match (complete, with_gaps) {
-                (complete, Some((score, _, column)))
-                    if complete.as_ref().is_none_or(|(other, ..)| score > *other) =>
-                {
-                    return Err(with_key_advice(time_with_gaps(column), columns, known));
-                }
-                (Some((score, Reverse(at), _)), _) => {
-                    let is_better =
-                        |column: &&Column| column.is_foreign_date && names::time_score(&column.name) > score;
-                    if let Some(column) = columns.iter().find(is_better) {
-                        return Err(with_key_advice(text_for_time(column), columns, known));
-                    }
-                    at
-                }
-                (None, _) => return Err(with_key_advice(no_time(columns), columns, known)),
-            }
-        }
+        None => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
     };
     let created = times().filter(|(position, _)| *position != event_time);
     let created_time =
@@ -85,10 +59,61 @@ pub(super) fn candidates(columns: &[Column], known: &Known) -> Result<Candidates
     Ok(Candidates { keys, event_time, created_time })
 }
 
+/// Chooses the event time by its name. A column that cannot be read as times is never passed over for one with a worse name.
+fn event_time(columns: &[Column]) -> Result<usize> {
+    let score = |column: &Column| names::time_score(&column.name);
+    let usable = || columns.iter().enumerate().filter(|(_, column)| !column.is_index);
+    // Numbers are only guessed to be times. So they give way to real times that can be the event's, unless their name says more.
+    let gives_way = |number: &Column| {
+        let is_preferred = |real: &Column| {
+            real.is_type(&DataType::Timestamp)
+                && real.nulls == 0
+                && !names::is_other_time(&real.name)
+                && (names::has_word(&real.name, "event") || !names::has_word(&number.name, "event"))
+        };
+        !has_real_times(number) && usable().any(|(_, real)| is_preferred(real))
+    };
+    // Of equal names, real times, and then the first column.
+    let best = |is_wanted: fn(&Column) -> bool| {
+        let wanted =
+            usable().filter(|(_, column)| has_times(column) && is_wanted(column) && !gives_way(column));
+        wanted.max_by_key(|(at, column)| (score(column), has_real_times(column), Reverse(*at)))
+    };
+    let complete = best(|column| column.nulls == 0);
+    if let Some((_, with_gaps)) = best(Column::has_gaps)
+        && complete.is_none_or(|(_, complete)| score(with_gaps) > score(complete))
+    {
+        return Err(time_with_gaps(with_gaps));
+    }
+    let least = complete.map_or(0, |(_, complete)| score(complete));
+    let better =
+        || usable().map(|(_, column)| column).filter(|column| score(column) > least && !has_times(column));
+    for column in better().filter(|column| !gives_way(column)) {
+        if let Some(date) = column.digit_dates.example() {
+            return Err(digits_for_time(column, date));
+        }
+    }
+    let Some((at, _)) = complete else { return Err(no_time(columns)) };
+    for column in better() {
+        let is_named = names::is_event_time(&column.name) && !gives_way(column);
+        match &column.found {
+            _ if column.is_foreign_date => return Err(text_for_time(column)),
+            _ if is_named && column.is_period => return Err(no_time(columns)),
+            Found::Type(DataType::String) if is_named => return Err(text_for_time(column)),
+            Found::Type(_) if is_named => return Err(values_for_time(column)),
+            _ => {}
+        }
+    }
+    Ok(at)
+}
+
 fn has_times(column: &Column) -> bool {
-    column.is_type(&DataType::Timestamp)
-        || column.is_type(&DataType::Date)
-        || column.is_epoch && names::time_score(&column.name) > 0
+    has_real_times(column)
+        || column.is_epoch && column.digit_dates.example().is_none() && names::time_score(&column.name) > 0
+}
+
+fn has_real_times(column: &Column) -> bool {
+    column.is_type(&DataType::Timestamp) || column.is_type(&DataType::Date)
 }
 
 /// Returns the key candidates: columns with names of keys first, then texts, then whole numbers.
@@ -169,8 +194,11 @@ pub(super) fn choose(
 /// Adds what is wrong with the keys to an error about the time, so that both can be fixed at once. Keys are chosen by counting the rows of
 /// each time, so without one, only names and types can be judged.
 fn with_key_advice(about_time: Error, columns: &[Column], known: &Known) -> Error {
-    let is_time =
-        |at: usize| columns.get(at).is_some_and(|column| has_times(column) || column.is_foreign_date);
+    let is_time = |at: usize| {
+        columns.get(at).is_some_and(|column| {
+            has_times(column) || column.is_foreign_date || column.digit_dates.example().is_some()
+        })
+    };
     let best = key_candidates(columns, is_time).first().and_then(|at| columns.get(*at));
     let about_key = match best {
         _ if !known.keys.is_empty() => return about_time,
@@ -253,6 +281,22 @@ fn text_for_time(column: &Column) -> Error {
     Error::Invalid(format!(
         "no column says when its row happened: the text of `{name}` is not like 2024-01-31 or 2024-01-31T12:00:00; \
          convert it, in pandas `df[\"{name}\"] = pd.to_datetime(df[\"{name}\"])`, or name another column with --time"
+    ))
+}
+
+fn digits_for_time(column: &Column, date: DigitDate) -> Error {
+    let Column { name, .. } = column;
+    Error::Invalid(format!(
+        "no column says when its row happened: the numbers of `{name}` look like {date}; {}, or name another column with --time",
+        date.advice(name)
+    ))
+}
+
+fn values_for_time(column: &Column) -> Error {
+    let Column { name, .. } = column;
+    Error::Invalid(format!(
+        "`{name}` seems to say when a row happened, but its values are not known to be times; convert it, in pandas `df[\"{name}\"] = \
+         pd.to_datetime(df[\"{name}\"], unit=\"s\", utc=True)` if they are seconds since 1970, or name another column with --time"
     ))
 }
 

@@ -190,7 +190,10 @@ impl Builder {
             Column::Float64(values) => ArrayBuilder::finish(values),
             Column::String(values) | Column::Json(values) => ArrayBuilder::finish(values),
             Column::Bytes(values) => ArrayBuilder::finish(values),
-            Column::Timestamp(values) => ArrayBuilder::finish(values),
+            Column::Timestamp(values) => {
+                self.options.end_times();
+                ArrayBuilder::finish(values)
+            }
             Column::Date(values) => ArrayBuilder::finish(values),
             Column::Uuid(values) => ArrayBuilder::finish(values),
             Column::Decimal { values, .. } => ArrayBuilder::finish(values),

@@ -21,8 +21,8 @@ impl Builder {
             Column::Bool(values) => values.append_value(value::bool(text)?),
             Column::Int32(values) => values.append_value(options.integer(text, "int32")?),
             Column::Int64(values) => values.append_value(options.integer(text, "int64")?),
-            Column::Float32(values) => values.append_value(value::float(text, "float32")?),
-            Column::Float64(values) => values.append_value(value::float(text, "float64")?),
+            Column::Float32(values) => values.append_value(options.float(text, "float32")?),
+            Column::Float64(values) => values.append_value(options.float(text, "float64")?),
             Column::String(values) => values.append_value(text),
             Column::Json(values) => {
                 value::check_json(text)?;

@@ -6,7 +6,7 @@ use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use lineate_segment::schema::{DELETED_COLUMN, arrow_type};
 use lineate_types::{DataType, limits};
 
-use super::{Builder, Records, records::Record};
+use super::{Builder, Context, Doubt, Points, Records, builder::Column, records::Record};
 use crate::{Error, Intake, Result, conversion_error::RowNumbers, names::FoundColumns};
 
 /// Parsed columns in file order; none for one that is left out.
@@ -18,6 +18,8 @@ pub(crate) struct CsvTable {
     header: Vec<String>,
     /// In file order; none for a column that is left out.
     columns: Vec<Option<Builder>>,
+    /// In file order; none for a column that has no numbers.
+    points: Vec<Option<Points>>,
     lines: Vec<u64>,
 }
 
@@ -30,7 +32,7 @@ impl CsvTable {
         let mut records = Records::new(text);
         let header = records.next()?.ok_or_else(|| Error::Format("the file is empty".into()))?;
         let header: Vec<String> = header.fields().map(|(name, _)| name.to_owned()).collect();
-        Ok(Self { records, header, columns: Vec::new(), lines: Vec::new() })
+        Ok(Self { records, header, columns: Vec::new(), points: Vec::new(), lines: Vec::new() })
     }
 
     /// Returns the names of the columns in file order.
@@ -40,7 +42,15 @@ impl CsvTable {
 
     /// Sets the types of the columns, in file order; none leaves a column out.
     pub(crate) fn set_columns(&mut self, columns: Vec<Option<Builder>>) {
+        let points =
+            |column: &Option<Builder>| column.as_ref().and_then(is_integer).map(|_| Points::default());
+        self.points = columns.iter().map(points).collect();
         self.columns = columns;
+    }
+
+    /// Returns what separates the fields.
+    pub(crate) fn separator(&self) -> u8 {
+        self.records.separator()
     }
 
     /// Returns the next record.
@@ -61,11 +71,14 @@ impl CsvTable {
         let mut bytes = 0;
         while self.lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
             let Some(record) = next_record(&mut self.records, self.header.len())? else { break };
-            for ((name, column), (text, quoted)) in
-                self.header.iter().zip(&mut self.columns).zip(record.fields())
+            for (((name, column), points), (text, quoted)) in
+                self.header.iter().zip(&mut self.columns).zip(&mut self.points).zip(record.fields())
             {
                 bytes += text.len() + 1;
                 let Some(column) = column else { continue };
+                if let Some(points) = points {
+                    points.see(text);
+                }
                 column.push_cell(text, quoted).map_err(|error| Error::Value {
                     place: format!("line {}", record.line),
                     column: format!("{name}{}", error.path),
@@ -75,11 +88,34 @@ impl CsvTable {
             self.lines.push(record.line);
         }
         if self.lines.is_empty() {
-            return Ok(None);
+            return self.check_points().map(|()| None);
         }
         let columns = self.columns.iter_mut().map(|column| column.as_mut().map(Builder::finish).transpose());
         let columns = columns.collect::<Result<Vec<_>>>()?;
         Ok(Some((columns, &self.lines)))
+    }
+
+    /// Refuses or notes the columns in which a point may separate thousands, after the last row.
+    fn check_points(&self) -> Result<()> {
+        for ((name, column), points) in self.header.iter().zip(&self.columns).zip(&self.points) {
+            let (Some(column), Some(points)) = (column, points) else { continue };
+            let is_integer = is_integer(column) == Some(true);
+            match points.doubt(Context { separator: self.separator(), is_integer }) {
+                Some(Doubt::Refusal(why)) => return Err(Error::ColumnType { column: name.clone(), why }),
+                Some(Doubt::Notice(message)) => column.options.note(&message),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a column has whole numbers. `None` if it has no numbers.
+fn is_integer(builder: &Builder) -> Option<bool> {
+    match builder.column {
+        Column::Int32(_) | Column::Int64(_) | Column::Decimal { scale: 0, .. } => Some(true),
+        Column::Float32(_) | Column::Float64(_) | Column::Decimal { .. } => Some(false),
+        _ => None,
     }
 }
 

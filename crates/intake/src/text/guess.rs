@@ -5,7 +5,7 @@ use lineate_types::DataType;
 use serde_json::value::RawValue;
 
 use super::{
-    Lines,
+    Lines, Points,
     csv::CsvTable,
     infer::{TypeInference, is_number},
     lines::utf8,
@@ -13,7 +13,11 @@ use super::{
     records::Record,
     value,
 };
-use crate::{ForeignFile, Result, epoch};
+use crate::{
+    ForeignFile, Result,
+    digit_dates::{DigitDate, DigitDates},
+    epoch,
+};
 
 /// The maximum length of a value that is shown, in characters.
 const SHOWN_CHARACTERS: usize = 30;
@@ -25,6 +29,10 @@ pub(crate) struct TextGuess {
     is_date: bool,
     is_epoch: bool,
     is_like_date: bool,
+    /// Whether the values are times without hyphens, such as `20240131T120000Z`.
+    is_compact_time: bool,
+    digit_dates: DigitDates,
+    points: Points,
     has_naive_times: bool,
     /// Whether the values are JSON, where a string is never a number.
     is_json: bool,
@@ -43,6 +51,9 @@ impl Default for TextGuess {
             is_date: true,
             is_epoch: true,
             is_like_date: true,
+            is_compact_time: true,
+            digit_dates: DigitDates::default(),
+            points: Points::default(),
             has_naive_times: false,
             is_json: false,
             is_seen: false,
@@ -57,6 +68,7 @@ impl TextGuess {
     /// Adds a value, and returns its length.
     pub(crate) fn see(&mut self, text: &str) -> usize {
         self.guess.see_cell(text, true);
+        self.points.see(text);
         self.see_number(text);
         self.see_time(text)
     }
@@ -79,9 +91,12 @@ impl TextGuess {
         self.is_epoch = self.is_epoch
             && value::decimal(text, 38, epoch::FRACTION_DIGITS)
                 .is_ok_and(|number| epoch::EpochUnit::of(number).is_some());
+        self.digit_dates.see(text.strip_suffix(".0").unwrap_or(text).parse().ok());
         self.is_like_date = self.is_like_date && is_like_date(text);
-        self.has_naive_times |=
-            self.is_date || self.guess.is_timestamp() && value::timestamp(text, false).is_err();
+        self.is_compact_time =
+            self.is_compact_time && is_compact(text) && value::timestamp(text, true).is_ok();
+        let is_time = self.guess.is_timestamp() || self.is_compact_time;
+        self.has_naive_times |= self.is_date || is_time && value::timestamp(text, false).is_err();
         text.len()
     }
 
@@ -102,6 +117,7 @@ impl TextGuess {
         let found = if self.is_json { self.guess.of_json() } else { self.guess.of_cells() };
         Some(match found {
             DataType::String | DataType::Timestamp if self.is_date => DataType::Date,
+            DataType::String if self.is_compact_time => DataType::Timestamp,
             found => found,
         })
     }
@@ -128,11 +144,28 @@ impl TextGuess {
     pub(crate) fn is_epoch(&self) -> bool {
         self.is_seen && self.is_epoch
     }
+
+    /// Its numbers that spell dates.
+    pub(crate) fn digit_dates(&self) -> DigitDates {
+        self.digit_dates
+    }
+
+    /// How its numbers use points.
+    pub(crate) fn points(&self) -> &Points {
+        &self.points
+    }
 }
 
-/// Whether a text has three parts like a date: `31/01/2024 06:00`, `1.31.24`.
+/// Whether a text has three parts like a date: `31/01/2024 06:00`, `1.31.24`, `20240131 0600`.
 fn is_like_date(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_digit()) && text.matches(['/', '.', '-']).count() >= 2
+        || is_compact(text)
+}
+
+/// Whether a text begins with the eight digits of a date, and a time follows.
+fn is_compact(text: &str) -> bool {
+    let Some((date, time)) = text.split_at_checked("20240131".len()) else { return false };
+    time.starts_with(['T', 't', ' ', '_', '-']) && date.parse().ok().and_then(DigitDate::of).is_some()
 }
 
 /// Whether a text is a number with a comma: `39,81` or `1,234.50`.
@@ -147,26 +180,31 @@ fn has_unit(text: &str) -> bool {
     number.len() < unsigned.len() && (is_number(number.trim()) || has_comma(number.trim()))
 }
 
-/// Calls `see` with the header and each row of a CSV file, until it returns false.
+/// Calls `see` with the header and each row of a CSV file, until it returns false. Returns what separates the fields.
+///
+/// # Errors
+/// The file is not valid CSV, or `check` refuses the number of its columns.
 pub(crate) fn each_csv_row(
     file: &ForeignFile,
+    check: impl FnOnce(usize) -> Result<()>,
     mut see: impl FnMut(&[String], Record<'_>) -> bool,
-) -> Result<()> {
+) -> Result<u8> {
     let mut table = CsvTable::open(Box::new(file.reader(0)))?;
+    check(table.header().len())?;
     let header = table.header().to_vec();
     while let Some(record) = table.next_record()? {
         if !see(&header, record) {
             break;
         }
     }
-    Ok(())
+    Ok(table.separator())
 }
 
 /// Calls `see` with each field of the first objects of an NDJSON file, and `on_row` after each object.
 pub(crate) fn each_object(
     file: &ForeignFile,
     mut see: impl FnMut(&str, &RawValue),
-    mut on_row: impl FnMut(),
+    mut on_row: impl FnMut() -> Result<()>,
     most_rows: usize,
 ) -> Result<()> {
     let mut lines = Lines::new(Box::new(file.reader(0)));
@@ -178,7 +216,7 @@ pub(crate) fn each_object(
         if !text.is_empty() {
             visit_object(text, &mut see).map_err(|cause| not_an_object(number, text, &cause))?;
             rows += 1;
-            on_row();
+            on_row()?;
         }
     }
     Ok(())

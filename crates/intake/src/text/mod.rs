@@ -15,12 +15,14 @@ mod ndjson;
 mod options;
 mod records;
 mod spine;
+mod thousands;
 pub(crate) mod value;
 
 pub(super) use builder::Builder;
 pub(super) use guess::{TextGuess, each_csv_row, each_object};
 use lines::Lines;
 use records::Records;
+pub(super) use thousands::{Context, Doubt, Points};
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use bytes::Bytes;
@@ -64,6 +66,7 @@ impl Intake {
         text: impl std::io::Read + Send + 'static,
         first_line: u64,
     ) -> impl Iterator<Item = Result<RecordBatch>> + Send {
-        ndjson::NdjsonRows::open(self.clone(), Lines::numbered(Box::new(text), first_line))
+        let lines = Lines::numbered(Box::new(text), first_line);
+        self.notices().checked(ndjson::NdjsonRows::open(self.clone(), lines))
     }
 }

@@ -1,12 +1,12 @@
-//! Parses integers and times, which are accepted in several forms. Unusual forms cause a notice.
+//! Parses numbers and times, which are accepted in several forms. Unusual forms cause a notice.
 
 use std::{str::FromStr, sync::Arc};
 
 use super::value::{self, Parsed, Zones};
 use crate::{
     arrow_columns::ConversionOptions,
-    epoch::{self, EpochUnit},
-    notices::{Conversion, Notices},
+    epoch::{self, EpochColumn},
+    notices::{Conversion, NoticeKind, Notices},
 };
 
 /// How the text of one column is read. It belongs to one builder, so that notices are rarely locked.
@@ -18,8 +18,8 @@ pub(super) struct TextOptions {
     notices: Notices,
     /// The conversion that was noted last.
     noted: Option<Conversion>,
-    /// The unit of the numbers that stand for times.
-    epoch: Option<EpochUnit>,
+    /// The numbers that stand for times.
+    epoch: EpochColumn,
     zones: Zones,
 }
 
@@ -31,7 +31,7 @@ impl From<ConversionOptions<'_>> for TextOptions {
             column: options.column.into(),
             notices: options.notices.clone(),
             noted: None,
-            epoch: None,
+            epoch: EpochColumn::default(),
             zones: Zones::default(),
         }
     }
@@ -48,6 +48,15 @@ impl TextOptions {
         })
     }
 
+    /// Parses a float, and notes if a whole number was rounded.
+    pub(super) fn float<T: FromStr + Into<f64> + Copy>(&mut self, text: &str, name: &str) -> Parsed<T> {
+        let number: T = value::float(text, name)?;
+        if value::is_rounded_whole(text, number) {
+            self.converted(Conversion::Rounded, name);
+        }
+        Ok(number)
+    }
+
     /// A time with an offset, microseconds as `123us`, or a number since 1970. If the view says that times without a zone
     /// are UTC, also one without an offset, or a date.
     pub(super) fn timestamp(&mut self, text: &str) -> Parsed<i64> {
@@ -59,17 +68,23 @@ impl TextOptions {
         }
         if is_number(text) {
             let millionths = value::decimal(text, 38, epoch::FRACTION_DIGITS)?;
-            let time = epoch::time_us(millionths, || text.to_owned(), &mut self.epoch)?;
-            if let Some(unit) = self.epoch {
-                self.converted(Conversion::Epoch(unit), "timestamp");
-            }
-            return Ok(time);
+            return self.epoch.time_us(millionths, || text.to_owned());
         }
         let time = self.zones.timestamp(text, self.naive_times_are_utc)?;
         if self.reports_naive_times && self.zones.are_missing() {
             self.converted(Conversion::NaiveTimes, "UTC");
         }
         Ok(time)
+    }
+
+    /// Ends a batch of times.
+    pub(super) fn end_times(&self) {
+        self.notices.keep_epoch_column(&self.column, self.epoch);
+    }
+
+    /// Adds a notice about how the column was read.
+    pub(super) fn note(&self, message: &str) {
+        self.notices.add(NoticeKind::Converted, &self.column, message);
     }
 
     fn converted(&mut self, conversion: Conversion, wanted: &str) {

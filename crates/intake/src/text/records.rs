@@ -69,6 +69,11 @@ impl Records {
         Self { lines: Lines::new(text), text: Vec::new(), fields: Vec::new(), separator: None }
     }
 
+    /// What separates the fields; a comma before the first record.
+    pub(crate) fn separator(&self) -> u8 {
+        self.separator.unwrap_or(b',')
+    }
+
     /// Returns the next record, or `None` at the end.
     ///
     /// # Errors

@@ -50,7 +50,8 @@ impl SpineIntake {
                 OWNER,
             )),
         };
-        Ok(IntakeBatches::new(file, schema, TextSpine { intake: self.clone(), table, foreign }))
+        let batches = TextSpine { intake: self.clone(), table, foreign };
+        Ok(IntakeBatches::new(file, schema, self.notices().checked(batches)))
     }
 
     /// Returns the names in the header of a CSV file, or in the first object of an NDJSON file.

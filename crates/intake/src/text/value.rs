@@ -1,7 +1,7 @@
 //! Parses single values in CSV fields, JSON strings and text columns.
 //!
 //! Every function parses the whole text or returns an error. Nothing is trimmed, rounded or guessed. The only
-//! exception is that a decimal fraction becomes the nearest float.
+//! exception is that a number that is written as a float becomes the nearest one.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lineate_types::{TimestampUs, limits};
@@ -11,6 +11,8 @@ use crate::conversion_error::excerpt;
 const DAY_US: i64 = 86_400_000_000;
 /// Floats represent every whole number up to this one.
 const FLOAT_WHOLE: u128 = 1 << 53;
+/// The same with 32 bits.
+const SINGLE_WHOLE: u128 = 1 << 24;
 
 /// A parsed value, or the reason why the text is invalid.
 pub(crate) type Parsed<T> = Result<T, String>;
@@ -63,12 +65,51 @@ pub(crate) fn whole_float(text: &str, name: &str) -> Parsed<Option<i128>> {
 }
 
 /// Parses a number, `NaN`, `Infinity`, `-Infinity` or `inf`, ignoring case. Finite numbers must not overflow.
+///
+/// Digits without a point or an exponent must be the float, or be how it is printed: JavaScript and Go print large floats with their
+/// shortest digits, followed by zeros.
 pub(crate) fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str, name: &str) -> Parsed<T> {
     let number: T = text.parse().map_err(|_| format!("expected {name}, found {}", excerpt(text)))?;
     if number.into().is_infinite() && text.bytes().any(|byte| byte.is_ascii_digit()) {
         return Err(format!("{} does not fit {name}", excerpt(text)));
     }
+    if is_rounded_whole(text, number)
+        && !text.contains(['.', 'e', 'E'])
+        && !is_printed_as(number, digits(text))
+    {
+        return Err(format!("{} does not fit {name}: it would become {:.0}", excerpt(text), number.into()));
+    }
     Ok(number)
+}
+
+/// Whether a text is a whole number that differs from its float. `1e23` does not count, since that is how its float is written.
+pub(crate) fn is_rounded_whole<T: Into<f64> + Copy>(text: &str, float: T) -> bool {
+    let size = float.into().abs();
+    let exact_up_to = if is_single::<T>() { SINGLE_WHOLE } else { FLOAT_WHOLE };
+    if !size.is_finite() || size < exact_up_to as f64 {
+        return false;
+    }
+    let exact = format!("{size:.0}");
+    if !text.contains(['.', 'e', 'E']) {
+        return digits(text) != exact;
+    }
+    let whole = decimal(text, 38, 0).map(|whole| whole.unsigned_abs().to_string());
+    whole.is_ok_and(|whole| whole != exact && !is_printed_as(float, &whole))
+}
+
+/// Whether these are the shortest digits that read back as the float, without its sign.
+fn is_printed_as<T: Into<f64> + Copy>(float: T, digits: &str) -> bool {
+    let size = float.into().abs();
+    digits == if is_single::<T>() { (size as f32).to_string() } else { size.to_string() }
+}
+
+const fn is_single<T>() -> bool {
+    size_of::<T>() == size_of::<f32>()
+}
+
+/// An integer without its sign and leading zeros.
+fn digits(integer: &str) -> &str {
+    integer.trim_start_matches(['-', '+', '0'])
 }
 
 /// Parses RFC 3339 with an offset, or microseconds since the epoch such as `123us`. The offset is optional if
@@ -88,7 +129,8 @@ impl Zones {
     /// # Errors
     /// The text is invalid, or it has a zone and earlier times of the column have none, or the reverse.
     pub(crate) fn timestamp(&mut self, text: &str, naive_times_are_utc: bool) -> Parsed<i64> {
-        if text.get(16..19) == Some(":60") {
+        let is_compact = matches!(text.get(8..9), Some("T" | "t" | " "));
+        if text.get(16..19) == Some(":60") || is_compact && text.get(13..15) == Some("60") {
             return Err(format!("{} is a leap second, which is not supported", excerpt(text)));
         }
         let why = match text.parse::<TimestampUs>() {

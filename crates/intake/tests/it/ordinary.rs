@@ -70,7 +70,7 @@ fn names_that_differ_in_case_and_punctuation_are_taken_if_there_is_one() {
         1 0 1.5
         renamed `Amount`: taken as `amount`
         renamed `User ID`: taken as `user_id`
-        converted `ts`: seconds since 1970 read as timestamp"#]]
+        converted `ts`: seconds since 1970 read as timestamp, such as 2013-06-01"#]]
     .assert_eq(&read(&intake, "User ID;ts;Amount\n1;1370088000;1.5\n").expect("taken"));
     expect!["rows.txt: column `amount` (float64) of view `spend@v1` is missing; every row needs all columns; did you mean `Amount`? `--column amount=Amount` says so"]
         .assert_eq(&read(&intake, "user_id,ts,Amount,AMOUNT\n").expect_err("two candidates"));
@@ -126,7 +126,7 @@ fn other_columns_are_left_out_unless_the_reading_is_strict() {
         2 1000000 2
         ignored `note`: not in view `spend@v1`, and left out
         ignored `tags`: not in view `spend@v1`, and left out
-        converted `ts`: seconds since 1970 read as timestamp"#]]
+        converted `ts`: seconds since 1970 read as timestamp, such as 2013-06-01"#]]
     .assert_eq(&read(&Intake::new(&spend()), rows).expect("taken"));
     let strict = Intake::new(&spend()).with_reading(Reading { is_strict: true, ..Reading::default() });
     expect!["rows.txt: column `note` is not in view `spend@v1` (line 1)"]
