@@ -9,7 +9,7 @@ use std::{
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef, error::ArrowError, ipc, ipc::writer::IpcWriteOptions};
 use clap::Args;
-use lineate_intake::values;
+use lineate_intake::{FileSchema, values};
 use parquet::{
     arrow::ArrowWriter,
     basic::{Compression, ZstdLevel},
@@ -47,8 +47,8 @@ pub(crate) struct ReceivedFile {
 }
 
 enum Writer {
-    Parquet(Box<ArrowWriter<File>>),
-    Arrow(Box<ipc::writer::FileWriter<BufWriter<File>>>),
+    Parquet(Box<ArrowWriter<File>>, FileSchema),
+    Arrow(Box<ipc::writer::FileWriter<BufWriter<File>>>, FileSchema),
     Csv(BufWriter<File>),
     Ndjson(BufWriter<File>),
 }
@@ -232,18 +232,20 @@ impl RowFile {
                 let level = ZstdLevel::try_new(3).map_err(|cause| wrong(cause.to_string()))?;
                 let properties =
                     WriterProperties::builder().set_compression(Compression::ZSTD(level)).build();
-                let writer = ArrowWriter::try_new(file, schema.clone(), Some(properties))
+                let schema = FileSchema::of_parquet(schema);
+                let writer = ArrowWriter::try_new(file, schema.arrow().clone(), Some(properties))
                     .map_err(|cause| wrong(cause.to_string()))?;
-                Writer::Parquet(Box::new(writer))
+                Writer::Parquet(Box::new(writer), schema)
             }
             FileFormat::Arrow => {
+                let schema = FileSchema::of_arrow(schema);
                 let writer = ipc::writer::FileWriter::try_new_with_options(
                     BufWriter::new(file),
-                    schema,
+                    schema.arrow(),
                     IpcWriteOptions::default(),
                 )
                 .map_err(|cause| wrong(cause.to_string()))?;
-                Writer::Arrow(Box::new(writer))
+                Writer::Arrow(Box::new(writer), schema)
             }
             FileFormat::Csv => {
                 let mut stream = BufWriter::new(file);
@@ -257,12 +259,17 @@ impl RowFile {
 
     /// Appends rows.
     pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<(), Error> {
-        let written = match &mut self.writer {
-            Writer::Parquet(writer) => writer.write(batch).map_err(|cause| cause.to_string()),
-            Writer::Arrow(writer) => writer.write(batch).map_err(|cause| cause.to_string()),
-            Writer::Csv(writer) => csv(batch, writer).map_err(|cause| cause.to_string()),
-            Writer::Ndjson(writer) => ndjson(batch, writer).map_err(|cause| cause.to_string()),
-        };
+        // Flight sends other layouts than it announces, and the Arrow writer does not compare a batch with its schema.
+        let converted = |schema: &FileSchema| schema.convert(batch).map_err(|cause| cause.to_string());
+        let written =
+            match &mut self.writer {
+                Writer::Parquet(writer, schema) => converted(schema)
+                    .and_then(|batch| writer.write(&batch).map_err(|cause| cause.to_string())),
+                Writer::Arrow(writer, schema) => converted(schema)
+                    .and_then(|batch| writer.write(&batch).map_err(|cause| cause.to_string())),
+                Writer::Csv(writer) => csv(batch, writer).map_err(|cause| cause.to_string()),
+                Writer::Ndjson(writer) => ndjson(batch, writer).map_err(|cause| cause.to_string()),
+            };
         written.map_err(|why| Error::Rows { path: self.output.path.clone(), why })
     }
 
@@ -271,8 +278,8 @@ impl RowFile {
         let Self { output, part, writer } = self;
         let wrong = |why: String| Error::Rows { path: output.path.clone(), why };
         match writer {
-            Writer::Parquet(writer) => writer.into_inner().map_err(|cause| wrong(cause.to_string()))?,
-            Writer::Arrow(writer) => {
+            Writer::Parquet(writer, _) => writer.into_inner().map_err(|cause| wrong(cause.to_string()))?,
+            Writer::Arrow(writer, _) => {
                 let inner = writer.into_inner().map_err(|cause: ArrowError| wrong(cause.to_string()))?;
                 inner.into_inner().map_err(|cause| wrong(cause.to_string()))?
             }

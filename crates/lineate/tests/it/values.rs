@@ -1,6 +1,17 @@
 //! What values look like on their way out.
 
-use std::os::unix::fs::PermissionsExt;
+use std::{fs::File, os::unix::fs::PermissionsExt, sync::Arc};
+
+use arrow::{
+    array::{
+        ArrayRef, DictionaryArray, LargeListArray, RecordBatch, StringArray, StringViewArray,
+        TimestampSecondArray, UInt32Array,
+    },
+    datatypes::{Int8Type, Int64Type},
+    ipc::{reader::FileReader, writer::FileWriter},
+};
+use lineate_intake::values;
+use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 
 use crate::program::{Place, serve};
 
@@ -55,6 +66,63 @@ fn no_value_is_taken_for_a_command_by_a_terminal() {
     for text in [get, show, place.embedded(&["show"]).text(), refused.stderr, left_out, json] {
         let control = text.chars().find(|character| character.is_control() && *character != '\n');
         assert_eq!(control, None, "{text:?}");
+    }
+}
+
+/// The first row of a file as JSON. A Parquet file is read without its Arrow schema, as most programs do.
+fn first_row(place: &Place, name: &str) -> String {
+    let file = File::open(place.path().join(name)).expect("written");
+    let rows = if name.ends_with(".arrow") {
+        FileReader::try_new(file, None).expect("an Arrow file").next()
+    } else {
+        let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+        let reader =
+            ParquetRecordBatchReaderBuilder::try_new_with_options(file, options).expect("a Parquet file");
+        reader.build().expect("reads").next()
+    };
+    let rows = rows.expect("has rows").expect("decodes");
+    let columns = rows.schema_ref().fields().iter().zip(rows.columns());
+    columns.map(|(field, column)| values::json(field, column, 0)).collect::<serde_json::Value>().to_string()
+}
+
+#[test]
+fn labels_of_pandas_and_polars_come_back_from_arrow_and_parquet_files() {
+    let place = defined();
+    let seconds = TimestampSecondArray::from(vec![1_704_067_200]);
+    let views = Arc::new(StringViewArray::from(vec!["gold"]));
+    let columns: [(&str, ArrayRef); 6] = [
+        ("k", Arc::new(StringArray::from(vec!["a"]))),
+        ("ts", Arc::new(seconds.clone().with_timezone("UTC"))),
+        ("category", Arc::new(DictionaryArray::<Int8Type>::from_iter(["late"]))),
+        ("enum", Arc::new(DictionaryArray::new(UInt32Array::from(vec![0]), views))),
+        (
+            "list",
+            Arc::new(LargeListArray::from_iter_primitive::<Int64Type, _, _>([Some([Some(1), Some(2)])])),
+        ),
+        ("seen", Arc::new(seconds)),
+    ];
+    let labels = RecordBatch::try_from_iter(columns).expect("one row");
+    let file = File::create(place.path().join("labels.arrow")).expect("a file");
+    let mut writer = FileWriter::try_new(file, labels.schema_ref()).expect("a writer");
+    writer.write(&labels).and_then(|()| writer.finish()).expect("written");
+    place.json("dataset create d --spine labels.arrow --service s --output created.arrow");
+    place.json("dataset pull d --output pulled.parquet");
+    let expected =
+        r#"["a","2024-01-01T00:00:00.000000Z","late","gold",[1,2],"2024-01-01T00:00:00",null,null,null]"#;
+    for name in ["created.arrow", "pulled.parquet"] {
+        assert_eq!(first_row(&place, name), expected, "{name}");
+    }
+    place.json("dataset verify d");
+}
+
+#[test]
+fn results_of_sql_come_back_from_arrow_and_parquet_files() {
+    let place = defined();
+    let query = "SELECT arrow_cast('a', 'Dictionary(Int32, Utf8)'), arrow_cast(make_array(1, 2), 'LargeList(Int64)'), \
+                 arrow_cast(86400, 'Timestamp(Second, None)'), arrow_cast(86400000, 'Date64')";
+    for name in ["result.arrow", "result.parquet"] {
+        place.embedded(&["sql", query, "--output", name]).text();
+        assert_eq!(first_row(&place, name), r#"["a",[1,2],"1970-01-02T00:00:00","1970-01-02"]"#, "{name}");
     }
 }
 
