@@ -1,6 +1,9 @@
 //! `lineate infer`.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use lineate_client::{
@@ -96,6 +99,15 @@ pub(crate) async fn run(
             output.format(),
         );
     }
+    for column in definition.partition_columns() {
+        failure::warn(
+            &format!(
+                "`{column}` is only in the names of the directories, which are not read, so the view lacks it; to keep it, write it into \
+                 the files, in pandas `pd.read_parquet(DIRECTORY).to_parquet(FILE)`"
+            ),
+            output.format(),
+        );
+    }
     Ok(Outcome::Done)
 }
 
@@ -138,6 +150,17 @@ impl Definition {
     fn local_time(&self) -> Option<&str> {
         let event_time = self.name_of(&Role::EventTime)?;
         self.inferred.may_be_local.then_some(event_time.source.as_str())
+    }
+
+    /// The columns that are in directory names such as `city=Berlin`, and not in the files.
+    fn partition_columns(&self) -> BTreeSet<&str> {
+        let directories = self.files.iter().filter_map(|file| Path::new(file).parent()).flatten();
+        let names = directories.filter_map(|directory| Some(directory.to_str()?.split_once('=')?.0));
+        let mut names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
+        names.retain(|name| {
+            self.inferred.columns.iter().all(|column| !column.source.eq_ignore_ascii_case(name))
+        });
+        names
     }
 
     /// `user` for `user_id`, `store_product` for `store_id` and `product_id`.
@@ -336,9 +359,19 @@ fn quoted_type(data_type: &DataType) -> String {
     if text.contains([',', ':', '<']) { quoted(&text) } else { text }
 }
 
-/// Any text as a YAML string.
+/// Any text as a YAML string. What a terminal or YAML would not take as it is gets an escape of YAML.
 fn quoted(text: &str) -> String {
-    Value::from(text).to_string()
+    let escape = |character: char| {
+        let is_for_terminal = !character.is_whitespace() && plain(&character.to_string()).starts_with(r"\u");
+        let is_for_yaml =
+            matches!(character, '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+        match u32::from(character) {
+            _ if !is_for_terminal && !is_for_yaml => character.to_string(),
+            code @ ..=0xffff => format!("\\u{code:04x}"),
+            code => format!("\\U{code:08x}"),
+        }
+    };
+    Value::from(text).to_string().chars().map(escape).collect()
 }
 
 /// A path, in quotes if a shell would read it as something else.

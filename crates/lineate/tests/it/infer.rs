@@ -371,3 +371,24 @@ fn the_suggested_command_quotes_file_names_for_the_shell() {
         assert!(found.contains(&format!("lineate ingest sales {word}\n")), "{found}");
     }
 }
+
+#[test]
+fn a_column_that_is_only_in_directory_names_is_reported() {
+    let place = Place::new();
+    std::fs::create_dir_all(place.path().join("city=Berlin/user_id=1")).expect("directories");
+    place.write("city=Berlin/user_id=1/part.csv", "user_id,time,amount\n1,2024-01-01T09:00:00Z,1.5\n");
+    let found = run_in(place.path(), &["infer", "city=Berlin/user_id=1/part.csv"], "");
+    assert_eq!((found.code, found.stderr.matches("warning").count()), (Some(0), 1), "{}", found.stderr);
+    assert!(found.stderr.contains("`city` is only in the names of the directories"), "{}", found.stderr);
+}
+
+#[test]
+fn names_with_invisible_characters_are_written_as_yaml() {
+    let place = Place::new();
+    let header = "user_id,time,\u{200e}amount,a\u{202e}b,c\u{9b}d,e\u{85}f,g\u{7f}h,i\u{1b}j,k\u{2028}l";
+    place.write("sales.csv", &format!("{header}\n1,2024-01-01T09:00:00Z,1.5,2,3,4,5,6,7\n"));
+    let found = run_in(place.path(), &["infer", "sales.csv"], "").text();
+    assert!(found.is_ascii() && found.contains(r#"from: "\u200eamount""#), "{found}");
+    place.embedded_with(&["apply", "-"], &found).text();
+    assert_eq!(place.json("ingest sales sales.csv --strict")["rows"], 1);
+}
