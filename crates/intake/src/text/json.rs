@@ -28,8 +28,12 @@ impl Builder {
             },
             Column::Int32(values) => values.append_value(options.integer(number(text, "int32")?, "int32")?),
             Column::Int64(values) => values.append_value(options.integer(number(text, "int64")?, "int64")?),
-            Column::Float32(values) => values.append_value(float(text, "float32")?),
-            Column::Float64(values) => values.append_value(float(text, "float64")?),
+            Column::Float32(values) => {
+                values.append_value(options.float(float(text, "float32")?, "float32")?)
+            }
+            Column::Float64(values) => {
+                values.append_value(options.float(float(text, "float64")?, "float64")?)
+            }
             Column::String(values) => values.append_value(string(text, "string")?),
             Column::Json(values) => values.append_value(text),
             Column::Bytes(values) => values.append_value(value::bytes(&string(text, "bytes as base64")?)?),
@@ -130,15 +134,14 @@ fn number<'a>(text: &'a str, expected: &str) -> Result<&'a str, ValueError> {
     }
 }
 
-/// Parses a JSON number, or one of the strings for NaN and infinities, which JSON has no numbers for.
-fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str, name: &str) -> Result<T, ValueError> {
-    let digits = match text {
+/// Returns the text of a JSON number, or of one of the strings for NaN and infinities, which JSON has no numbers for.
+fn float<'a>(text: &'a str, name: &str) -> Result<&'a str, ValueError> {
+    Ok(match text {
         r#""NaN""# => "NaN",
         r#""Infinity""# => "inf",
         r#""-Infinity""# => "-inf",
         _ => number(text, &format!("{name} (or \"NaN\", \"Infinity\", \"-Infinity\")"))?,
-    };
-    Ok(value::float(digits, name)?)
+    })
 }
 
 fn string<'a>(text: &'a str, expected: &str) -> Result<Cow<'a, str>, ValueError> {

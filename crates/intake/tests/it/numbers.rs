@@ -136,6 +136,57 @@ fn csv(separator: char, fields: &[&str]) -> String {
     format!("origin,at,known,temp\n{rows}").replace(',', &separator.to_string())
 }
 
+fn ndjson(value: &str) -> String {
+    format!("{{\"origin\":\"JFK\",\"at\":\"{NOON}\",\"known\":null,\"temp\":{value}}}\n")
+}
+
+#[test]
+fn whole_numbers_in_text_are_not_rounded_silently() {
+    #[derive(Debug, PartialEq)]
+    enum Outcome {
+        Taken,
+        Noticed,
+        Refused,
+    }
+    for (float, number, expected) in [
+        ("float32", "16777216", Outcome::Taken),
+        ("float32", "16777218", Outcome::Taken),
+        ("float32", "0.1", Outcome::Taken),
+        ("float32", "3.4028235e38", Outcome::Taken),
+        ("float32", "123456790.0", Outcome::Taken),
+        ("float32", "16777217", Outcome::Refused),
+        ("float32", "-16777217", Outcome::Refused),
+        ("float32", "16777217.0", Outcome::Noticed),
+        ("float32", "1.6777217e7", Outcome::Noticed),
+        ("float32", "123456790", Outcome::Noticed),
+        ("float64", "16777217", Outcome::Taken),
+        ("float64", "9007199254740992", Outcome::Taken),
+        ("float64", "18446744073709551616", Outcome::Taken),
+        ("float64", "1e23", Outcome::Taken),
+        ("float64", "9007199254740993", Outcome::Refused),
+        ("float64", "123456789012345678901234567890123456789012345", Outcome::Refused),
+        ("float64", "9007199254740993.0", Outcome::Noticed),
+        ("float64", "12345678901234567000", Outcome::Noticed),
+    ] {
+        let list = format!("[{number}]");
+        for (data_type, text) in [
+            (float.to_owned(), csv(',', &[number])),
+            (float.to_owned(), ndjson(number)),
+            (format!("list<{float}>"), csv(',', &[&list])),
+            (format!("vector<{float},1>"), ndjson(&list)),
+            (format!("struct<a:map<string,{float}>>"), ndjson(&format!("{{\"a\":{{\"b\":{number}}}}}"))),
+        ] {
+            let outcome = match read(&data_type, text) {
+                Ok(read) if read.contains("rounded") => Outcome::Noticed,
+                Ok(_) => Outcome::Taken,
+                Err(why) if why.contains("it would become") => Outcome::Refused,
+                Err(why) => panic!("{why}"),
+            };
+            assert_eq!(outcome, expected, "{number} as {data_type}");
+        }
+    }
+}
+
 #[test]
 fn whole_numbers_in_labels_are_not_rounded_for_on_demand_features() {
     let request = [("amount".to_owned(), "float32".parse().expect("a type"))];
