@@ -1,4 +1,4 @@
-"""The Python in the README and the guide runs as it is written."""
+"""The Python guide and the definition file run as they are written. `test_cli_tour.py` runs the README."""
 
 import ast
 import asyncio
@@ -15,28 +15,18 @@ NOW = pd.Timestamp.now("UTC").floor("s")
 
 @pytest.fixture
 def names(tmp_path, monkeypatch):
-    """What the pages suppose: data frames, a definition file and a model."""
+    """What the guide supposes: a definition file and a model."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("LINEATE_BIN", str(binary()))
-    dates = pd.date_range(end=NOW, periods=4, freq="12h")
-    sales = pd.DataFrame({"customer_id": [7, 8, 7, 8], "date": dates, "amount": [12.5, 20.0, 7.25, 3.0]})
-    labels = pd.DataFrame({"customer_id": [7, 8], "event_timestamp": NOW, "date": NOW, "came_back": [True, False]})
     (tmp_path / "model.joblib").write_bytes(b"model")
     (tmp_path / "features.yaml").write_text("project: main\n")
-    found = {"sales": sales, "frame": sales, "labels": labels, "now": NOW}
+    found = {}
     yield found
     found["store"].close()
 
 
 def blocks(page: str, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), flags=re.M | re.S)
-
-
-def test_the_readme_trains_and_traces_a_model(names):
-    (block,) = blocks("README.md", "py")
-    exec(block, names)
-    assert names["frame"]["sales__amount"].tolist() == [7.25, 3.0]
-    assert names["run"].node in str(names["store"].trace("model:churn"))
 
 
 def test_the_definition_file_of_the_reference_is_applied_and_used(place):

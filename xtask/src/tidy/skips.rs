@@ -1,4 +1,4 @@
-//! The rule that no test goes quiet: a skip has an id, and `docs/skips.md` lists exactly the ids in use.
+//! The rule that no test goes quiet: a skip has an id, and `docs/testing.md` lists exactly the ids in use.
 
 use super::Finding;
 use crate::{skips, tree::Tree};
@@ -51,12 +51,12 @@ mod tests {
 
     #[test]
     fn the_list_holds_exactly_the_skips_in_use() {
-        let list = "| id | why |\n|---|---|\n| `used` | x |\n| `stale` | y |\n";
+        let list = "## Skips\n\n| id | why |\n|---|---|\n| `used` | x |\n| `stale` | y |\n";
         let code = ["// skip", "[used]: x\n// skip", "[new]: y\n"].concat();
         let tree = Tree::of(&[(skips::LIST, list), ("a.rs", &code)]);
         expect_test::expect![[r#"
-            a.rs:2: the skip `new` is not in docs/skips.md; add a row with its reason
-            docs/skips.md: nothing reports the skip `stale`; take it out
+            a.rs:2: the skip `new` is not in docs/testing.md; add a row with its reason
+            docs/testing.md: nothing reports the skip `stale`; take it out
         "#]]
         .assert_eq(&shown(check(&tree)));
     }
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn a_python_skip_without_an_id_is_a_breach() {
         let with_id = ["pytest.skip(\n    \"skip", "[used]: no disk\")\n"].concat();
-        let list = "| `used` | x |\n";
+        let list = "## Skips\n| `used` | x |\n";
         let tree = Tree::of(&[(skips::LIST, list), ("a.py", &with_id), ("b.py", "pytest.skip(\"later\")\n")]);
         assert_eq!(check(&tree).iter().map(|finding| finding.path.as_str()).collect::<Vec<_>>(), ["b.py"]);
     }
