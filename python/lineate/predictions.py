@@ -6,6 +6,9 @@ a confirmation. It only grows: a view that loses a column, or gets another type 
 
 Writing never delays a prediction. One thread pushes what waits, all of it at once. If the process is killed, what waits
 is lost. A fork of the process begins with an empty log, which it writes itself.
+
+An erasure finds the predictions about a person by the column `service` and the names of the key columns. So these names
+never change; `crates/node/src/prediction_logs.rs` computes them, too.
 """
 
 from __future__ import annotations
@@ -190,7 +193,20 @@ class _Table:
         types |= {column.name: column.type for column in found.request}
         titles = names(types, {_KEY, _TIME, _OUTPUT, *_FIXED})
         columns = self._add({titles[one]: data_type for one, data_type in types.items()})
-        return {one: (columns[titles[one]], data_type) for one, data_type in types.items()}
+        places = {one: (columns[titles[one]], data_type) for one, data_type in types.items()}
+        sources = self._key_sources(found)
+        return places | {source: places[key] for source, key in sources.items() if source not in places}
+
+    def _key_sources(self, service: Any) -> dict[str, str]:
+        """The keys of a service by the names that they have in the data, which a lookup may use instead."""
+        used = {(one.view, tuple(one.key_columns)) for one in service.features if one.view}
+        sources = {}
+        for title, columns in sorted(used):
+            view = self._store._describe("view", f"{service.project}/{title}").view
+            for key, column in zip(view.keys, columns, strict=True):
+                if key.name == column and column in view.sources:
+                    sources[view.sources[column]] = column
+        return sources
 
     def _output_column(self, values: pa.Array) -> str:
         if pa.types.is_null(values.type):
@@ -266,9 +282,10 @@ class _Table:
             self._output_column(logged.outputs): logged.outputs.take(rows),
         }
         for table in (features.entities, without_extensions(features.to_arrow())):
-            for one in table.column_names:
-                if one in columns:
-                    column, data_type = columns[one]
+            sent = set(table.column_names)
+            # A key comes before its other names.
+            for one, (column, data_type) in columns.items():
+                if one in sent and column not in found:
                     found[column] = _types.read(table[one], data_type).take(rows)
         return pa.table(found)
 

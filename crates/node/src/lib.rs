@@ -20,11 +20,13 @@ mod background;
 mod blobs;
 mod error;
 pub mod expressions;
+mod foreign_keys;
 mod low_priority;
 mod meta;
 mod node;
 mod online;
 pub mod peers;
+mod prediction_logs;
 mod read;
 mod replica;
 mod running;
@@ -34,9 +36,13 @@ pub mod sql;
 mod work;
 mod write;
 
-pub use background::{CompactionBounds, CompactionSize, LinkedTable, RowEraser, SegmentsErased};
+pub use background::{
+    CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,
+    WantedKeys,
+};
 pub use blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk};
 pub use error::{Error, Result};
+pub use foreign_keys::ForeignKey;
 pub use low_priority::{lower_priority, spawn_computation, spawn_low_priority};
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, UnsealedRuns,

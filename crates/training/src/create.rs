@@ -26,6 +26,7 @@ use crate::{
     files::OutputFiles,
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
     missing_values::missing_values,
+    row_erasure::erased_keys_for,
     spine::{NewSpine, WindowSize, store_spine},
     time_column,
 };
@@ -151,7 +152,7 @@ async fn make_of(
     let intake = spine_intake(&plan, &request.time_column)?;
     let (notices, spine_path) = (intake.notices().clone(), request.spine_path.clone());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
-    let erased = node.erased_keys().await?;
+    let erased = erased_keys_for(node, &plan).await?;
     let snapshot = node.snapshot(request.snapshot, &histories(&plan)).await?;
     let (mode, labels) = (request.mode, ErasedLabels::erased(&plan, &erased));
     let (node, corrections) = (node.clone(), node.clock_corrections());

@@ -17,7 +17,9 @@ mod error;
 mod event_times;
 mod files;
 mod join;
+mod label_search;
 mod missing_values;
+mod queries;
 mod recall;
 mod row_erasure;
 mod rows;
@@ -33,7 +35,8 @@ pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use recall::{ChangedDataset, Corrections, Recall, recall};
 pub use row_erasure::{
-    RowsOfDataset, RowsOfKeys, count_rows, erase_rows, erase_rows_again, finish_row_erasures,
+    ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
+    finish_row_erasures, plan_erasure,
 };
 pub use rows::DatasetRows;
 pub use stored_file::DatasetFile;

@@ -1,17 +1,17 @@
-//! Erases the rows of entity keys everywhere: first from segments, then from stored training sets (ADR 0054).
+//! Erases the rows of entity keys everywhere: from segments, then from stored training sets, then the queries that have them (ADR 0054).
 //!
 //! Every step is a command, so an interrupted erasure is continued from where it was. A training set loses the labels with such a key, and
-//! with them the features that were joined to them.
+//! with them the features that were joined to them. One that was joined with a view that has foreign keys loses its rows before the view.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use arrow::{array::BooleanBufferBuilder, buffer::BooleanBuffer};
-use lineate_ledger::{Record, record};
+use arrow::buffer::BooleanBuffer;
+use lineate_ledger::{Commitment, Record, record};
 use lineate_node::{
-    Caller, ErasedEntities, NewBlobs, Node, ServicePlan,
+    Caller, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
     api::{CountedRows, EntityKeys, OnProgress, Progress, RowsOfView},
     spawn_low_priority,
 };
@@ -19,13 +19,26 @@ use lineate_state::{
     command::{FileDraft, SpineDraft},
     meta::DatasetState,
 };
-use lineate_types::{EntityKey, Hash, Requester, TimestampUs, VersionedName};
+use lineate_types::{Hash, Requester, TimestampUs};
 
 use crate::{
     Error, Result,
-    entity_labels::EntityLabels,
+    label_search::LabelSearch,
+    queries::{FoundQueries, find_queries, titles},
     spine::{CopiedTable, StoredSpine, copy_marked},
 };
+
+/// What an erasure of entity keys has removed, or would remove.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ErasureReport {
+    /// The rows.
+    pub rows: RowsOfKeys,
+    /// The titles of the training sets, runs and other records whose queries are erased.
+    pub queries: Vec<String>,
+    /// The titles of the records that could not be searched for queries, because they or their texts are lost or damaged.
+    pub unsearched: Vec<String>,
+}
 
 /// The rows of some entity keys: either those that exist, or those that were erased.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,40 +67,44 @@ pub struct RowsOfDataset {
 /// # Errors
 /// A segment or the labels of a training set are damaged.
 pub async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<RowsOfKeys> {
+    Ok(plan_erasure(node, keys, progress).await?.rows)
+}
+
+/// Returns what [`erase_entities`] would erase.
+///
+/// # Errors
+/// A segment or the labels of a training set are damaged.
+pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<ErasureReport> {
     let counter = node.clone();
     let counting = |caller: Caller| async move {
         progress(Progress { phase: "counting rows", done: 0, total: None, unit: "", rows: 0 });
         let CountedRows { views, lost } = counter.row_eraser().count(&keys).await?;
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
-        let mut models = BTreeSet::new();
+        let wanted = WantedKeys::all_of(&keys);
+        let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
         for (step, dataset) in with_progress("searching training sets", datasets(&counter, TimestampUs::MAX))
         {
             caller.check()?;
             progress(step);
-            let plan = plan_of(&counter, &dataset)?;
-            let labels = EntityLabels::of(&plan, |project, entity| {
-                keys.get(&(project.clone(), entity.clone())).cloned()
-            });
-            let (node, spine) = (counter.clone(), dataset.draft.spine.physical);
-            let marking = spawn_low_priority(move || {
-                mark(&node, &spine, &labels, |keys: &BTreeSet<EntityKey>, key| keys.contains(key))
-            });
-            let Some(others) = marking.await?? else { continue };
+            let Some(others) = search.others(&dataset).await? else { continue };
             let rows = (others.len() - others.count_set_bits()) as u64;
             found.datasets.push(RowsOfDataset { dataset: title(&dataset), rows });
-            models.extend(models_of(&counter, dataset.record));
+            losing.insert(dataset.record);
         }
+        let models: BTreeSet<String> =
+            losing.iter().flat_map(|record| models_of(&counter, *record)).collect();
         found.models = models.into_iter().collect();
-        Ok::<_, Error>(found)
+        let FoundQueries { texts, damaged } = queries(&counter, wanted, losing, &progress, &caller).await?;
+        let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
+        Ok::<_, Error>(ErasureReport { rows: found, queries, unsearched })
     };
     node.work(counting).await
 }
 
-/// Erases the rows of some entity keys, and returns what was erased. If it is interrupted, a retry of the request continues it, and so does
-/// [`finish_row_erasures`].
+/// Like [`erase_entities`], but only returns the rows that were erased.
 ///
 /// # Errors
-/// A segment or a training set is damaged, the disk is full, the caller disconnected, or the node is no longer the leader.
+/// Those of [`erase_entities`].
 pub async fn erase_rows(
     node: &Node,
     requester: impl Into<Requester>,
@@ -95,17 +112,40 @@ pub async fn erase_rows(
     order: String,
     progress: OnProgress,
 ) -> Result<RowsOfKeys> {
+    Ok(erase_entities(node, requester, keys, order, progress).await?.rows)
+}
+
+/// Erases the rows of some entity keys and the queries that have them, and returns what was erased. If it is interrupted, a retry of the
+/// request continues it, and so does [`finish_row_erasures`].
+///
+/// # Errors
+/// A segment or a training set is damaged, the disk is full, the caller disconnected, or the node is no longer the leader.
+pub async fn erase_entities(
+    node: &Node,
+    requester: impl Into<Requester>,
+    keys: EntityKeys,
+    order: String,
+    progress: OnProgress,
+) -> Result<ErasureReport> {
     let (eraser, requester) = (node.clone(), requester.into());
     let erasing = |caller: Caller| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
         let _turn = eraser.row_eraser().turn().await;
         let erasure = eraser.row_eraser().begin(&requester, &keys, &order).await?;
         // If the request is a retry, the erasure may be complete already.
-        if eraser.row_eraser().unfinished().contains(&erasure) {
-            complete(&eraser, erasure, Some(&keys), &progress, &caller).await?;
-        }
-        let lost = eraser.row_eraser().lost_segments(erasure);
-        Ok::<_, Error>(RowsOfKeys { lost, ..erased_by(&eraser, erasure)? })
+        let damaged = match eraser.row_eraser().unfinished().contains(&erasure) {
+            true => complete(&eraser, erasure, Some(&keys), &progress, &caller).await?,
+            false => BTreeSet::new(),
+        };
+        let reporting = tokio::task::spawn_blocking(move || {
+            let lost = eraser.row_eraser().lost_segments(erasure);
+            Ok::<_, Error>(ErasureReport {
+                rows: RowsOfKeys { lost, ..erased_by(&eraser, erasure)? },
+                queries: titles(&eraser, with_erased_queries(&eraser, erasure)?),
+                unsearched: titles(&eraser, damaged),
+            })
+        });
+        reporting.await?
     };
     node.work(erasing).await
 }
@@ -138,77 +178,105 @@ pub async fn erase_rows_again(node: &Node, keys: BTreeMap<Hash, TimestampUs>) ->
     Ok(begun)
 }
 
+/// The erased keys whose rows a new training set must not contain. Call this before taking its snapshot.
+///
+/// If the service reads a view with foreign keys, this waits until no erasure is about to remove rows from views. Such an erasure has
+/// searched these training sets already, and could not tell later which labels were joined to the rows that it removed.
+///
+/// # Errors
+/// As [`erase_rows`].
+pub(crate) async fn erased_keys_for(node: &Node, plan: &ServicePlan) -> Result<ErasedKeys> {
+    let eraser = node.row_eraser();
+    loop {
+        let erased = node.erased_keys().await?;
+        let is_running = erased
+            .erasures()
+            .unfinished()
+            .any(|(number, erasure)| erasure.rows_gone.is_none() && eraser.lost_segments(number).is_empty());
+        if !is_running || plan.views.iter().all(|plan| eraser.foreign_keys(&plan.view).is_empty()) {
+            return Ok(erased);
+        }
+        finish_row_erasures(node).await?;
+    }
+}
+
+/// Returns the records that could not be searched for queries.
 async fn complete(
     node: &Node,
     erasure: u64,
     keys: Option<&EntityKeys>,
     progress: &OnProgress,
     caller: &Caller,
-) -> Result<()> {
+) -> Result<BTreeSet<Hash>> {
     let eraser = node.row_eraser();
     if eraser.only_waits(erasure).await? {
-        return Ok(());
+        return Ok(BTreeSet::new());
+    }
+    let wanted = WantedKeys::of_erasure(node.erased_keys().await?, erasure, keys);
+    let mut search = LabelSearch::new(node, wanted.clone());
+    let mut joined = Vec::new();
+    for dataset in datasets(node, TimestampUs::MAX) {
+        if search.needs_rows(&dataset)? && rows_gone(node, erasure).is_none() {
+            joined.push(dataset);
+        }
+    }
+    for (step, dataset) in with_progress("erasing joined predictions", joined) {
+        caller.check()?;
+        progress(step);
+        erase_from_dataset(node, erasure, dataset, &mut search).await?;
     }
     let segments = eraser.erase_from_segments(erasure, keys, progress, caller).await?;
-    let erased = node.erased_keys().await?;
-    let rows_gone = erased.erasures().get(segments.ending()).and_then(|erasure| erasure.rows_gone);
     // Later training sets were made without the rows.
-    let datasets = datasets(node, rows_gone.unwrap_or(TimestampUs::MAX));
+    let datasets = datasets(node, rows_gone(node, segments.ending()).unwrap_or(TimestampUs::MAX));
     for (step, dataset) in with_progress("erasing from training sets", datasets) {
         caller.check()?;
         progress(step);
-        let plan = plan_of(node, &dataset)?;
-        let labels = EntityLabels::of(&plan, |project, entity| {
-            let is_meant = keys.is_none_or(|keys| keys.contains_key(&(project.clone(), entity.clone())));
-            is_meant.then(|| erased.of_entity(project, entity))
-        });
-        erase_from_dataset(node, erasure, dataset, labels).await?;
+        erase_from_dataset(node, erasure, dataset, &mut search).await?;
     }
-    Ok(eraser.finish(segments).await?)
+    let FoundQueries { texts, damaged } = queries(node, wanted, BTreeSet::new(), progress, caller).await?;
+    let total = Some(texts.len() as u64);
+    for (done, (record, texts)) in (0..).zip(texts) {
+        caller.check()?;
+        progress(Progress { phase: "erasing queries", done, total, unit: "records", rows: 0 });
+        eraser.erase_texts(erasure, record, &texts).await?;
+    }
+    eraser.finish(segments).await?;
+    Ok(damaged)
+}
+
+/// The commit time from which no segment had rows of an erasure.
+fn rows_gone(node: &Node, erasure: u64) -> Option<TimestampUs> {
+    node.rows().read().erasures().get(erasure)?.rows_gone
 }
 
 async fn erase_from_dataset(
     node: &Node,
     erasure: u64,
     dataset: DatasetState,
-    labels: EntityLabels<ErasedEntities>,
+    search: &mut LabelSearch,
 ) -> Result<()> {
+    let Some(others) = search.others(&dataset).await? else { return Ok(()) };
     let (worker, lease) = (node.clone(), node.lease_blobs());
     let blobs = node.new_blobs(&lease);
     let rewriting = spawn_low_priority(move || {
-        let is_erased =
-            |erased: &ErasedEntities, key: &EntityKey| erased.in_erasure(erasure, key.as_bytes()).is_some();
-        let marked = mark(&worker, &dataset.draft.spine.physical, &labels, is_erased)?;
-        let copied = marked.map(|others| copy(&worker, &dataset, &others, &blobs)).transpose()?;
+        let copied = copy(&worker, &dataset, &others, &blobs)?;
         Ok::<_, Error>((dataset, copied))
     });
-    let (dataset, copied) = rewriting.await??;
-    if let Some((spine, files)) = copied {
-        node.row_eraser().replace_files(erasure, &dataset, &lease, spine, files).await?;
-    }
-    Ok(())
+    let (dataset, (spine, files)) = rewriting.await??;
+    Ok(node.row_eraser().replace_files(erasure, &dataset, &lease, spine, files).await?)
 }
 
-/// Marks the labels of a stored spine for which `is_meant` accepts no key. Returns `None` if that is true of all labels.
-fn mark<T>(
+/// Finds the queries to erase. `losing` are the training sets that would lose rows.
+async fn queries(
     node: &Node,
-    spine: &Hash,
-    labels: &EntityLabels<T>,
-    is_meant: impl Fn(&T, &EntityKey) -> bool,
-) -> Result<Option<BooleanBuffer>> {
-    if labels.is_empty() {
-        return Ok(None);
-    }
-    let spine = StoredSpine::open(node.blobs().as_ref(), spine)?;
-    let columns = labels.columns(spine.schema());
-    let mut marks = BooleanBufferBuilder::new(0);
-    for window in spine.windows() {
-        for batch in spine.read(&window, &columns)? {
-            marks.append_buffer(&labels.others(&batch?, |wanted, key, _| is_meant(wanted, key))?);
-        }
-    }
-    let marks = marks.finish();
-    Ok(Some(marks).filter(BooleanBuffer::has_false))
+    wanted: WantedKeys,
+    losing: BTreeSet<Hash>,
+    progress: &OnProgress,
+    caller: &Caller,
+) -> Result<FoundQueries> {
+    let (node, progress, caller) = (node.clone(), progress.clone(), caller.clone());
+    // Not with low priority, because it locks the records.
+    tokio::task::spawn_blocking(move || find_queries(&node, &wanted, &losing, &progress, &caller)).await?
 }
 
 /// Copies the marked rows of a training set.
@@ -260,12 +328,6 @@ fn with_progress(phase: &'static str, datasets: Vec<DatasetState>) -> Vec<(Progr
     datasets.into_iter().map(pair).collect()
 }
 
-fn plan_of(node: &Node, dataset: &DatasetState) -> Result<Arc<ServicePlan>> {
-    let draft = &dataset.draft;
-    let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
-    Ok(node.service_plan(Some(&draft.project), &service)?)
-}
-
 fn title(dataset: &DatasetState) -> String {
     format!("{}/{}@v{}", dataset.draft.project, dataset.draft.name, dataset.version)
 }
@@ -294,12 +356,19 @@ fn erased_by(node: &Node, erasure: u64) -> Result<RowsOfKeys> {
                 }
                 Record::Dataset(dataset) => {
                     let title = format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version);
-                    datasets.push((about, RowsOfDataset { dataset: title, rows }));
+                    match datasets.iter_mut().find(|(known, _)| *known == about) {
+                        Some((_, known)) => known.rows += rows,
+                        None => datasets.push((about, RowsOfDataset { dataset: title, rows })),
+                    }
                 }
                 _ => {}
             }
         }
     }
+    // In the order of a preview.
+    datasets.sort_by_cached_key(|(record, _)| {
+        node.meta().read().datasets().position(|known| known.record == *record)
+    });
     let models: BTreeSet<String> = datasets.iter().flat_map(|(record, _)| models_of(node, *record)).collect();
     Ok(RowsOfKeys {
         views: views.into_iter().map(|(view, rows)| RowsOfView { view, rows }).collect(),
@@ -307,4 +376,29 @@ fn erased_by(node: &Node, erasure: u64) -> Result<RowsOfKeys> {
         models: models.into_iter().collect(),
         lost: Vec::new(),
     })
+}
+
+/// The records that have lost texts since an erasure began, by its principal and on its order. Reads from disk.
+///
+/// # Errors
+/// A record is lost or damaged.
+fn with_erased_queries(node: &Node, erasure: u64) -> Result<Vec<Hash>> {
+    let known =
+        node.rows().read().erasures().get(erasure).map(|known| (known.began, known.agent, known.order));
+    let Some((began, agent, order)) = known else { return Ok(Vec::new()) };
+    let later: Vec<Record> = {
+        let meta = node.meta().read();
+        let entries =
+            meta.ledger().entries_of(record::Kind::Erasure).filter(|entry| entry.commit_time > began);
+        entries.map(|entry| meta.ledger().record_of(&entry)).collect::<std::result::Result<_, _>>()?
+    };
+    let order = node.text(Commitment(order));
+    let about = later.into_iter().filter_map(|record| {
+        let Record::Erasure(erased) = record else { return None };
+        let is_part = erased.rows.is_none()
+            && erased.principal.0 == agent
+            && erased.order.and_then(|order| node.text(order)) == order;
+        is_part.then_some(erased.about)
+    });
+    Ok(about.collect())
 }

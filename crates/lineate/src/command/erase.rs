@@ -26,7 +26,7 @@ Examples:
   lineate erase load:l7 --yes                    the paths of its files, without asking
   lineate erase agent:local:ada --what principal a person's name in all records
   lineate erase --entity customer=17 --order 'request 4711'
-                                                 all rows of a customer: in views and in training sets
+                                                 a customer's rows, predictions and labels
 
 A training set without its hashes can no longer be verified, and a file without them cannot be found with \
 `trace --file`. Erasing the file_list of a model keeps its files.
@@ -34,6 +34,7 @@ A training set without its hashes can no longer be verified, and a file without 
 Erasing removes text that is stored next to a record. The record, its id and all proofs stay valid. The erasure and \
 who requested it are recorded. What was erased cannot be restored.
 
+--entity also erases the recorded text of a query that has the key as a literal, or whose training set loses rows. \
 Later rows of an entity are accepted, but none from before its erasure. Write a colon inside a key as %3A.";
 
 /// Erases personal text, such as owners, paths and names, or all rows of a person

@@ -90,7 +90,7 @@ struct Rows {
 
 impl Report for Rows {
     fn text(&self, page: &mut Page) {
-        let RowErasure { views, datasets, models, left, .. } = &self.found;
+        let RowErasure { views, datasets, models, queries, left, .. } = &self.found;
         let rows = number::counted(sum(views), "row");
         match self.is_planned {
             true => page.title(&format!("{rows} would be erased"), ""),
@@ -103,14 +103,16 @@ impl Report for Rows {
             table.row([number::count(*rows), format!("{what} {name}")]);
         }
         page.table(&table);
-        page.facts(models.iter().map(|model| ("perhaps to train again", model)));
+        let erased = if self.is_planned { "query to erase" } else { "query erased" };
+        let models = models.iter().map(|model| ("perhaps to train again", model));
+        page.facts(queries.iter().map(|record| (erased, record)).chain(models));
         for problem in left {
             page.verdict(false, problem, "");
         }
     }
 
     fn json(&self) -> Value {
-        let RowErasure { views, datasets, models, left, checkpoint } = &self.found;
+        let RowErasure { views, datasets, models, queries, left, checkpoint } = &self.found;
         let counts = |counts: &[Count]| -> Vec<Value> {
             counts.iter().map(|count| json!({"name": count.name, "rows": count.rows})).collect()
         };
@@ -120,6 +122,7 @@ impl Report for Rows {
             "views": counts(views),
             "datasets": counts(datasets),
             "models": models,
+            "queries": queries,
             "left": left,
         });
         checkpoint::put(&mut document, checkpoint.as_ref());

@@ -1,12 +1,20 @@
 //! Erasing texts: gone from the disk, recorded, and nothing that was proved moves.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::{Duration, Instant},
+};
 
-use lineate_harness::Process;
+use lineate_harness::Server;
 use serde_json::{Value, json};
 
 use crate::program::{Place, run_in, serve, spawn_in};
 
+/// How often a server is killed at most, until a kill lands in the middle of an erasure.
+pub(crate) const KILLS: usize = 60;
 const OWNER: &str = "someone.private@example.com";
 const TEXT: &str = "project: p\nentities:\n  - {name: thing, keys: [{name: id, type: int64}]}\nviews:\n  - name: v\n    entity: thing\n    event_time: t\n    features: [{name: a, type: int64}]\n    owner: someone.private@example.com\n    description: of things\n";
 
@@ -102,17 +110,44 @@ fn a_principal_is_erased_from_all_records_at_once() {
     assert_eq!(place.json("verify")["verified"], true);
 }
 
-/// Whether a command was told that all is done before its server was killed. Otherwise it would try again for some seconds.
-pub(crate) fn is_told(mut run: Process) -> bool {
-    let status = run.wait(Duration::from_secs(1)).expect("is waited for");
-    status.is_some_and(|status| status.success())
+/// How far an erasure was when its server was killed.
+pub(crate) struct Kill {
+    /// The number of blobs that it had written.
+    pub(crate) new_blobs: usize,
+    /// Whether the command had succeeded.
+    pub(crate) is_told: bool,
+}
+
+/// Runs a command, and kills the server as soon as it has written so many blobs, or else when the command ends.
+pub(crate) fn kill_during(place: &Place, serving: Server, command: &str, blobs: usize) -> Kill {
+    let stored = || -> BTreeSet<PathBuf> {
+        let entries =
+            |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+        entries(place.path().join("store/blobs")).flat_map(entries).collect()
+    };
+    let (before, mut new, since) = (stored(), BTreeSet::new(), Instant::now());
+    let arguments: Vec<&str> = command.split(' ').chain(["--addr", &serving.address]).collect();
+    let mut erasing = spawn_in(place.path(), &arguments);
+    let mut status = None;
+    while new.len() < blobs && status.is_none() {
+        assert!(since.elapsed() < Duration::from_secs(60), "the command does not end");
+        status = erasing.wait(Duration::ZERO).expect("is waited for");
+        new.extend(stored().difference(&before).cloned());
+    }
+    serving.process.kill().expect("is killed");
+    assert!(status.is_none_or(|status| status.success()), "{:?}", erasing.output());
+    Kill { new_blobs: new.len(), is_told: status.is_some() }
 }
 
 #[test]
 fn an_erased_text_is_in_no_file_however_the_server_ends() {
     let place = Place::new();
     place.prepare();
-    for round in 0..12_u64 {
+    let mut interrupted = 0;
+    for round in 0..KILLS {
+        if interrupted == 3 {
+            break;
+        }
         let path = format!("zq-private-{round}.csv");
         let day = round % 9 + 1;
         place.write(&path, &format!("origin,event_timestamp,created_timestamp,temp,note\nJFK,2024-01-0{day}T00:00:00Z,2024-01-0{day}T00:00:00Z,{round},x\n"));
@@ -125,20 +160,15 @@ fn an_erased_text_is_in_no_file_however_the_server_ends() {
         let load = run(&format!("ingest weather {path} --again")).json()["load_id"].to_string();
         let load = format!("load:l{load}");
         assert!(is_kept(&place.path().join("store"), &path));
-        let erasing = ["erase", &load, "--yes", "--addr", &serving.address];
-        let mut erasing = spawn_in(place.path(), &erasing);
-        if round % 4 == 0 {
-            let status = erasing.wait(Duration::from_secs(60)).expect("is waited for");
-            assert!(status.expect("it ends").success());
-        } else {
-            // From before it is asked to after it answered.
-            std::thread::sleep(Duration::from_millis(round * 4));
-        }
-        serving.process.kill().expect("is killed");
-        let is_told = is_told(erasing);
+        // The first blob has the order, and the second one replaces that with the path. The first round is not interrupted.
+        let blobs = if round == 0 { usize::MAX } else { round % 2 + 1 };
+        let Kill { new_blobs, is_told } =
+            kill_during(&place, serving, &format!("erase {load} --order o --yes"), blobs);
+        interrupted += usize::from(new_blobs > 0 && is_kept(&place.path().join("store"), &path));
         let shown = place.json(&format!("show {load}"))["related"][0]["fields"]["path"]["state"].clone();
         assert!(shown == "erased" || (shown == "kept" && !is_told), "{shown}");
         assert_eq!(is_kept(&place.path().join("store"), &path), shown == "kept", "round {round}");
     }
+    assert!(interrupted > 0, "no kill landed between the first write of an erasure and its end");
     assert_eq!(place.json("verify")["verified"], true);
 }

@@ -1,12 +1,10 @@
 //! Erasing the rows of a person: gone from every file, recorded, and not brought back by a load or a backup.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::{
-    erase::{is_kept, is_told},
-    program::{Place, run_in, serve, spawn_in},
+    erase::{KILLS, Kill, is_kept, kill_during},
+    program::{Place, run_in, serve},
 };
 
 /// In this order in the rows: the key, and a value that no other row has.
@@ -44,6 +42,12 @@ fn stored() -> Place {
 
 fn push(place: &Place, rows: &str) -> Value {
     place.embedded_with(&["push", "v", "--format", "json"], rows).json()
+}
+
+/// Makes a training set of the rows that meet a condition.
+fn from_query(place: &Place, name: &str, condition: &str) {
+    let query = format!("SELECT id, event_timestamp FROM v__history WHERE {condition}");
+    place.embedded(&["dataset", "create", name, "--service", "s", "--spine-sql", &query]).text();
 }
 
 /// Which of the person's values are in files below a directory.
@@ -162,15 +166,18 @@ fn rows_are_erased_only_if_it_is_clear_whose_and_why() {
 
 #[test]
 fn an_erasure_is_complete_however_the_server_ends() {
-    for round in 0..6_u64 {
+    let mut interrupted = 0;
+    for round in 0..KILLS {
+        if round >= 6 && interrupted > 0 {
+            break;
+        }
         let place = stored();
-        let serving = serve(place.path());
-        let erasing: Vec<&str> = ERASE.split(' ').chain(["--yes", "--addr", &serving.address]).collect();
-        let erasing = spawn_in(place.path(), &erasing);
-        // From before it has begun to after it answered.
-        std::thread::sleep(Duration::from_millis(round * 20));
-        serving.process.kill().expect("is killed");
-        let is_told = is_told(erasing);
+        from_query(&place, "q", &format!("id = '{}'", PERSON[0]));
+        // From its first blob, which has the order, to those of the training sets.
+        let blobs = round % 6 * 3 + 1;
+        let Kill { new_blobs, is_told } =
+            kill_during(&place, serve(place.path()), &format!("{ERASE} --yes"), blobs);
+        interrupted += usize::from(new_blobs > 1 && !kept(&place, "store/blobs").is_empty());
         // It completes an erasure that has begun. If there was none, or all is done, this adds nothing.
         let erased = place.json(&format!("{ERASE} --yes"));
         assert_eq!(erased["left"], json!([]), "round {round}");
@@ -178,6 +185,67 @@ fn an_erasure_is_complete_however_the_server_ends() {
         assert_eq!(kept(&place, "store"), NOTHING, "round {round}");
         assert_eq!(place.json("verify")["verified"], true, "round {round}");
     }
+    assert!(interrupted > 0, "no kill landed between the begin of an erasure and its end");
+}
+
+#[test]
+fn a_query_is_erased_if_it_has_the_key_or_its_training_set_loses_rows() {
+    let (place, [id, _]) = (stored(), PERSON);
+    let conditions = [
+        ("literal", format!("id <> '{id}'")),
+        ("loses", "id LIKE 'zq%'".to_owned()),
+        ("removed", format!("id IN ('{id}', 'other')")),
+        ("similar", "id IN ('other', 'zq-heliotrope-1')".to_owned()),
+    ];
+    conditions.iter().for_each(|(name, condition)| from_query(&place, name, condition));
+    place.json("remove dataset:removed --yes");
+    place.json("backup before");
+    let queries = json!(["dataset:p/literal@v1", "dataset:p/loses@v1", "dataset:p/removed@v1"]);
+    assert_eq!(place.json(&format!("{ERASE} --plan"))["queries"], queries);
+    let preview = place.embedded(&["erase", "--entity", &format!("person={id}"), "--plan"]).text();
+    assert!(preview.contains("query to erase") && preview.contains("dataset:p/loses@v1"), "{preview}");
+    assert_eq!(place.json(&format!("{ERASE} --yes"))["queries"], queries);
+    assert_eq!(place.json(&format!("{ERASE} --yes"))["queries"], json!([]), "nothing is erased twice");
+
+    place.json("backup after");
+    run_in(place.path(), &["restore", "before", "--data-dir", "restored", "--erasures-from", "store"], "")
+        .text();
+    for directory in ["store", "after", "restored"] {
+        assert_eq!(kept(&place, directory), NOTHING, "{directory}");
+        let is_left = |text| is_kept(&place.path().join(directory), text);
+        assert_eq!(
+            ["'zq%'", "'zq-heliotrope-1'", "labels.csv"].map(is_left),
+            [false, true, true],
+            "{directory}"
+        );
+    }
+    let report = place.json("verify");
+    let erasures = report["erasures"].as_array().expect("a list");
+    assert!(report["verified"] == true && erasures.iter().all(|erasure| erasure["order"] == "request-4711"));
+    assert_eq!(place.json("dataset verify literal")["verified"], true, "it lost only its query");
+}
+
+#[test]
+fn an_old_file_of_predictions_does_not_bring_a_person_back() {
+    let (place, [id, _]) = (stored(), PERSON);
+    let log = "\
+project: p
+entities: [{name: prediction, keys: [{name: prediction_id, type: string}]}]
+views:
+  - name: m_predictions
+    entity: prediction
+    event_time: as_of
+    features: [{name: model, type: string}, {name: service, type: string}, {name: id, type: string}]
+";
+    place.write("log.yaml", log);
+    place.json("apply log.yaml");
+    let row = |id: &str| format!("{},2024-01-05T00:00:00Z,p/m@v1,s@v1,{id}\n", id.len());
+    place.write("log.csv", &format!("prediction_id,as_of,model,service,id\n{}{}", row(id), row("other")));
+    place.json("ingest m_predictions log.csv");
+    assert_eq!(place.json(&format!("{ERASE} --yes"))["rows"], 3);
+    let loaded = place.json("ingest m_predictions log.csv --again");
+    assert_eq!((&loaded["rows"], &loaded["notices"][0]["kind"]), (&json!(1), &json!("removed")));
+    assert_eq!(kept(&place, "store"), NOTHING);
 }
 
 #[test]

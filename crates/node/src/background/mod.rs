@@ -9,12 +9,14 @@ mod copies;
 mod delta_tables;
 mod objects;
 mod pause;
+mod referring_rows;
 mod retention;
 mod row_eraser;
 mod rows_of_keys;
 mod schedule;
 mod scrub;
 mod seal;
+mod wanted_keys;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -27,10 +29,12 @@ pub use compaction::{CompactionBounds, CompactionSize};
 pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub(crate) use objects::ObjectMover;
+pub use referring_rows::ReferringRows;
 pub(crate) use retention::OldRowRemover;
 pub use row_eraser::{RowEraser, SegmentsErased};
 pub(crate) use scrub::Scrubber;
 pub(crate) use seal::Sealer;
+pub use wanted_keys::{WantedEntity, WantedKeys};
 
 use copies::FileBalancer;
 

@@ -6,6 +6,8 @@
 //! - then the files of the training sets are replaced, which `lineate-training` writes;
 //! - after the last step, the log is truncated like after every erasure.
 //!
+//! A row is erased if it has one of the keys as the key of its view, or in a [`ForeignKey`].
+//!
 //! If the work is interrupted, another task finds the erasure in the state, and continues.
 //!
 //! A segment that is lost on all nodes can come back from a backup. So the erasure does not end, and continues then. Until then, a
@@ -16,6 +18,7 @@ use std::{
     sync::Arc,
 };
 
+use lineate_ledger::Commitment;
 use lineate_segment::{
     Rank,
     merge::merge_runs,
@@ -26,21 +29,23 @@ use lineate_segment::{
 use lineate_state::{
     Refusal,
     command::{
-        Command, DatasetErasure, ErasedSegment, FileDraft, HistoryErasure, Reply, RowErasureStep, SpineDraft,
+        Command, DatasetErasure, Erase, ErasedSegment, FileDraft, HistoryErasure, Reply, RowErasureStep,
+        SpineDraft,
     },
     meta::DatasetState,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, HistoryId, Requester, TimestampUs, limits};
+use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition, limits};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::{
-    Compactor, Sealer,
-    rows_of_keys::{RowsOfKeys, WantedRows, count, entity_of, title_of, views},
+    Compactor, ReferringRows, Sealer, WantedKeys,
+    rows_of_keys::{RowsOfKeys, WantedInView, count, title_of, views},
 };
 use crate::{
     Error, Result,
     api::{CountedRows, EntityKeys, OnProgress, Progress},
+    foreign_keys::ForeignKey,
     low_priority::spawn_low_priority,
     meta::{ERASED_BEFORE, OtherBlobs, erase_from_blobs},
     replica::{Replica, system},
@@ -156,6 +161,21 @@ impl RowEraser {
         tokio::task::spawn_blocking(move || count(&replica, &keys)).await?
     }
 
+    /// The foreign keys of a view's history.
+    pub fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
+        self.replica.foreign_keys(view)
+    }
+
+    /// Finds the rows of a view's history that have some keys in their foreign keys.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub async fn referring_rows(&self, view: Arc<ViewDefinition>, keys: WantedKeys) -> Result<ReferringRows> {
+        let replica = self.replica.clone();
+        // Not with low priority, because it locks the rows.
+        tokio::task::spawn_blocking(move || ReferringRows::of(&replica, &view, &keys)).await?
+    }
+
     /// Begins an erasure. Returns its number. A retried request returns the first one.
     ///
     /// # Errors
@@ -226,13 +246,9 @@ impl RowEraser {
         progress(Progress { phase: "erasing rows", done: 0, total: None, unit: "", rows: 0 });
         let has_keys = unfinished.keys.keys().any(|tag| *tag != NO_KEY);
         let to_search = if has_keys { views(&self.replica) } else { Vec::new() };
+        let keys = WantedKeys::of_erasure(erased.clone(), erasure, keys);
         for view in to_search {
-            let of_entity = keys.map(|keys| keys.get(&entity_of(&view)));
-            if of_entity == Some(None) {
-                continue;
-            }
-            let erased = erased.of_entity(&view.project, &view.entity);
-            let wanted = WantedRows::of_erasure(erased, erasure, of_entity.flatten());
+            let Some(wanted) = WantedInView::of(&self.replica, &view, &keys) else { continue };
             let lost = self.erase_from_history(erasure, view.history, &wanted, progress, caller).await?;
             outcome.lost.extend(lost.into_iter().map(|info| {
                 tracing::warn!(erasure, segment = %info.segment, "a segment is lost, so the erasure waits for it");
@@ -252,7 +268,7 @@ impl RowEraser {
         &self,
         erasure: u64,
         history: HistoryId,
-        wanted: &WantedRows,
+        wanted: &WantedInView,
         progress: &OnProgress,
         caller: &Caller,
     ) -> Result<Vec<SegmentInfo>> {
@@ -277,7 +293,7 @@ impl RowEraser {
     async fn find(
         &self,
         history: HistoryId,
-        wanted: &WantedRows,
+        wanted: &WantedInView,
         progress: &OnProgress,
         caller: &Caller,
     ) -> Result<Searched> {
@@ -382,14 +398,12 @@ impl RowEraser {
             self.replica.rows().newest_view(history).map(|view| view.schema.clone());
         // The view was removed, with all its rows.
         let schema = schema.ok_or(Refusal::SegmentsReplaced { history })?;
-        let (reader, writer, info, keys) =
-            (blobs.clone(), blobs.new_blobs(lease), info.clone(), found.keys.clone());
+        let (reader, writer, info, found) =
+            (blobs.clone(), blobs.new_blobs(lease), info.clone(), found.clone());
         let rewriting = spawn_low_priority(move || -> Result<SegmentInfo> {
             let segment = reader.open_segment(&info)?;
             let run: &dyn RowSource = &*segment;
-            let stays = |key: KeyRef<'_>, rank: &Rank| {
-                !keys.get(key.bytes).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
-            };
+            let stays = |key: KeyRef<'_>, rank: &Rank| !found.contains(key.bytes, rank);
             Ok(merge_runs(&writer, history, schema, &[run], stays)?)
         });
         rewriting.await?.map(Some)
@@ -429,6 +443,25 @@ impl RowEraser {
             Err(Error::Refused(Refusal::RowsErased)) if !self.has_dataset(&dataset.record) => Ok(()),
             outcome => outcome.map(drop),
         }
+    }
+
+    /// Erases texts of a record as a part of an erasure. The record about it has the principal and the order of the erasure.
+    ///
+    /// # Errors
+    /// The texts are not those of the record, the disk is full, or this node does not lead any more.
+    pub async fn erase_texts(&self, erasure: u64, about: Hash, texts: &BTreeSet<Hash>) -> Result<()> {
+        let known = self.replica.rows().erasures().get(erasure).map(|known| (known.agent, known.order));
+        let (agent, order) =
+            known.ok_or_else(|| Error::NotFound(format!("erasure {erasure} never began")))?;
+        let reader = self.replica.clone();
+        // The order is sealed again: if the texts are gone already, the command drops the order that it brings.
+        let order = tokio::task::spawn_blocking(move || reader.text(Commitment(order))).await?;
+        let command =
+            |rewritten, order| Command::Erase(Erase { about, texts: texts.clone(), rewritten, order });
+        let others = OtherBlobs::default();
+        erase_from_blobs(&self.replica, agent, None, texts, order.as_deref(), &others, command)
+            .await
+            .map(drop)
     }
 
     /// Whether a training set was not removed.

@@ -6,12 +6,17 @@ use std::{
 };
 
 use lineate_segment::{
+    Rank,
     run::{HashedKey, KeyRef, RowSource, RunKeys},
     segment::{Segment, SegmentInfo},
 };
 use lineate_state::rows::ErasedKey;
-use lineate_types::{Bucket, EntityKey, Name, TimestampUs, ViewDefinition};
+use lineate_types::{Bucket, EntityKey, HistoryId, TimestampUs, ViewDefinition};
 
+use super::{
+    WantedKeys,
+    referring_rows::{RanksByKey, WantedReferences, runs_of},
+};
 use crate::{
     Result,
     api::{CountedRows, EntityKeys, RowsOfView},
@@ -27,11 +32,22 @@ pub(super) enum WantedRows {
     Tagged(ErasedEntities, u64),
 }
 
+/// The rows of a view to find.
+#[derive(Clone)]
+pub(super) struct WantedInView {
+    /// By the view's own key.
+    own: Option<WantedRows>,
+    /// By its foreign keys.
+    references: WantedReferences,
+}
+
 /// The rows that were found in a segment.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct RowsOfKeys {
     /// Their keys, and which rows of each key to erase or count.
-    pub(super) keys: BTreeMap<Vec<u8>, ErasedKey>,
+    keys: BTreeMap<Vec<u8>, ErasedKey>,
+    /// Those that were found by a foreign key.
+    referring: RanksByKey,
     /// The number of rows with each commit time.
     pub(super) commits: BTreeMap<TimestampUs, u64>,
 }
@@ -40,22 +56,87 @@ impl RowsOfKeys {
     pub(super) fn rows(&self) -> u64 {
         self.commits.values().sum()
     }
+
+    /// Whether a row is one of them.
+    pub(super) fn contains(&self, key: &[u8], rank: &Rank) -> bool {
+        self.keys.get(key).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
+            || self.referring.get(key).is_some_and(|ranks| ranks.contains(rank))
+    }
+}
+
+impl WantedInView {
+    /// Returns `None` if the view cannot have such rows.
+    pub(super) fn of(replica: &Replica, view: &ViewDefinition, wanted: &WantedKeys) -> Option<Self> {
+        let own = wanted.of_entity(&view.project, &view.entity).map(|entity| entity.0);
+        let references = WantedReferences::of(replica, view, wanted);
+        (own.is_some() || !references.is_empty()).then_some(Self { own, references })
+    }
+
+    /// Whether a lost segment may have such rows.
+    pub(super) fn may_be_in(&self, lost: &SegmentInfo) -> bool {
+        !self.references.is_empty() || self.own.as_ref().is_some_and(|own| own.may_be_in(lost))
+    }
+
+    /// Finds the rows in a segment.
+    ///
+    /// # Errors
+    /// The segment is damaged.
+    pub(super) fn find(&self, segment: &Segment) -> Result<RowsOfKeys> {
+        let mut found = self.own.as_ref().map(|own| own.find(segment)).transpose()?.unwrap_or_default();
+        for (key, ranks) in self.references.find(segment, segment.info().rows)? {
+            for rank in ranks {
+                if !found.contains(&key, &rank) {
+                    *found.commits.entry(rank.commit_time).or_default() += 1;
+                    found.referring.entry(key.clone()).or_default().insert(rank);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Counts the rows of a history that are in memory, and returns the segments that it has at the same moment. All rows of the keys
+    /// count, which must be listed.
+    fn count_unsealed(&self, replica: &Replica, history: HistoryId) -> Result<(u64, Vec<SegmentInfo>)> {
+        let own = || {
+            let listed = self.own.iter().filter_map(|own| match own {
+                WantedRows::Listed(keys) => Some(keys.keys()),
+                WantedRows::Tagged(..) => None,
+            });
+            listed.flatten()
+        };
+        if self.references.is_empty() {
+            let rows = replica.rows();
+            let Some(history) = rows.history(history) else { return Ok((0, Vec::new())) };
+            let unsealed = history
+                .unsealed()
+                .flat_map(|(_, run)| own().map(move |key| run.rows.descending(HashedKey::of(key)).count()));
+            let segments = history.sealed.values().map(|run| run.segment.clone());
+            return Ok((unsealed.sum::<usize>() as u64, segments.collect()));
+        }
+        let ((unsealed, segments), mut count) = (runs_of(replica, history), 0);
+        for run in unsealed {
+            let run = run.sort()?;
+            let (keys, mut referring) = (run.run_keys(), self.references.find(&run, run.rows() as u64)?);
+            for key in own() {
+                let position = keys.keys().find(KeyRef { bucket: Bucket::of_key(key), bytes: key });
+                count += position.map_or(0, |position| keys.rows_of(position).len());
+                referring.remove(key);
+            }
+            count += referring.values().map(BTreeSet::len).sum::<usize>();
+        }
+        Ok((count as u64, segments))
+    }
 }
 
 impl WantedRows {
     /// All rows of some keys.
-    fn all_of(keys: &BTreeSet<EntityKey>) -> Self {
+    pub(super) fn all_of(keys: &BTreeSet<EntityKey>) -> Self {
         let all = ErasedKey { until: TimestampUs::MAX, began: TimestampUs::MAX };
         Self::Listed(Arc::new(keys.iter().map(|key| (key.as_bytes().to_vec(), all)).collect()))
     }
 
-    /// The rows of an erasure. Reads little if its keys are given.
-    pub(super) fn of_erasure(
-        erased: ErasedEntities,
-        erasure: u64,
-        keys: Option<&BTreeSet<EntityKey>>,
-    ) -> Self {
-        let Some(keys) = keys else { return Self::Tagged(erased, erasure) };
+    /// The rows that an erasure covers of some of its keys.
+    pub(super) fn of_erasure(erased: &ErasedEntities, erasure: u64, keys: &BTreeSet<EntityKey>) -> Self {
         let keys = keys.iter().filter_map(|key| {
             let key = key.as_bytes();
             Some((key.to_vec(), erased.in_erasure(erasure, key)?))
@@ -63,7 +144,7 @@ impl WantedRows {
         Self::Listed(Arc::new(keys.collect()))
     }
 
-    fn get(&self, key: &[u8]) -> Option<ErasedKey> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<ErasedKey> {
         match self {
             Self::Listed(keys) => keys.get(key).copied(),
             Self::Tagged(erased, erasure) => erased.in_erasure(*erasure, key),
@@ -71,7 +152,7 @@ impl WantedRows {
     }
 
     /// Whether a lost segment may have such rows.
-    pub(super) fn may_be_in(&self, lost: &SegmentInfo) -> bool {
+    fn may_be_in(&self, lost: &SegmentInfo) -> bool {
         let buckets = lost.first_bucket..=lost.last_bucket;
         match self {
             Self::Listed(keys) => keys.keys().any(|key| buckets.contains(&Bucket::of_key(key))),
@@ -83,7 +164,7 @@ impl WantedRows {
     ///
     /// # Errors
     /// The segment is damaged.
-    pub(super) fn find(&self, segment: &Segment) -> Result<RowsOfKeys> {
+    fn find(&self, segment: &Segment) -> Result<RowsOfKeys> {
         let run = self.keys_in(segment)?;
         let mut found = RowsOfKeys::default();
         for (position, key) in run.keys().iter().enumerate() {
@@ -115,19 +196,10 @@ impl WantedRows {
 /// A segment is damaged.
 pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows> {
     let _opening = replica.blobs.pin();
-    let mut counts = CountedRows::default();
+    let (mut counts, keys) = (CountedRows::default(), WantedKeys::all_of(keys));
     for view in views(replica) {
-        let Some(keys) = keys.get(&entity_of(&view)) else { continue };
-        let (unsealed, segments): (usize, Vec<SegmentInfo>) = {
-            let rows = replica.rows();
-            let Some(history) = rows.history(view.history) else { continue };
-            let keys = || keys.iter().map(|key| HashedKey::of(key.as_bytes()));
-            let unsealed = history
-                .unsealed()
-                .flat_map(|(_, run)| keys().map(move |key| run.rows.descending(key).count()));
-            (unsealed.sum(), history.sealed.values().map(|run| run.segment.clone()).collect())
-        };
-        let (mut rows, wanted) = (unsealed as u64, WantedRows::all_of(keys));
+        let Some(wanted) = WantedInView::of(replica, &view, &keys) else { continue };
+        let (mut rows, segments) = wanted.count_unsealed(replica, view.history)?;
         for info in segments {
             match replica.blobs.open_unless_lost(&info)? {
                 Some(segment) => rows += wanted.find(&segment)?.rows(),
@@ -152,9 +224,4 @@ pub(super) fn views(replica: &Replica) -> Vec<Arc<ViewDefinition>> {
     let rows = replica.rows();
     let views = rows.histories().filter_map(|(history, _)| rows.newest_view(history));
     views.map(|view| view.definition.clone()).collect()
-}
-
-/// The project and the name of a view's entity.
-pub(super) fn entity_of(view: &ViewDefinition) -> (Name, Name) {
-    (view.project.clone(), view.entity.clone())
 }

@@ -329,6 +329,7 @@ impl Inner {
             removal: Removal::default(),
             long_reads: LongReads::default(),
             written: WrittenSegments::default(),
+            foreign_key_cache: Default::default(),
             expressions: options.expressions,
         };
         let place = match (&peers, &options.objects) {

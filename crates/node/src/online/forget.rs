@@ -28,6 +28,12 @@ impl Online {
         };
         let view = self.replica.rows().newest_view(history.id).map(|view| view.definition.clone());
         if let Some(view) = view {
+            // The keys of the table do not tell which rows were erased because of a foreign key, so it is rebuilt.
+            if !self.replica.foreign_keys(&view).is_empty() {
+                history.write().end(false);
+                self.caches.changed.notify_one();
+                return Ok(());
+            }
             let keys = self.replica.read_erased_keys()?.of_entity(&view.project, &view.entity);
             for shard in 0..shards {
                 let gone = history.read().keys_in(shard, |key| keys.get(key).is_some());

@@ -11,14 +11,18 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::TimestampMicrosecondType,
 };
-use lineate_segment::{run::EncodedKeys, schema::ViewSchema};
+use lineate_segment::{
+    run::EncodedKeys,
+    schema::{COMMIT_TIME_COLUMN, ViewSchema},
+};
 use lineate_state::rows::{ErasedKey, KeyTags, RowErasures};
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, TimestampUs, ViewDefinition};
 
 use super::Replica;
 use crate::{
     Result,
     api::{Notice, NoticeKind},
+    foreign_keys::ForeignKey,
 };
 
 /// The erasures of rows at some time.
@@ -35,9 +39,16 @@ pub struct ErasedEntities {
     erasures: Arc<RowErasures>,
     /// `None` if nothing was erased.
     tags: Option<KeyTags>,
+    /// If it is for the rows of a view: the foreign keys of the view, with the tags of their entities.
+    foreign_keys: Vec<(ForeignKey, KeyTags)>,
 }
 
 impl Replica {
+    /// The foreign keys of a view's history. Locks the definitions.
+    pub(crate) fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
+        self.foreign_key_cache.get(self.meta().catalog(), view)
+    }
+
     /// The erasures that are known now, for a command of the leader.
     ///
     /// # Errors
@@ -76,7 +87,16 @@ impl ErasedKeys {
     /// The erased keys of an entity.
     pub fn of_entity(&self, project: &Name, entity: &Name) -> ErasedEntities {
         let tags = self.secret.map(|secret| KeyTags::of_entity(&secret, project, entity));
-        ErasedEntities { erasures: self.erasures.clone(), tags }
+        ErasedEntities { erasures: self.erasures.clone(), tags, foreign_keys: Vec::new() }
+    }
+
+    /// The erased keys that rows of a view can have: those of its entity, and those to which its foreign keys refer.
+    pub(crate) fn of_view(&self, replica: &Replica, view: &ViewDefinition) -> ErasedEntities {
+        let own = self.of_entity(&view.project, &view.entity);
+        let Some(secret) = &self.secret else { return own };
+        let with_tags =
+            |key: &ForeignKey| (key.clone(), KeyTags::of_entity(secret, &key.project, &key.entity));
+        ErasedEntities { foreign_keys: replica.foreign_keys(view).iter().map(with_tags).collect(), ..own }
     }
 }
 
@@ -108,11 +128,56 @@ impl ErasedEntities {
         let stays = keys.iter().zip(times.values()).map(|(key, event_time)| {
             !self.get(key.bytes).is_some_and(|erased| erased.covers_late(TimestampUs(*event_time)))
         });
-        let stays = BooleanArray::from(stays.collect::<Vec<bool>>());
+        let mut stays: Vec<bool> = stays.collect();
+        self.unmark_referring(&rows, &mut stays, |erased, row| {
+            erased.covers_late(TimestampUs(times.value(row)))
+        })?;
+        let stays = BooleanArray::from(stays);
         match stays.false_count() {
             0 => Ok((rows, 0)),
             left_out => Ok((filter_record_batch(&rows, &stays)?, left_out as u64)),
         }
+    }
+
+    /// Leaves out the stored rows that are erased because of a foreign key. They must have their commit times.
+    ///
+    /// # Errors
+    /// A time is missing.
+    pub(crate) fn without_referring(
+        &self,
+        stored: &RecordBatch,
+        view: &ViewDefinition,
+    ) -> lineate_segment::Result<RecordBatch> {
+        if self.foreign_keys.is_empty() {
+            return Ok(stored.clone());
+        }
+        let times = |name: &str| {
+            let column = stored.column_by_name(name);
+            let times = column.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+            times.ok_or_else(|| lineate_segment::Error::Invalid(format!("column `{name}` has no times")))
+        };
+        let (events, commits) = (times(view.event_time.as_str())?, times(COMMIT_TIME_COLUMN)?);
+        let mut stays = vec![true; stored.num_rows()];
+        self.unmark_referring(stored, &mut stays, |erased, row| {
+            erased.covers(TimestampUs(events.value(row)), TimestampUs(commits.value(row)))
+        })?;
+        Ok(filter_record_batch(stored, &BooleanArray::from(stays))?)
+    }
+
+    /// Clears the marks of the rows that have an erased key in a foreign key, if its erasure `covers` the row.
+    fn unmark_referring(
+        &self,
+        rows: &RecordBatch,
+        marks: &mut [bool],
+        covers: impl Fn(&ErasedKey, usize) -> bool,
+    ) -> lineate_segment::Result<()> {
+        self.foreign_keys.iter().try_for_each(|(foreign_key, tags)| {
+            foreign_key.visit(rows, |row, key| {
+                if let Some((mark, erased)) = marks.get_mut(row).zip(self.erasures.key(&tags.of(key))) {
+                    *mark &= !covers(erased, row);
+                }
+            })
+        })
     }
 }
 

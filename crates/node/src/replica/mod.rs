@@ -63,7 +63,7 @@ pub use store_copy::StoreCopy;
 pub(crate) use stored_files::StoredFiles;
 pub(crate) use written_segments::WrittenSegments;
 
-use crate::{Error, Result, blobs::Blobs, expressions::CompileExpression};
+use crate::{Error, Result, blobs::Blobs, expressions::CompileExpression, foreign_keys::ForeignKeyCache};
 
 /// The principal of background work.
 pub(crate) fn system() -> Principal {
@@ -90,6 +90,7 @@ pub(crate) struct Replica {
     pub(crate) removal: Removal,
     pub(crate) long_reads: LongReads,
     pub(crate) written: WrittenSegments,
+    pub(crate) foreign_key_cache: ForeignKeyCache,
     /// Compiles the expressions of on-demand features.
     pub(crate) expressions: Option<CompileExpression>,
 }

@@ -186,7 +186,7 @@ impl Reader {
         let intake = Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() });
         let created_times =
             CreatedTimes { before: versions.from.known_after(), now: versions.to.known_after() };
-        let erased = erased.of_entity(&versions.from.project, &versions.from.entity);
+        let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
         Self { versions, copied_from, copied_to, intake, created_times, corrections, erased }
     }
@@ -216,7 +216,11 @@ impl Reader {
         let keys = ScannedKeys::Buckets(range.buckets());
         let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         scan.versions(is_wanted, |batch| {
-            let rows = self.named(batch).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
+            let batch = self.erased.without_referring(batch, from)?;
+            if batch.num_rows() == 0 {
+                return Ok(());
+            }
+            let rows = self.named(&batch).and_then(|rows| Ok(self.intake.convert(&rows, 0)?));
             take(&rows.map_err(|error| self.explain(error))?)
         })?;
         Ok(left_out.get())

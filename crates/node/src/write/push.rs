@@ -17,7 +17,7 @@ use lineate_state::{
     PreparedPart, PreparedWrite, codec,
     command::{Command, Reply, Request, Write},
 };
-use lineate_types::{HistoryId, Name, Principal, SessionPosition, TimestampUs, ViewId, limits};
+use lineate_types::{HistoryId, Principal, SessionPosition, TimestampUs, ViewDefinition, limits};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -33,7 +33,7 @@ use crate::{
     Error, Result,
     api::Answered,
     low_priority::spawn_computation,
-    replica::{ErasedKeys, Replica, notice_of_erased},
+    replica::{ErasedEntities, Replica, notice_of_erased},
 };
 
 /// Batches up to this many rows and bytes, or bytes of JSON, are prepared on the async thread.
@@ -72,9 +72,7 @@ pub struct Pusher {
 /// A view version that gets the rows.
 #[derive(Clone)]
 struct Target {
-    view: ViewId,
-    project: Name,
-    entity: Name,
+    view: ViewDefinition,
     intake: Intake,
     /// `None` for the version that the caller named.
     earlier: Option<EarlierVersion>,
@@ -128,10 +126,13 @@ impl Pusher {
     ) -> Result<Push> {
         let agent = self.replica.commands.agent(&self.principal).await?;
         let erased = self.replica.erased_keys().await?;
+        let of_views: Vec<ErasedEntities> =
+            self.targets.iter().map(|target| erased.of_view(&self.replica, &target.view)).collect();
         let bytes = rows.bytes();
         let (targets, is_small) = (self.targets.clone(), rows.is_small(bytes));
         let prepare = move || {
-            let prepared = targets.iter().map(|target| target.prepare(rows.clone(), first_row, &erased));
+            let prepared = targets.iter().zip(&of_views);
+            let prepared = prepared.map(|(target, erased)| target.prepare(rows.clone(), first_row, erased));
             let (mut writes, parts, notices): (Vec<Write>, Vec<PreparedPart>, Vec<Vec<Notice>>) =
                 prepared.collect::<Result<Vec<_>>>()?.into_iter().collect();
             let command = match writes.pop() {
@@ -235,7 +236,7 @@ impl Target {
         let Receiver { view, earlier } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view).with_reading(reading);
-        Self { view: view.id, project: view.project, entity: view.entity, intake, earlier }
+        Self { view, intake, earlier }
     }
 
     /// The rows as a part of a command, and ready to be applied, with what was left out, renamed or converted.
@@ -243,21 +244,20 @@ impl Target {
         &self,
         rows: InputRows,
         first_row: u64,
-        erased: &ErasedKeys,
+        erased: &ErasedEntities,
     ) -> Result<(Write, PreparedPart, Vec<Notice>)> {
-        let Self { view, project, entity, earlier, .. } = self;
+        let Self { view, earlier, .. } = self;
         let intake = self.intake.anew();
         let rows = canonical(&intake, rows, first_row);
         let rows = rows.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
-        let erased = erased.of_entity(project, entity);
         let (rows, left_out) = erased.leave_out(rows.into_batch(), intake.schema())?;
         let bytes = encode_rows(&rows)?;
         let size = bytes.len();
         let rows = PreparedRows::of(rows, intake.schema())?;
-        let write = Write { view: *view, rows: bytes.into() };
+        let write = Write { view: view.id, rows: bytes.into() };
         let mut notices = intake.notices().of_file("");
         notices.extend(notice_of_erased("", left_out));
-        Ok((write, PreparedPart { view: *view, bytes: size, rows }, notices))
+        Ok((write, PreparedPart { view: view.id, bytes: size, rows }, notices))
     }
 }
 

@@ -13,7 +13,7 @@ use lineate_proto::v1::{
     erase_rows_request::EntityKey as Sent, row_erasure::Count,
 };
 use lineate_segment::schema::EntityKeys;
-use lineate_training::{RowsOfKeys, count_rows, erase_rows};
+use lineate_training::{ErasureReport, RowsOfKeys, erase_entities, plan_erasure};
 use lineate_types::{EntityKey, KeyType, Name};
 use tokio::time::sleep;
 
@@ -57,9 +57,9 @@ pub(super) fn run(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRo
         |progress| async move {
             let node = eraser.node();
             if plan {
-                return Ok(message(&eraser, count_rows(node, keys, progress).await?, Vec::new()));
+                return Ok(message(&eraser, plan_erasure(node, keys, progress).await?, Vec::new()));
             }
-            let erased = erase_rows(node, requester, keys, order, progress.clone()).await?;
+            let erased = erase_entities(node, requester, keys, order, progress.clone()).await?;
             let left = wait_until_forgotten(&eraser, &progress).await?;
             Ok(message(&eraser, erased, left))
         },
@@ -141,8 +141,12 @@ fn place(reported: &Reported) -> String {
     if reported.node == 0 { "the store".to_owned() } else { format!("node {}", reported.node) }
 }
 
-fn message(app: &App, rows: RowsOfKeys, mut left: Vec<String>) -> RowErasure {
-    let RowsOfKeys { views, datasets, models, lost } = rows;
+fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
+    let ErasureReport { rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, .. } =
+        report;
+    left.extend(unsearched.into_iter().map(|record| {
+        format!("{record} is damaged, perhaps with a query that has such a key; repeat the command after it is repaired")
+    }));
     left.extend(lost.into_iter().map(|segment| {
         format!("{segment} is lost, perhaps with such rows; they are erased if it is copied from a backup")
     }));
@@ -150,6 +154,7 @@ fn message(app: &App, rows: RowsOfKeys, mut left: Vec<String>) -> RowErasure {
         views: views.into_iter().map(|found| Count { name: found.view, rows: found.rows }).collect(),
         datasets: datasets.into_iter().map(|found| Count { name: found.dataset, rows: found.rows }).collect(),
         models,
+        queries,
         left,
         checkpoint: Some(lineage::newest(app.node().meta().read().ledger())),
     }

@@ -101,6 +101,11 @@ impl Catalog {
         self.services.values().flatten().filter(|service| !self.is_removed(service))
     }
 
+    /// All service versions there ever were, by project, name and version.
+    pub fn every_service(&self) -> impl Iterator<Item = &ServiceDefinition> {
+        self.services.values().flatten()
+    }
+
     /// The histories that a view version reads.
     pub fn histories(&self) -> BTreeSet<HistoryId> {
         self.views().map(|view| view.history).collect()

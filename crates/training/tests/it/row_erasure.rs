@@ -1,20 +1,22 @@
 //! Erasing the rows of an entity from training sets.
 
-use std::fs;
+use std::{fs, sync::Arc};
 
 use arrow::array::{Array, AsArray};
 use lineate_node::{
     Node,
-    api::{EntityKeys, Notice, RowsOfView},
+    api::{EntityKeys, Notice, OnProgress, Progress, RowsOfView},
 };
 use lineate_training::{
-    DatasetRows, Error, RowsOfDataset, RowsOfKeys, count_rows, erase_rows, finish_row_erasures, verify,
+    DatasetRequest, DatasetRows, Error, RowsOfDataset, RowsOfKeys, count_rows, erase_rows,
+    finish_row_erasures, plan_erasure, verify,
 };
 use lineate_types::{EntityKey, KeyValue, Requester, VersionedName};
+use serde_json::json;
 
 use crate::{
     progress::recorder,
-    store::{create, create_named, definitions, ingest, open, quiet, tester},
+    store::{create, create_named, definitions, ingest, open, quiet, request, tester},
 };
 
 const WEATHER: &str = r#"
@@ -166,5 +168,74 @@ async fn an_erasure_waits_for_a_lost_segment_and_does_everything_else() {
     assert_eq!(count_rows(&node, lga(), quiet()).await.expect("counts"), RowsOfKeys::default());
     let check = node.verify_store(quiet()).await.expect("checks");
     assert!(check.faults.is_empty(), "{check:?}");
+    node.shutdown().await.expect("stops");
+}
+
+/// The labels of a training set about the predictions of [`with_predictions`].
+const OUTCOMES: &str = "event_timestamp,prediction_id\n2014-01-01T00:00:00Z,a\n2014-01-01T00:00:00Z,b\n";
+
+/// Adds a log in which prediction `a` is about LGA, and a service that reads only its outputs.
+async fn with_predictions(node: &Node) {
+    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    let texts =
+        ["model", "service", "origin", "dest", "output"].map(|name| json!({"name": name, "type": "string"}));
+    let log = json!({
+        "project": "flights",
+        "entities": [{"name": "prediction", "keys": [{"name": "prediction_id", "type": "string"}]}],
+        "views": [{"name": "log", "entity": "prediction", "event_time": "as_of", "features": texts}],
+        "services": [{"name": "outputs", "features": ["log.output"]}]
+    });
+    node.apply(&tester(), &serde_json::from_value(log).expect("valid"), false).await.expect("applies");
+    let row = |id: &str, dest: &str| {
+        json!({
+            "prediction_id": id, "as_of": "2013-06-01T11:20:00Z", "model": "flights/m@v1", "service": "delay_model@v1",
+            "origin": "JFK", "dest": dest, "output": "late"
+        })
+    };
+    ingest(node, "log", &format!("{}\n{}\n", row("a", "LGA"), row("b", "EWR"))).await.expect("loads");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn predictions_and_queries_are_erased_whichever_step_is_interrupted() {
+    for phase in
+        ["erasing joined predictions", "searching segments", "erasing from training sets", "erasing queries"]
+    {
+        let directory = tempfile::tempdir().expect("a directory");
+        let node = open(directory.path()).await;
+        with_predictions(&node).await;
+        let queries =
+            [("joined", "SELECT * FROM outcomes"), ("named", "SELECT * FROM t WHERE dest <> 'LGA'")];
+        for ((name, query), labels) in queries.into_iter().zip([OUTCOMES, &OUTCOMES.replace(",a", ",c")]) {
+            let request =
+                DatasetRequest { spine_path: query.into(), ..request(&node, name, "outputs", labels).await };
+            lineate_training::create(&node, &tester(), request, quiet()).await.expect("joins");
+        }
+        let planned = plan_erasure(&node, lga(), quiet()).await.expect("counts");
+        assert_eq!((planned.rows.views.len(), planned.rows.datasets.len(), planned.queries.len()), (1, 1, 2));
+
+        // The task of the erasure ends at once, as if the process had.
+        let stop: OnProgress = Arc::new(move |step: Progress| assert_ne!(step.phase, phase, "interrupted"));
+        erase_rows(&node, &tester(), lga(), "order".into(), stop).await.expect_err("is interrupted");
+        node.shutdown().await.expect("stops");
+        drop(node);
+
+        let node = open(directory.path()).await;
+        assert_eq!(node.row_eraser().unfinished().len(), 1, "{phase}");
+        finish_row_erasures(&node).await.expect("completes without the key");
+        assert_eq!(plan_erasure(&node, lga(), quiet()).await.expect("counts"), Default::default(), "{phase}");
+        let rows: Vec<u64> = node.meta().read().datasets().map(|dataset| dataset.draft.rows).collect();
+        assert_eq!((rows, node.status().sealed_rows), (vec![1, 2], 1), "{phase}");
+        node.shutdown().await.expect("stops");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_training_set_of_predictions_waits_for_an_erasure_that_has_begun() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    with_predictions(&node).await;
+    node.row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
+    let created = create_named(&node, "joined", "outputs", OUTCOMES, None, None).await.expect("joins");
+    assert_eq!(created.draft.matches[0].filled, 1, "only prediction `b`");
     node.shutdown().await.expect("stops");
 }

@@ -1,0 +1,269 @@
+//! Finds the rows of stored training sets that are about some entities.
+//!
+//! A row is about an entity if
+//! - its label has the key as one of the service;
+//! - its label was joined to a row that has the key in a foreign key, such as a logged prediction;
+//! - it has a copy of such a foreign key: among its features, or in a label that also has the view's own key.
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{AsArray, BooleanBufferBuilder, RecordBatch},
+    buffer::BooleanBuffer,
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_node::{
+    ForeignKey, Node, ReferringRows, ServicePlan, ViewPlan, WantedEntity, WantedKeys, spawn_low_priority,
+};
+use lineate_segment::matcher::Visibility;
+use lineate_state::{command::CreateDataset, meta::DatasetState};
+use lineate_storage::blob::BlobStore;
+use lineate_types::{Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
+
+use crate::{Error, Result, entity_labels::EntityLabels, spine::StoredSpine};
+
+/// A search of training sets for some keys.
+pub(crate) struct LabelSearch {
+    node: Node,
+    wanted: WantedKeys,
+    /// The view versions whose foreign keys refer to wanted entities.
+    referring_views: Vec<Arc<ViewDefinition>>,
+    /// What was found in those of their histories that a training set has read.
+    referring_rows: BTreeMap<HistoryId, Arc<ReferringRows>>,
+}
+
+/// What to look for in one training set.
+struct Criteria {
+    labels: EntityLabels<WantedEntity>,
+    joined: Vec<JoinedView>,
+    /// Copies of foreign keys, by the names of their columns in the training set.
+    copies: Vec<(ForeignKey, WantedEntity)>,
+}
+
+/// A view of the service, some of whose rows refer to wanted entities.
+struct JoinedView {
+    plan: ViewPlan,
+    rows: Arc<ReferringRows>,
+    visibility: Visibility,
+}
+
+/// For each row of a training set, whether it is about others.
+struct Marks(BooleanBufferBuilder);
+
+impl LabelSearch {
+    pub(crate) fn new(node: &Node, wanted: WantedKeys) -> Self {
+        let views: Vec<ViewDefinition> = node.meta().read().catalog().views().cloned().collect();
+        let mut search =
+            Self { node: node.clone(), wanted, referring_views: Vec::new(), referring_rows: BTreeMap::new() };
+        let referring = views.into_iter().filter(|view| !search.foreign_keys(view).is_empty());
+        search.referring_views = referring.map(Arc::new).collect();
+        search
+    }
+
+    /// Whether a training set was joined with a view that refers to wanted entities. Then it must be searched before the view loses
+    /// its rows, because only these tell which labels they belong to.
+    ///
+    /// # Errors
+    /// Its service does not exist.
+    pub(crate) fn needs_rows(&self, dataset: &DatasetState) -> Result<bool> {
+        let is_referring = |plan: &ViewPlan| !self.foreign_keys(&plan.view).is_empty();
+        Ok(!self.referring_views.is_empty() && self.plan_of(&dataset.draft)?.views.iter().any(is_referring))
+    }
+
+    /// Marks the rows of a training set that are not about a wanted entity. Returns `None` if that is true of all rows.
+    ///
+    /// # Errors
+    /// The training set or a segment is damaged.
+    pub(crate) async fn others(&mut self, dataset: &DatasetState) -> Result<Option<BooleanBuffer>> {
+        let plan = self.plan_of(&dataset.draft)?;
+        let criteria = Criteria {
+            labels: EntityLabels::of(&plan, |project, entity| self.wanted.of_entity(project, entity)),
+            joined: self.joined_views(&plan, &dataset.draft).await?,
+            copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
+        };
+        let (blobs, draft) = (self.node.blobs().clone(), dataset.draft.clone());
+        spawn_low_priority(move || criteria.others(blobs.as_ref(), &draft)).await?
+    }
+
+    fn plan_of(&self, draft: &CreateDataset) -> Result<Arc<ServicePlan>> {
+        let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+        Ok(self.node.service_plan(Some(&draft.project), &service)?)
+    }
+
+    /// The foreign keys of a view that refer to wanted entities.
+    fn foreign_keys(&self, view: &ViewDefinition) -> Vec<(ForeignKey, WantedEntity)> {
+        let with_keys = |key: &ForeignKey| {
+            let (project, entity) = key.entity();
+            Some((key.clone(), self.wanted.of_entity(project, entity)?))
+        };
+        self.node.row_eraser().foreign_keys(view).iter().filter_map(with_keys).collect()
+    }
+
+    async fn joined_views(&mut self, plan: &ServicePlan, draft: &CreateDataset) -> Result<Vec<JoinedView>> {
+        let mut joined = Vec::new();
+        for plan in &plan.views {
+            if self.foreign_keys(&plan.view).is_empty() {
+                continue;
+            }
+            let rows = match self.referring_rows.entry(plan.view.history) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(place) => {
+                    let finding =
+                        self.node.row_eraser().referring_rows(plan.view.clone(), self.wanted.clone());
+                    place.insert(Arc::new(finding.await?)).clone()
+                }
+            };
+            let default_mode = plan.view.default_mode();
+            let visibility = Visibility {
+                mode: draft.mode.unwrap_or(default_mode),
+                default_mode,
+                snapshot: draft.snapshot,
+                ttl: plan.view.ttl,
+                corrections: self.node.clock_corrections(),
+            };
+            if !rows.is_empty() {
+                joined.push(JoinedView { plan: plan.clone(), rows, visibility });
+            }
+        }
+        Ok(joined)
+    }
+
+    /// The foreign keys that the service returns. They find a row also after the view has lost it to its retention.
+    fn copies_in_features(&self, service: &ServicePlan) -> Vec<(ForeignKey, WantedEntity)> {
+        let of_view = |plan: &ViewPlan| {
+            self.copies(&plan.view, |stored| {
+                let (position, _) = plan.features.column_with_name(stored)?;
+                Some(service.output.fields().get(*plan.columns.get(position)?)?.name().clone())
+            })
+        };
+        service.views.iter().flat_map(of_view).collect()
+    }
+
+    /// The foreign keys in labels that were selected from a view of the same project: they have its key, and its names for features.
+    fn copies_in_labels(&self, draft: &CreateDataset) -> Vec<(ForeignKey, WantedEntity)> {
+        let is_label = |name: &str| {
+            draft.columns.iter().take(draft.spine.columns as usize).any(|column| column.name == name)
+        };
+        let is_source = |view: &&Arc<ViewDefinition>| {
+            view.project == draft.project && view.keys.iter().all(|key| is_label(key.name.as_str()))
+        };
+        let mut copies: Vec<(ForeignKey, WantedEntity)> = Vec::new();
+        for view in self.referring_views.iter().filter(is_source) {
+            let label_of = |stored: &str| {
+                let is_stored = |feature: &&Feature| feature.column.as_str() == stored;
+                Some(view.features.iter().find(is_stored)?.name.to_string()).filter(|name| is_label(name))
+            };
+            for (key, wanted) in self.copies(view, label_of) {
+                if copies.iter().all(|(known, _)| *known != key) {
+                    copies.push((key, wanted));
+                }
+            }
+        }
+        copies
+    }
+
+    fn copies(
+        &self,
+        view: &ViewDefinition,
+        copy_of: impl Fn(&str) -> Option<String>,
+    ) -> Vec<(ForeignKey, WantedEntity)> {
+        let keys = self.foreign_keys(view).into_iter();
+        keys.filter_map(|(key, wanted)| Some((key.in_copy(&copy_of)?, wanted))).collect()
+    }
+}
+
+impl Criteria {
+    fn others(&self, blobs: &dyn BlobStore, draft: &CreateDataset) -> Result<Option<BooleanBuffer>> {
+        let mut marks = Marks::all(draft.rows);
+        if !self.labels.is_empty() || !self.joined.is_empty() {
+            self.mark_labels(&StoredSpine::open(blobs, &draft.spine.physical)?, draft, &mut marks)?;
+        }
+        if !self.copies.is_empty() {
+            let mut first = 0;
+            for file in &draft.files {
+                first = self.mark_copies(&StoredSpine::open(blobs, &file.physical)?, first, &mut marks)?;
+            }
+        }
+        Ok(Some(marks.0.finish()).filter(BooleanBuffer::has_false))
+    }
+
+    fn mark_labels(&self, spine: &StoredSpine, draft: &CreateDataset, marks: &mut Marks) -> Result<()> {
+        let time = draft.spine.time_column.as_str();
+        let of_joined = self
+            .joined
+            .iter()
+            .flat_map(|view| view.plan.key_columns.iter().map(|column| column.as_str()).chain([time]));
+        let columns = [self.labels.columns(spine.schema()), positions(spine, of_joined)].concat();
+        each_batch(spine, columns, 0, |labels, first| {
+            let others = self.labels.others(labels, |wanted, key, _| wanted.contains(key.as_bytes()))?;
+            (!&others).set_indices().try_for_each(|row| marks.clear(first + row))?;
+            for JoinedView { plan, rows, visibility } in &self.joined {
+                let times = labels.column_by_name(time);
+                let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+                let times = times.ok_or_else(|| Error::Output(format!("column `{time}` has no times")))?;
+                for ((row, key), at) in (first..).zip(plan.keys(labels)?).zip(times.values()) {
+                    if key.is_some_and(|key| rows.has_label(key.as_bytes(), TimestampUs(*at), visibility)) {
+                        marks.clear(row)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+        .map(drop)
+    }
+
+    /// Marks the rows of a file, which begins at a row of the training set. Returns the row after it.
+    fn mark_copies(&self, file: &StoredSpine, first: usize, marks: &mut Marks) -> Result<usize> {
+        let names = self.copies.iter().flat_map(|(key, _)| key.fields()).map(|field| field.name().as_str());
+        each_batch(file, positions(file, names), first, |rows, first| {
+            let mut found = Vec::new();
+            for (foreign_key, wanted) in &self.copies {
+                foreign_key
+                    .visit(rows, |row, key| found.extend(wanted.contains(key).then_some(first + row)))?;
+            }
+            found.into_iter().try_for_each(|row| marks.clear(row))
+        })
+    }
+}
+
+impl Marks {
+    fn all(rows: u64) -> Self {
+        let mut marks = BooleanBufferBuilder::new(0);
+        marks.append_n(usize::try_from(rows).expect("invariant: addresses have 64 bits"), true);
+        Self(marks)
+    }
+
+    fn clear(&mut self, row: usize) -> Result<()> {
+        if row >= self.0.len() {
+            return Err(Error::Output("it has more rows than were recorded".to_owned()));
+        }
+        self.0.set_bit(row, false);
+        Ok(())
+    }
+}
+
+fn positions<'n>(table: &StoredSpine, names: impl Iterator<Item = &'n str>) -> Vec<usize> {
+    names.filter_map(|name| Some(table.schema().column_with_name(name)?.0)).collect()
+}
+
+/// Reads some columns of a table, and passes each batch with the number of its first row. Numbers begin at `first`. Returns the next one.
+fn each_batch(
+    table: &StoredSpine,
+    mut columns: Vec<usize>,
+    mut first: usize,
+    mut take: impl FnMut(&RecordBatch, usize) -> Result<()>,
+) -> Result<usize> {
+    columns.sort_unstable();
+    columns.dedup();
+    for window in table.windows() {
+        for batch in table.read(&window, &columns)? {
+            let batch = batch?;
+            take(&batch, first)?;
+            first += batch.num_rows();
+        }
+    }
+    Ok(first)
+}
