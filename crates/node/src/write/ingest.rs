@@ -296,7 +296,7 @@ impl Loading<'_> {
         let (caller, progress) = (self.caller.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let blobs = self.replica.blobs.new_blobs(lease);
-        let erased = self.erased.of_entity(&view.project, &view.entity);
+        let erased = self.erased.of_view(self.replica, &view);
         let files: Vec<(String, Arc<Upload>)> =
             sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
         let writing = tokio::task::spawn_blocking(move || {
