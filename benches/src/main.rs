@@ -52,7 +52,8 @@ enum Command {
     /// Measures what was not measured for this program yet, and writes benches/REPORT.md
     ///
     /// All of it takes two hours. The page is written after each workload, and can be made in several runs: the last result of
-    /// each workload is kept in benches/results. With --output, the checkout is left alone.
+    /// each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
+    /// standard error.
     Report(ReportArguments),
     /// Tries almost everything once and tiny, in a minute: whether it works, not how fast
     Smoke(Shared),
@@ -270,6 +271,9 @@ async fn measure(
             Err(_) => return Err(Error::Hangs(WORKLOAD_DEADLINE)),
         };
     section.goals.retain(Goal::is_measured);
+    if !section.goals.is_empty() {
+        eprint!("{}", report::table(&report::goals(&section)));
+    }
     let minutes = began.elapsed().as_secs_f64() / 60.0;
     eprintln!("bench: {} took {minutes:.1} minutes", workload.name());
     let (program, conditions) = (program.to_owned(), conditions.to_vec());

@@ -68,9 +68,7 @@ pub async fn run(lineage: &Lineage) -> Result<()> {
     };
     let root = xtask::tree::root();
     let section = measure(lineage, &root, &lineate, python::prepare(&root)?.as_deref()).await?;
-    let mut goals = Table::new("Goals", &["what", "measured", "goal", ""]);
-    let measured = section.goals.iter().filter(|goal| goal.is_measured());
-    measured.for_each(|goal| goals.row([goal.what.clone()].into_iter().chain(goal.cells())));
+    let goals = report::goals(&section);
     [&goals].into_iter().chain(&section.tables).for_each(|table| eprint!("{}", report::table(table)));
     section.skipped.iter().for_each(|skipped| eprintln!("not measured: {skipped}"));
     Ok(())

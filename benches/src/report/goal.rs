@@ -2,8 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{figure, whole};
+use super::{Section, Table, figure, whole};
 use crate::load::Spread;
+
+/// The programs that Lineate is compared with. A ratio to one of them has its name in [`Goal::what`].
+const PEERS: [&str; 7] = ["DataFusion", "DuckDB", "etcd", "Feast", "Polars", "Redis", "redis-py"];
 
 /// A goal and its figure.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -53,14 +56,37 @@ impl Goal {
         }
     }
 
-    /// The figure, the goal and the verdict.
-    pub(crate) fn cells(&self) -> [String; 3] {
+    /// The peer, if the figure is a ratio to one: the first that is named.
+    pub(crate) fn peer(&self) -> Option<&'static str> {
+        let named = PEERS.into_iter().filter_map(|peer| Some((self.what.find(peer)?, peer)));
+        named.min().map(|(_, peer)| peer).filter(|_| self.unit == "x")
+    }
+
+    /// Which of Lineate and its peer is better in all runs. `None` if their runs overlap, or there is no peer.
+    pub(crate) fn ahead(&self) -> Option<&'static str> {
+        let peer = self.peer()?;
+        let (if_greater, if_less) = match self.bound {
+            Bound::AtLeast(_) => ("Lineate", peer),
+            Bound::AtMost(_) => (peer, "Lineate"),
+        };
+        let Spread { min, max, .. } = self.measured;
+        (min > 1.0).then_some(if_greater).or((max < 1.0).then_some(if_less))
+    }
+
+    /// The figure with its unit and its spread.
+    pub(crate) fn measured_text(&self) -> String {
         let Spread { min, median, max } = self.measured;
         let unit = &self.unit;
-        let measured = match min < max {
+        match min < max {
             true => format!("{}{unit} ({}–{})", figure(median), figure(min), figure(max)),
             false => format!("{}{unit}", figure(median)),
-        };
+        }
+    }
+
+    /// The figure, the goal and the verdict.
+    fn cells(&self) -> [String; 3] {
+        let Spread { min, max, .. } = self.measured;
+        let unit = &self.unit;
         let (word, bound) = match self.bound {
             Bound::AtLeast(least) => ("at least", least),
             Bound::AtMost(most) => ("at most", most),
@@ -69,13 +95,36 @@ impl Goal {
         let verdict = if self.is_met() { "met" } else { "**missed**" };
         let is_near = min < bound && bound < max;
         let verdict = if is_near { format!("{verdict}, narrowly") } else { verdict.to_owned() };
-        [measured, format!("{word} {number}{unit}"), verdict]
+        [self.measured_text(), format!("{word} {number}{unit}"), verdict]
     }
+}
+
+/// The goals of a section and whether they are met. This is for the terminal; the page has only the figures.
+pub fn goals(section: &Section) -> Table {
+    let mut table = Table::new("Goals", &["what", "measured", "goal", ""]);
+    for goal in section.goals.iter().filter(|goal| goal.is_measured()) {
+        table.row([goal.what.clone()].into_iter().chain(goal.cells()));
+    }
+    table
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_program_is_ahead_if_it_is_better_in_all_runs() {
+        let spread = |min, max| Spread { min, median: f64::midpoint(min, max), max };
+        let faster =
+            |measured| Goal::at_least(5.0, "x", "times as fast as Feast on DuckDB", measured).ahead();
+        assert_eq!(faster(spread(1.1, 2.0)), Some("Lineate"));
+        assert_eq!(faster(spread(0.5, 0.9)), Some("Feast"));
+        assert_eq!(faster(spread(0.9, 2.0)), None);
+        let longer = |what, measured| Goal::at_most(1.0, "x", what, measured).ahead();
+        assert_eq!(longer("p99, times Redis", spread(2.0, 5.0)), Some("Redis"));
+        assert_eq!(longer("p99, times Redis", spread(0.2, 0.5)), Some("Lineate"));
+        assert_eq!(longer("p99, times an echo", spread(2.0, 5.0)), None);
+    }
 
     #[test]
     fn the_median_decides_and_a_goal_within_the_spread_is_near() {

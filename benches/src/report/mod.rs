@@ -1,4 +1,4 @@
-//! The page: goals, conditions, and sections of text and tables, rendered as Markdown.
+//! The page: ratios to peers, conditions, and sections of text and tables, rendered as Markdown.
 
 mod goal;
 mod machine;
@@ -8,7 +8,7 @@ mod results;
 
 use serde::{Deserialize, Serialize};
 
-pub use goal::{Bound, Goal};
+pub use goal::{Bound, Goal, goals};
 pub use machine::{Machine, Steal, today};
 pub use number::{cell, figure, percent, ratio, whole};
 pub use page::{render, table};

@@ -1,67 +1,58 @@
 //! Rendering: one page, the same text for the same figures.
 
-use super::{Goal, Part, Section, Table};
+use std::cmp::Reverse;
+
+use super::{Part, Table};
+
+/// The condition that each section states for itself.
+const COMMIT: &str = "commit";
 
 const INTRODUCTION: &str = "\
 # Benchmarks
 
-Made by one command, `cargo run --release -p lineate-bench -- report`, which starts the real server and everything
-beside it on one machine. It only measures what it has not measured for the same program yet, and `--only` chooses
-workloads. The page shows the last [result](results) of each workload; [conditions](#conditions) says of which commit that is.
-Do not edit this page. [docs/speed.md](../docs/speed.md) explains the goals that are missed.
+```console
+$ cargo run --release -p lineate-bench -- report              # all workloads without a result for this program
+$ cargo run --release -p lineate-bench -- report --only w1    # one workload
+```
 
-## Goals
-";
+This writes the page from the last [result](results) of each workload; do not edit it. Each section names its workload, and the commit
+that was measured. [Performance](../docs/performance.md) describes the data and explains the figures.
 
-const VERDICTS: &str = "
-The median of {RUNS} counts, with the least and the greatest in parentheses. A factor is the quotient of two medians,
-with the least and the greatest that two runs can give. *Narrowly* means that the goal is between these two.
-";
+- A figure is the median of {RUNS}, with the least and the greatest in parentheses, unless its section says otherwise. A ratio is the
+  quotient of two medians, with the least and the greatest that two runs can give.
+- Machines differ, so compare figures within one table. The load generator, the server and the peers share the processors. Processor
+  time per operation is that of the server alone, user and system.
+- A **floor** is the same work without Lineate. A **peer** is another program on the same data.
 
-const READING: &str = "
-- Machines are shared and differ, so no figure means anything alone. Read the **ratios**, of one table.
-- Every figure is the median of {RUNS}, with the least and the greatest beside it, unless its section says otherwise.
-  A difference smaller than these spreads is none.
-- A **floor** is the same work without Lineate: nothing that does the work can be faster. A **peer** is another program
-  on the same data; what each includes stands above its table.
-- The load generator, the server and the peers share the same processors. Processor time per operation (server process
-  only, user and system) says what a shared processor hides.
+## Beside peers
+
+A program is *ahead* if it is better in all runs.
+
+| what | ratio | ahead |
+|---|---:|---|
 ";
 
 /// The page, Markdown. Each figure was taken `runs` times. `workloads` has the name of each, and its result if there is one.
 pub fn render(runs: usize, workloads: &[(String, Option<&Part>)]) -> String {
     let of_runs = if runs == 1 { "one run".to_owned() } else { format!("{runs} runs") };
-    let parts: Vec<&Part> = workloads.iter().filter_map(|(_, part)| *part).collect();
-    let mut text = INTRODUCTION.to_owned();
-    text += &goals(&parts);
-    text += &VERDICTS.replace("{RUNS}", &of_runs);
+    let measured: Vec<(&str, &Part)> =
+        workloads.iter().filter_map(|(name, part)| Some((name.as_str(), (*part)?))).collect();
+    let mut text = INTRODUCTION.replace("{RUNS}", &of_runs);
+    text.extend(measured.iter().map(|(_, part)| ratios_to_peers(part)));
     text += &not_measured(workloads);
-    text += "\n## Conditions\n";
-    for group in by_conditions(workloads) {
-        text += "\n| | |\n|---|---|\n";
-        for (name, value) in conditions(&group) {
-            text += &format!("| {name} | {value} |\n");
-        }
-    }
-    text += &READING.replace("{RUNS}", &of_runs);
-    for part in parts.iter().filter(|part| !part.section.title.is_empty()) {
-        text += &section(&part.section);
+    text += &conditions(&measured);
+    for (workload, part) in measured.iter().filter(|(_, part)| !part.section.title.is_empty()) {
+        text += &section(workload, part);
     }
     text
 }
 
-/// A line with how many goals are met, and a table with a link from each to its section.
-fn goals(parts: &[&Part]) -> String {
-    let sections = || parts.iter().map(|part| &part.section);
-    let all = || {
-        sections().flat_map(|section| section.goals.iter().map(move |goal| (section.title.as_str(), goal)))
-    };
-    let (met, count) = (all().filter(|(_, goal)| goal.is_met()).count(), all().count());
-    let mut text =
-        format!("\n**{met} of {count} are met.**\n\n| what | measured | goal | |\n|---|---:|---:|---|\n");
-    for (title, goal) in all() {
-        let Goal { what, .. } = goal;
-        text += &format!("| [{what}](#{}) | {} |\n", anchor(title), goal.cells().join(" | "));
+/// A row for each ratio to a peer, with a link to its section.
+fn ratios_to_peers(Part { section, .. }: &Part) -> String {
+    let mut text = String::new();
+    for goal in section.goals.iter().filter(|goal| goal.peer().is_some()) {
+        let (ratio, ahead) = (goal.measured_text(), goal.ahead().unwrap_or("neither"));
+        text += &format!("| [{}](#{}) | {ratio} | {ahead} |\n", goal.what, anchor(&section.title));
     }
     text
 }
@@ -76,43 +67,45 @@ fn not_measured(workloads: &[(String, Option<&Part>)]) -> String {
     if lines.is_empty() { lines } else { format!("\nNot measured:\n\n{lines}") }
 }
 
-/// The workloads that have results, with those together that were measured under the same conditions.
-fn by_conditions<'a>(workloads: &'a [(String, Option<&'a Part>)]) -> Vec<Vec<(&'a str, &'a Part)>> {
-    let mut groups: Vec<Vec<(&str, &Part)>> = Vec::new();
-    for (name, part) in workloads.iter().filter_map(|(name, part)| Some((name.as_str(), (*part)?))) {
-        match groups
-            .iter_mut()
-            .find(|group| group.iter().any(|(_, other)| other.conditions == part.conditions))
-        {
-            Some(group) => group.push((name, part)),
-            None => groups.push(vec![(name, part)]),
+/// A table of the machine, the compiler and the peers.
+fn conditions(measured: &[(&str, &Part)]) -> String {
+    let mut text = "\n## Conditions\n\n| | |\n|---|---|\n".to_owned();
+    let mut seen = vec![COMMIT];
+    for (name, _) in measured.iter().flat_map(|(_, part)| &part.conditions) {
+        if !seen.contains(&name.as_str()) {
+            seen.push(name);
+            text += &format!("| {name} | {} |\n", values(measured, name));
         }
     }
-    groups
+    if let Some(most) = measured.iter().filter_map(|(_, part)| part.steal).reduce(f64::max) {
+        let percent = most * 100.0;
+        text += &format!(
+            "| taken by other machines | at most {percent:.1} % of the processor time of a workload |\n"
+        );
+    }
+    text
 }
 
-/// Names and values, for workloads with the same conditions.
-fn conditions<'a>(group: &[(&str, &'a Part)]) -> Vec<(&'a str, String)> {
-    let (names, parts): (Vec<&str>, Vec<&Part>) = group.iter().copied().unzip();
-    let dates = || parts.iter().map(|part| part.date.as_str());
-    let date = match (dates().min(), dates().max()) {
-        (Some(first), Some(last)) if first < last => format!("{first} to {last}"),
-        (first, _) => first.unwrap_or("-").to_owned(),
-    };
-    let all_minutes: f64 = parts.iter().map(|part| part.minutes).sum();
-    let mut facts = vec![("workloads", names.join(", ")), ("date", date)];
-    facts.extend((all_minutes > 0.0).then(|| ("took", format!("{all_minutes:.0} minutes"))));
-    let shared = parts.first().copied().into_iter().flat_map(|part| &part.conditions);
-    facts.extend(shared.map(|(name, value)| (name.as_str(), value.clone())));
-    let steal = || parts.iter().filter_map(|part| Some((part.steal?, part.minutes)));
-    if steal().next().is_some() {
-        let all = steal().map(|(share, minutes)| share * minutes).sum::<f64>() / all_minutes;
-        let most = steal().map(|(share, _)| share).fold(0.0, f64::max);
-        let percent = |share: f64| format!("{:.1} %", share * 100.0);
-        let text = format!("{} of the processor time, at most {} of a section", percent(all), percent(most));
-        facts.push(("taken by other machines", text));
+/// The most common value of a condition, followed by each other value and the workloads that have it.
+fn values(measured: &[(&str, &Part)], name: &str) -> String {
+    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+    for (workload, part) in measured {
+        let value = condition(part, name);
+        match groups.iter_mut().find(|(other, _)| *other == value) {
+            Some((_, workloads)) => workloads.push(workload),
+            None => groups.push((value, vec![workload])),
+        }
     }
-    facts
+    groups.sort_by_key(|(_, workloads)| Reverse(workloads.len()));
+    let usual = groups.first().map(|(value, _)| (*value).to_owned());
+    let others =
+        groups.iter().skip(1).map(|(value, workloads)| format!("for {}: {value}", workloads.join(", ")));
+    usual.into_iter().chain(others).collect::<Vec<_>>().join("; ")
+}
+
+fn condition<'a>(part: &'a Part, name: &str) -> &'a str {
+    let found = part.conditions.iter().find(|(other, _)| other == name);
+    found.map_or("unknown", |(_, value)| value)
 }
 
 /// The anchor that Markdown gives to a title: its letters and digits, with hyphens for spaces.
@@ -121,21 +114,19 @@ fn anchor(title: &str) -> String {
     kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-fn section(section: &Section) -> String {
-    let mut text = format!("\n## {}\n", section.title);
+fn section(workload: &str, part: &Part) -> String {
+    let (section, commit) = (&part.section, condition(part, COMMIT));
+    let mut text = format!("\n## {}\n\n`--only {workload}`, commit {commit}.\n", section.title);
     for paragraph in &section.paragraphs {
         text += &format!("\n{paragraph}\n");
     }
     for table in section.tables.iter().filter(|table| !table.rows.is_empty()) {
         text += &self::table(table);
     }
-    if !section.notes.is_empty() {
-        text.push('\n');
-    }
-    for note in &section.notes {
-        text += &format!("- {note}\n");
-    }
-    text
+    let figures = section.goals.iter().filter(|goal| goal.peer().is_none());
+    let figures = figures.map(|goal| format!("{}: {}", goal.what, goal.measured_text()));
+    let lines: String = figures.chain(section.notes.clone()).map(|line| format!("- {line}\n")).collect();
+    if lines.is_empty() { text } else { format!("{text}\n{lines}") }
 }
 
 /// A table, Markdown.
@@ -157,50 +148,43 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use crate::load::Spread;
+    use crate::{
+        load::Spread,
+        report::{Goal, Section},
+    };
 
     #[test]
-    fn a_page_begins_with_goals_and_conditions() {
+    fn a_page_has_ratios_conditions_and_the_commit_of_each_section() {
         let mut table = Table::new("Rows per second", &["what", "rows/s"]);
         table.row(["ours".into(), "12 (10–13)".into()]);
         let loads = Section {
             title: "Loads: all".into(),
             paragraphs: vec!["What it is.".into()],
             goals: vec![
-                Goal::at_least(2.0, "x", "loads, times a peer", Spread { min: 3.0, median: 3.5, max: 4.0 }),
+                Goal::at_least(2.0, "x", "loads, times DuckDB", Spread { min: 0.3, median: 0.5, max: 0.8 }),
                 Goal::at_most(5.0, " ms", "first lookup", Spread::of([6.0])),
             ],
             tables: vec![table, Table::new("Empty", &["x"])],
             notes: vec!["A note.".into()],
             skipped: vec!["Redis: not installed".into()],
         };
-        let part = |commit: &str, date: &str, minutes, steal, section| Part {
+        let part = |commit: &str, system: &str, steal, section| Part {
             program: commit.into(),
-            conditions: vec![("commit".into(), commit.into())],
-            date: date.into(),
-            minutes,
+            conditions: vec![("system".into(), system.into()), ("commit".into(), commit.into())],
+            date: "2026-01-02".into(),
+            minutes: 1.0,
             steal,
             section,
         };
-        let loads = part("ab12", "2026-01-02", 3.0, Some(0.01), loads);
-        let later = part("cd34", "2026-02-01", 2.0, None, Section::default());
-        let without_peer = part("ab12", "2026-01-03", 1.0, Some(0.05), Section::default());
+        let loads = part("ab12", "Linux 6", Some(0.01), loads);
+        let later = part("cd34", "Linux 7", None, Section { title: "W1".into(), ..Section::default() });
+        let without_peer = part("ab12", "Linux 7", Some(0.05), Section::default());
         let workloads =
             [("loads", Some(&loads)), ("w1", Some(&later)), ("w2", Some(&without_peer)), ("w3", None)];
         let page = render(5, &workloads.map(|(name, part)| (name.to_owned(), part)));
-        let (_, goals) = page.split_once("## Goals\n").expect("it has goals");
-        let (goals, reading) = goals.split_once("\n- Machines are shared").expect("it says how to read it");
+        let (_, from_ratios) = page.split_once("|---|---:|---|\n").expect("it has ratios");
         expect![[r#"
-
-            **1 of 2 are met.**
-
-            | what | measured | goal | |
-            |---|---:|---:|---|
-            | [loads, times a peer](#loads-all) | 3.50x (3.00–4.00) | at least 2x | met |
-            | [first lookup](#loads-all) | 6.00 ms | at most 5 ms | **missed** |
-
-            The median of 5 runs counts, with the least and the greatest in parentheses. A factor is the quotient of two medians,
-            with the least and the greatest that two runs can give. *Narrowly* means that the goal is between these two.
+            | [loads, times DuckDB](#loads-all) | 0.500x (0.300–0.800) | DuckDB |
 
             Not measured:
 
@@ -211,23 +195,12 @@ mod tests {
 
             | | |
             |---|---|
-            | workloads | loads, w2 |
-            | date | 2026-01-02 to 2026-01-03 |
-            | took | 4 minutes |
-            | commit | ab12 |
-            | taken by other machines | 2.0 % of the processor time, at most 5.0 % of a section |
+            | system | Linux 7; for loads: Linux 6 |
+            | taken by other machines | at most 5.0 % of the processor time of a workload |
 
-            | | |
-            |---|---|
-            | workloads | w1 |
-            | date | 2026-02-01 |
-            | took | 2 minutes |
-            | commit | cd34 |
-        "#]]
-        .assert_eq(goals);
-        let (_, section) = reading.split_once("\n## ").expect("it has a section");
-        expect![[r#"
-            Loads: all
+            ## Loads: all
+
+            `--only loads`, commit ab12.
 
             What it is.
 
@@ -237,8 +210,13 @@ mod tests {
             |---|---:|
             | ours | 12 (10–13) |
 
+            - first lookup: 6.00 ms
             - A note.
+
+            ## W1
+
+            `--only w1`, commit cd34.
         "#]]
-        .assert_eq(section);
+        .assert_eq(from_ratios);
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     Error, Result,
     floor::echo,
     load::{CpuTime, Latency, Open, Spread},
-    report::{Goal, Section, Table, cell, whole},
+    report::{Section, Table, cell, whole},
     server::{self, Server},
 };
 
@@ -71,7 +71,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         "Latency of small requests, alone and beside large pushes",
         &["what", "writer", "rows a batch", "rows/s", "p50 ms", "p99 ms"],
     );
-    let (mut next_row, mut goals) = (0, Vec::new());
+    let mut next_row = 0;
     let [beside_lookups, beside_pushes] = bench.scale.beside_rows;
     for (small, what, large) in [
         (Small::Lookups, "lookups of one entity", beside_lookups),
@@ -85,24 +85,6 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         let sustained = Spread::of(beside_most.rows_per_second.iter().copied()).median;
         let every = Duration::try_from_secs_f64(2.0 * large as f64 / sustained).unwrap_or_default();
         let beside_half = take(bench, &asking, small, Some(Writers { every, ..most }), &mut next_row).await?;
-        let [p99_alone, p99_beside, p99_half] =
-            [&alone, &beside_most, &beside_half].map(|taken| taken.quantile_ms(0.99));
-        match small {
-            Small::Lookups => goals.extend([
-                Goal::at_most(5.0, " ms", "p99 of lookups beside pushes of 60,000 rows", p99_beside),
-                Goal::at_most(
-                    2.0,
-                    "x",
-                    "the same with half as many pushes, times that without pushes",
-                    p99_half.over(p99_alone),
-                ),
-            ]),
-            Small::Echoes => {}
-            Small::Pushes(_) => {
-                let what = "p99 of pushes of one row beside pushes of 8,000 rows";
-                goals.push(Goal::at_most(15.0, " ms", what, p99_beside));
-            }
-        }
         for (writer, taken) in
             [("none", alone), ("as much as it can", beside_most), ("half of that", beside_half)]
         {
@@ -123,7 +105,6 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
              process that returns a reply made before: what it takes is what a request waits for a processor on this machine."
                 .into(),
         ],
-        goals,
         tables: vec![table],
         ..Section::default()
     })

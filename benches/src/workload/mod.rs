@@ -64,7 +64,7 @@ pub struct Bench {
     pub etcd: std::result::Result<String, Skip>,
 }
 
-/// Why something does not run: an id listed in `docs/skips.md`, and the reason.
+/// Why something does not run: an id listed in `docs/testing.md`, and the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Skip {
     /// The report of it, as the gate reads it.

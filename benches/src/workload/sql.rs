@@ -52,7 +52,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let server = bench.server(&bench.payments).await?;
     server.ingest(&bench.payments).await?;
     let rows = of_one_row(bench, &server).await?;
-    let (beside, keep_p99) = beside_queries(bench, &server).await?;
+    let beside = beside_queries(bench, &server).await?;
     let (mut joined, mut labels) = (Vec::new(), 0);
     for run in 1..=bench.scale.runs {
         tell(&format!("queries of training sets, run {run}"));
@@ -81,7 +81,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
              The query sends all rows to the client, and *create* alone sends none."
                 .into(),
         ],
-        goals: by_key.into_iter().chain([keep_p99, of_labels]).collect(),
+        goals: by_key.into_iter().chain([of_labels]).collect(),
         tables: vec![table_of_rows(&rows), beside, table_of_labels(labels, &joined)],
         ..Section::default()
     })
@@ -105,8 +105,8 @@ async fn lookup(bench: &Bench, server: &Server, connections: usize) -> Result<Lo
     Ok(Lookup { clients: server.clients(connections).await?, service: bench.payments.service, asked })
 }
 
-/// The latency of lookups and of an echo, alone and beside queries, and the goal for that of lookups.
-async fn beside_queries(bench: &Bench, server: &Server) -> Result<(Table, Goal)> {
+/// The latency of lookups and of an echo, alone and beside queries.
+async fn beside_queries(bench: &Bench, server: &Server) -> Result<Table> {
     let lookups = Arc::new(lookup(bench, server, CONNECTIONS).await?);
     let (service, asked) = (lookups.service, lookups.asked);
     let reply = reply(&server.serving.address, service, asked).await?;
@@ -115,26 +115,22 @@ async fn beside_queries(bench: &Bench, server: &Server) -> Result<(Table, Goal)>
     let echoes = Arc::new(Lookup { clients, service, asked });
     let title = format!("Lookups of one entity, {LOOKUPS_PER_SECOND} a second");
     let mut table = Table::new(title, &["what", "beside them", "p50 ms", "p99 ms"]);
-    let slower = alone_and_beside(bench, server, "lookups", &lookups, &mut table).await?;
+    alone_and_beside(bench, server, "lookups", &lookups, &mut table).await?;
     alone_and_beside(bench, server, "the same from an echo", &echoes, &mut table).await?;
-    let what = "p99 of lookups beside a query over all versions, times that without it";
-    Ok((table, Goal::at_most(2.0, "x", what, slower)))
+    Ok(table)
 }
 
-/// Adds the rows of some requests to the table. Returns their p99 beside queries, divided by that without.
+/// Adds the rows of some requests to the table.
 async fn alone_and_beside(
     bench: &Bench,
     server: &Server,
     what: &str,
     lookup: &Arc<Lookup>,
     table: &mut Table,
-) -> Result<Spread> {
+) -> Result<()> {
     let scale = &bench.scale;
     let open = Open { per_second: LOOKUPS_PER_SECOND, warm_up: scale.warm_up, time: scale.loop_time };
-    let mut p99s_ms = [Spread::of([]); 2];
-    for ((beside, has_queries), p99_ms) in
-        [("nothing", false), ("a query over all versions", true)].into_iter().zip(&mut p99s_ms)
-    {
+    for (beside, has_queries) in [("nothing", false), ("a query over all versions", true)] {
         tell(&format!("{what}, beside them {beside}"));
         let mut latencies = Vec::new();
         for _ in 0..scale.runs {
@@ -148,11 +144,9 @@ async fn alone_and_beside(
             }
         }
         let spread = |share| Spread::of(latencies.iter().map(|latency| latency.quantile_ms(share)));
-        *p99_ms = spread(0.99);
-        table.row([what.to_owned(), beside.to_owned(), cell(spread(0.5)), cell(*p99_ms)]);
+        table.row([what.to_owned(), beside.to_owned(), cell(spread(0.5)), cell(spread(0.99))]);
     }
-    let [alone, beside] = p99s_ms;
-    Ok(beside.over(alone))
+    Ok(())
 }
 
 async fn query_until_it_fails(client: &Client) -> Error {

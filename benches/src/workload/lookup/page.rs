@@ -49,7 +49,7 @@ pub(super) fn section(bench: &Bench, cold: &[Cold], taken: &[Taken], overload: &
              they wait for the client and for a processor."
                 .into(),
         ],
-        goals: taken.iter().flat_map(goals).chain(goals_under_load(overload)).collect(),
+        goals: taken.iter().flat_map(goals).chain([goal_under_load(overload)]).collect(),
         tables,
         notes: slow_floors(taken).chain(failures(taken)).chain(refusals(overload)).collect(),
         skipped: bench.redis.as_ref().err().map(|skip| skip.of("Redis beside lookups")).into_iter().collect(),
@@ -61,41 +61,25 @@ fn figure_of(ways: &[Measured], name: &str, figure: fn(&Measured) -> Spread) -> 
     ways.iter().find(|way| way.name == name).map_or_else(|| Spread::of([]), figure)
 }
 
-/// The goals for lookups of one entity and of a hundred.
-fn goals(Taken { shape, most, rates }: &Taken) -> Vec<Goal> {
+/// The goals for lookups of one entity and of a hundred. Tail latency has none: on shared processors, one pause decides it.
+fn goals(Taken { shape, most, .. }: &Taken) -> Vec<Goal> {
     let sustained = |name| figure_of(most, name, |way| way.per_second);
-    let half = rates.iter().find(|rate| rate.percent == 50);
-    let half = half.map(|rate| rate.ways.as_slice()).unwrap_or_default();
-    let p99_ms = |name| figure_of(half, name, |way| way.p99_ms);
-    let of_echo = sustained("Lineate").over(sustained("echo"));
+    let [of_echo, of_redis] = ["echo", "Redis"].map(|name| sustained("Lineate").over(sustained(name)));
     match shape.entities {
-        1 => vec![
-            Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo),
-            Goal::at_most(
-                1.3,
-                "x",
-                "p99 of them at half of that rate, times an echo",
-                p99_ms("Lineate").over(p99_ms("echo")),
-            ),
-        ],
+        1 => vec![Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo)],
         100 => vec![
             Goal::at_least(0.85, "x", "lookups/s of 100 entities over gRPC, times an echo", of_echo),
-            Goal::at_least(5.0, "x", "the same, times Redis", sustained("Lineate").over(sustained("Redis"))),
-            Goal::at_most(2.0, " ms", "p99 of them at half of that rate", p99_ms("Lineate")),
+            Goal::at_least(5.0, "x", "lookups/s of 100 entities over gRPC, times Redis", of_redis),
         ],
         _ => Vec::new(),
     }
 }
 
-fn goals_under_load(Overload { most, answered, .. }: &Overload) -> [Goal; 2] {
-    let p99_ms = figure_of(answered, "Lineate", |way| way.p99_ms);
+fn goal_under_load(Overload { most, answered, .. }: &Overload) -> Goal {
     let [sustained, answered] = [most, answered].map(|ways| figure_of(ways, "Lineate", |way| way.per_second));
     let of_sustained = answered.over(Spread::of([sustained.median]));
     let due = format!("{} % of the lookups/s that are sustained", overload::PERCENT);
-    [
-        Goal::at_most(25.0, " ms", format!("p99 with {due}"), p99_ms),
-        Goal::at_least(0.9, "x", format!("answered with {due}, times what is sustained"), of_sustained),
-    ]
+    Goal::at_least(0.9, "x", format!("answered with {due}, times what is sustained"), of_sustained)
 }
 
 fn most(bench: &Bench, taken: &[Taken]) -> Table {
