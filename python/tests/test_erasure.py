@@ -8,7 +8,7 @@ import uuid
 import lineate
 import pytest
 from lineate import Entity, Feature, Service, View
-from program import Lineate, clustered
+from program import Lineate, clustered, serving
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 LATER = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
@@ -73,6 +73,18 @@ def counts(found):
 @pytest.fixture
 def client(opened, tmp_path):
     return Lineate(tmp_path, ("--addr", opened.address))
+
+
+@pytest.fixture
+def server(tmp_path):
+    with serving(tmp_path) as started:
+        yield started
+
+
+@pytest.fixture
+def remote(server):
+    with lineate.connect(server.address) as store:
+        yield store
 
 
 def test_predictions_are_erased_wherever_they_were_copied(opened, client, tmp_path):
@@ -195,9 +207,10 @@ def test_predictions_are_found_after_definitions_have_changed(opened, client, tm
     assert files_with(tmp_path / "store", ADA, SECRET) == []
 
 
-def test_queries_of_runs_and_of_other_systems_are_erased(opened, client, tmp_path):
-    prepare(opened)
-    opened.apply(View("visits", Entity("guest", {"guest_no": "int64"}), {"x": "int64"}), quiet=True)
+def test_queries_of_runs_and_of_other_systems_are_erased(tmp_path, server, remote):
+    client = server.client
+    prepare(remote)
+    remote.apply(View("visits", Entity("guest", {"guest_no": "int64"}), {"x": "int64"}), quiet=True)
     queries = {
         "text": f"SELECT * FROM t WHERE email = '{ADA}'",
         "other": f"SELECT * FROM t WHERE email = '{BOB}'",
@@ -205,7 +218,7 @@ def test_queries_of_runs_and_of_other_systems_are_erased(opened, client, tmp_pat
         "amount": "SELECT * FROM sales WHERE amount > 17",
     }
     for job, query in queries.items():
-        with opened.run(job, parameters={"query": query, "depth": "wv-deep"}):
+        with remote.run(job, parameters={"query": query, "depth": "wv-deep"}):
             pass
         event = {
             "eventType": "COMPLETE",
@@ -213,7 +226,7 @@ def test_queries_of_runs_and_of_other_systems_are_erased(opened, client, tmp_pat
             "run": {"runId": str(uuid.uuid4())},
             "job": {"namespace": "prod", "name": f"dbt_{job}", "facets": {"sql": {"query": query}}},
         }
-        url, headers = f"http://{opened.address}/api/v1/lineage", {"Content-Type": "application/json"}
+        url, headers = f"http://{server.address}/api/v1/lineage", {"Content-Type": "application/json"}
         urllib.request.urlopen(urllib.request.Request(url, json.dumps(event).encode(), headers), timeout=60).close()
     erased = erase(client, f"user={ADA}", "guest=17")
     assert erased["queries"] == [f"run:main/{job}@v1" for job in ("dbt_number", "dbt_text", "number", "text")]

@@ -174,15 +174,18 @@ async fn an_erasure_waits_for_a_lost_segment_and_does_everything_else() {
 /// The labels of a training set about the predictions of [`with_predictions`].
 const OUTCOMES: &str = "event_timestamp,prediction_id\n2014-01-01T00:00:00Z,a\n2014-01-01T00:00:00Z,b\n";
 
-/// Adds a log in which prediction `a` is about LGA, and a service that reads only its outputs.
+/// Adds a log in which prediction `a` is about LGA, an empty one, and a service that reads only its outputs.
 async fn with_predictions(node: &Node) {
     node.apply(&tester(), &definitions(), false).await.expect("applies");
     let texts =
         ["model", "service", "origin", "dest", "output"].map(|name| json!({"name": name, "type": "string"}));
+    let view =
+        |name: &str| json!({"name": name, "entity": "prediction", "event_time": "as_of", "features": texts});
+    let views = ["log", "archive"].map(view);
     let log = json!({
         "project": "flights",
         "entities": [{"name": "prediction", "keys": [{"name": "prediction_id", "type": "string"}]}],
-        "views": [{"name": "log", "entity": "prediction", "event_time": "as_of", "features": texts}],
+        "views": views,
         "services": [{"name": "outputs", "features": ["log.output"]}]
     });
     node.apply(&tester(), &serde_json::from_value(log).expect("valid"), false).await.expect("applies");
@@ -237,5 +240,19 @@ async fn a_training_set_of_predictions_waits_for_an_erasure_that_has_begun() {
     node.row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
     let created = create_named(&node, "joined", "outputs", OUTCOMES, None, None).await.expect("joins");
     assert_eq!(created.draft.matches[0].filled, 1, "only prediction `b`");
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filling_a_log_leaves_out_predictions_that_are_being_erased() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path()).await;
+    with_predictions(&node).await;
+    node.row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
+    let [to, from]: [VersionedName; 2] = ["archive", "log"].map(|name| name.parse().expect("a name"));
+    node.fill(&tester(), None, &to, Some(&from), quiet()).await.expect("fills");
+    let found = count_rows(&node, lga(), quiet()).await.expect("counts");
+    assert_eq!(found.views, [RowsOfView { view: "flights/log@v1".into(), rows: 1 }]);
+    assert_eq!(node.status().sealed_rows, 3, "prediction `b` is copied");
     node.shutdown().await.expect("stops");
 }
