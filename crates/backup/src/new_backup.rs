@@ -23,6 +23,11 @@ pub trait Source {
     /// Asks for a part of the store. Returns whether there is one.
     fn ask(&mut self, wanted: Wanted) -> impl Future<Output = Result<bool, Self::Error>>;
 
+    /// Returns the hash of the part [`Wanted::LogFrom`], or `None` if the source cannot tell. Then the part is copied again.
+    fn hash_of_log_from(&mut self, _index: u64) -> impl Future<Output = Result<Option<Hash>, Self::Error>> {
+        async { Ok(None) }
+    }
+
     /// Returns why a file is to be left out of the backup: it cannot be read. `None` if the backup must have it.
     fn problem_of(&mut self, file: Hash) -> impl Future<Output = Result<Option<String>, Self::Error>>;
 
@@ -78,8 +83,10 @@ pub struct NewBackup {
     pub missing: BTreeMap<Hash, String>,
 }
 
-/// Adds a backup to the directory `path`. `erased` is what was ever erased from the store. The log of an earlier backup is
-/// only reused if `trust` accepts its manifest. Otherwise the new signature could cover entries that were forged in the directory.
+/// Adds a backup to the directory `path`. `erased` is what was ever erased from the store.
+///
+/// A part of the log is only reused if the store names its hash. The same id and the same indexes do not mean the same entries: a recovery
+/// replaces some, and so does a copy of the data directory. Nothing is taken from earlier manifests, so `_trust` has no effect.
 ///
 /// If this is interrupted, there is no new backup, and the next attempt continues with what was copied.
 ///
@@ -90,7 +97,7 @@ pub async fn back_up<S: Source>(
     start: Start,
     erased: Erased,
     source: &mut S,
-    trust: &dyn Trust,
+    _trust: &dyn Trust,
     on_progress: impl FnMut(Progress),
 ) -> Result<NewBackup, S::Error> {
     let directory = BackupDirectory::open_to_add(path, start.store_id)?;
@@ -104,8 +111,7 @@ pub async fn back_up<S: Source>(
         copying.file(Wanted::File(hash), &hash, progress).await?;
     }
     let mut contents = Contents::of_checkpoint(directory.blobs(), &beginning)?;
-    let earlier = copying.earlier_log(&start, trust, &mut contents)?;
-    let log = copying.log(&start, earlier, &mut contents).await?;
+    let log = copying.log(&start, &mut contents).await?;
     copying.files(&mut contents).await?;
     let Copying { copied_bytes, missing, .. } = copying;
     let (from, last) = contents
@@ -144,52 +150,45 @@ struct Copying<'a, S, OnProgress> {
 }
 
 impl<S: Source, OnProgress: FnMut(Progress)> Copying<'_, S, OnProgress> {
-    /// Copies the rest of the log, and notes the files that its commands name. Returns all its parts.
-    async fn log(
-        &mut self,
-        start: &Start,
-        mut log: Log,
-        contents: &mut Contents,
-    ) -> Result<Vec<BlobInfo>, S::Error> {
+    /// Copies the parts of the log that the directory lacks, and notes the files that its commands name. Returns all its parts.
+    async fn log(&mut self, start: &Start, contents: &mut Contents) -> Result<Vec<BlobInfo>, S::Error> {
         let first = start.cut.index + 1;
         let total = Some(start.end.saturating_sub(start.cut.index));
+        let mut log = Log { parts: Vec::new(), next: first };
         while log.next <= start.end {
             let done = log.next - first;
             (self.on_progress)(Progress { done, total, ..progress("copying the log", "entries") });
-            if !self.source.ask(Wanted::LogFrom(log.next)).await? {
-                return Err(Error::Corrupt(format!("the store lost entry {} of its log", log.next)).into());
-            }
-            let mut part = Vec::new();
-            while let Some(piece) = self.source.next().await? {
-                if part.len() + piece.len() > PART_BYTES_MAX {
-                    return Err(Error::Corrupt("a part of the log is too large".into()).into());
-                }
-                part.extend_from_slice(&piece);
-            }
-            self.copied_bytes += part.len() as u64;
-            let stored = self.directory.blobs().put(&part).map_err(Error::from)?;
-            log.add(stored, part.into(), start.end, contents)?;
+            let (stored, part) = match self.known_part(log.next).await? {
+                Some(known) => known,
+                None => self.copy_part(log.next).await?,
+            };
+            log.add(stored, part, start.end, contents)?;
         }
         Ok(log.parts)
     }
 
-    /// Reuses the log of the latest backup, if the log was not truncated since. Committed entries do not change.
-    fn earlier_log(&self, start: &Start, trust: &dyn Trust, contents: &mut Contents) -> Result<Log> {
-        let earlier = BackupDirectory::list_checked(self.directory.path(), trust)?;
-        let earlier = earlier.into_iter().filter_map(|found| found.manifest.ok());
-        let has_same_cut = |earlier: &Manifest| {
-            earlier.cut == start.cut && earlier.log_record == start.log_record && earlier.end <= start.end
-        };
-        let mut log = Log { parts: Vec::new(), next: start.cut.index + 1 };
-        if let Some(earlier) = earlier.filter(has_same_cut).max_by_key(|earlier| earlier.end) {
-            // The last part may have become longer. A damaged one is copied again.
-            let complete = earlier.log.split_last().map_or(&[][..], |(_, complete)| complete);
-            for part in complete {
-                let Ok(bytes) = self.directory.blobs().read(&part.hash) else { break };
-                log.add(*part, bytes, start.end, contents)?;
-            }
+    /// Returns the part of the log that begins at an index, if the directory has an intact copy of it.
+    async fn known_part(&mut self, index: u64) -> Result<Option<(BlobInfo, Bytes)>, S::Error> {
+        let Some(hash) = self.source.hash_of_log_from(index).await? else { return Ok(None) };
+        let part = self.directory.blobs().read(&hash).ok();
+        Ok(part.map(|part| (BlobInfo { hash, bytes: part.len() as u64 }, part)))
+    }
+
+    /// Copies the part of the log that begins at an index.
+    async fn copy_part(&mut self, index: u64) -> Result<(BlobInfo, Bytes), S::Error> {
+        if !self.source.ask(Wanted::LogFrom(index)).await? {
+            return Err(Error::Corrupt(format!("the store lost entry {index} of its log")).into());
         }
-        Ok(log)
+        let mut part = Vec::new();
+        while let Some(piece) = self.source.next().await? {
+            if part.len() + piece.len() > PART_BYTES_MAX {
+                return Err(Error::Corrupt("a part of the log is too large".into()).into());
+            }
+            part.extend_from_slice(&piece);
+        }
+        self.copied_bytes += part.len() as u64;
+        let stored = self.directory.blobs().put(&part).map_err(Error::from)?;
+        Ok((stored, part.into()))
     }
 
     /// Copies the files that the directory lacks.

@@ -1,4 +1,5 @@
-//! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed (ADR 0084).
+//! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed (ADR 0084),
+//! and those with parts of two logs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,9 +8,9 @@ use std::{
 
 use lineate_node::api::Progress;
 use lineate_storage::{Error as StorageError, blob::BlobStore};
-use lineate_types::Hash;
+use lineate_types::{ErrorKind, HasKind, Hash};
 
-use crate::{BackupDirectory, Error, Result, Trust, directory::Found};
+use crate::{BackupDirectory, Error, Result, Trust, directory::Found, log_check::LogCheck};
 
 /// What was found in a directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -56,6 +57,11 @@ pub enum ProblemKind {
     },
     /// A backup that the caller expected is missing.
     Expected,
+    /// The log of a backup is put together from two different logs.
+    Log {
+        /// The number of backups after it.
+        later: usize,
+    },
 }
 
 impl ProblemKind {
@@ -85,6 +91,7 @@ pub fn verify(
     }
     let count = found.len();
     let mut verified = Verified { problems: removed(&found, expected), ..Verified::default() };
+    verified.problems.extend(spliced(&directory, &found, &mut on_progress)?);
     let mut users: BTreeMap<Hash, (u64, Vec<String>)> = BTreeMap::new();
     let mut missing: BTreeMap<Hash, Vec<String>> = BTreeMap::new();
     for (position, Found { name, manifest }) in found.into_iter().enumerate() {
@@ -137,6 +144,31 @@ pub fn verify(
         verified.bytes += bytes;
     }
     Ok(verified)
+}
+
+/// The backups whose logs no store can have had.
+fn spliced(
+    directory: &BackupDirectory,
+    found: &[Found],
+    on_progress: &mut impl FnMut(Progress),
+) -> Result<Vec<Problem>> {
+    let (mut logs, mut problems) = (LogCheck::new(directory.blobs()), Vec::new());
+    for (position, Found { name, manifest }) in found.iter().enumerate() {
+        let Ok(manifest) = manifest else { continue };
+        on_progress(Progress { phase: "checking logs", done: 0, total: None, unit: "", rows: 0 });
+        let what = match logs.problem_of(name, manifest, found) {
+            Ok(what) => what,
+            // The check of the files reports it.
+            Err(_) if manifest.log.iter().any(|part| directory.blobs().verify(&part.hash).is_err()) => None,
+            Err(error) if error.kind() == ErrorKind::Corrupt => {
+                Some(format!("backup {name} is damaged: {error}"))
+            }
+            Err(error) => return Err(error),
+        };
+        let kind = ProblemKind::Log { later: found.len() - position - 1 };
+        problems.extend(what.map(|what| Problem { what, backups: vec![name.clone()], kind }));
+    }
+    Ok(problems)
 }
 
 /// The backups that are gone although they are expected, or although an older one is still there. Pruning removes the oldest first.

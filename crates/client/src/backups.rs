@@ -99,6 +99,18 @@ impl StoreCopy {
         self.ask(Wanted::LogFrom(index)).await.map(|_| ())
     }
 
+    /// Asks for the hash of the part that [`StoreCopy::log_from`] returns. Returns `None` if the server runs a release that cannot tell.
+    ///
+    /// # Errors
+    /// Those of [`StoreCopy::log_from`].
+    pub async fn hash_of_log_from(&mut self, index: u64) -> Result<Option<Hash>> {
+        if !self.start.hashes_log {
+            return Ok(None);
+        }
+        let CopiedPart { hash, .. } = self.ask(Wanted::HashOfLogFrom(index)).await?;
+        Ok(hashes(&hash)?.first().copied())
+    }
+
     /// Asks for a file. Returns whether there is one. If not, the store did not refer to it any more at the end of the log.
     ///
     /// # Errors

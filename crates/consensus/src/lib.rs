@@ -24,8 +24,8 @@ mod options;
 mod ports;
 
 pub use core::{
-    Follower, GroupStatus, LogBeginning, Members, NoMajority, ReadPoint, Standing, Survey, checkpoint,
-    committed, set_only_voter, standing,
+    Follower, GroupStatus, LogBeginning, LogOrder, Members, NoMajority, ReadPoint, Standing, Survey,
+    checkpoint, committed, set_only_voter, standing,
 };
 pub use driver::{
     CheckpointTask, Counts, Driver, Failure, Handle, Reply, Served, SteppedDriver, Submitted, Time,

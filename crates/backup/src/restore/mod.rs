@@ -39,7 +39,7 @@ use lineate_types::{GroupId, Hash, PeerId, TimestampUs, limits};
 use uuid::Uuid;
 
 use self::replay::Replayed;
-use crate::{BackupDirectory, Erased, Error, Manifest, Result, Trust, directory::Found};
+use crate::{BackupDirectory, Erased, Error, Manifest, Result, Trust, directory::Found, log_check::LogCheck};
 
 /// The size of the first file of the new log. It has little to hold, and later files have the size that the node chooses.
 const LOG_FILE_BYTES: u64 = 1024 * 1024;
@@ -121,12 +121,18 @@ fn make_store(
     if !request.is_erased_complete {
         BackupDirectory::check_last(&request.backups, &found)?;
     }
+    on_progress(progress("checking the log", 0, None));
+    if let Some(problem) = LogCheck::new(backups.blobs()).problem_of(name, manifest, &found)? {
+        return Err(not_restored(&problem));
+    }
     let at = request.at.unwrap_or(manifest.until);
     // What the other backups know of the store: what was erased, and how long the ledger became.
     let all: Vec<&Manifest> = found.iter().filter_map(|found| found.manifest.as_ref().ok()).collect();
     let mut erased = request.erased.clone();
     all.iter().for_each(|known| erased.extend(&known.erased));
-    let last = all.iter().copied().max_by_key(|known| known.records).unwrap_or(manifest);
+    // An earlier backup can have a longer ledger, whose end was lost in a recovery.
+    let since = all.iter().copied().filter(|known| known.until >= manifest.until);
+    let last = since.max_by_key(|known| known.records).unwrap_or(manifest);
     let identity = *manifest.store_id.as_bytes();
     let previous = PreviousLog { identity, size: last.records, root: last.root };
 
@@ -137,6 +143,15 @@ fn make_store(
     on_progress(progress("restoring the state", 0, None));
     let Replayed { kv, state, last, meta } =
         replay::replay(backups.blobs(), manifest, at, &scratch, Arc::new(blobs.clone()))?;
+    // The manifest can have a ledger from a moment after the end of its log, which is then longer.
+    let size = meta.ledger().size();
+    if size > manifest.records
+        || (size == manifest.records && size > 0 && *meta.ledger().tree().root().as_bytes() != manifest.root)
+    {
+        return Err(not_restored(&format!(
+            "backup {name} has other data than the store had: its log leads to another ledger than its manifest names"
+        )));
+    }
     begin_new_log(kv.as_ref(), TREE, meta.ledger(), *dir.store_id().as_bytes(), previous)?;
     let mut files = files_of_state(kv.as_ref(), TREE)?;
     let missing = take_missing(&mut files, manifest, &backups);
@@ -169,6 +184,12 @@ fn make_store(
         erased_keys: 0,
     };
     Ok((staging, restored, erased))
+}
+
+fn not_restored(problem: &str) -> Error {
+    Error::Corrupt(format!(
+        "{problem}; nothing was restored: back up the store again, or choose another backup with --backup (`lineate backup verify` checks all)"
+    ))
 }
 
 /// The backup that was asked for, or else the newest one that has the time.

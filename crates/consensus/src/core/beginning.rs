@@ -10,7 +10,9 @@ use lineate_storage::{
 };
 use lineate_types::{GroupId, TimestampUs};
 
-use super::{effects::Committed, founding::read_record, membership::Members, times::LogTimes};
+use super::{
+    effects::Committed, founding::read_record, log_order::LogOrder, membership::Members, times::LogTimes,
+};
 use crate::{
     Error, LogPosition, Result,
     codec::{
@@ -77,6 +79,11 @@ impl LogBeginning {
     /// The position of the cut, which is that of the state before the first entry.
     pub fn position(&self) -> LogPosition {
         LogPosition { index: self.cut.index, term: self.cut.term, chain: self.record.chain }
+    }
+
+    /// What the truncated entries require of the first one after them.
+    pub fn order(&self) -> LogOrder {
+        LogOrder::at(self.cut.index, self.cut.term, self.record.times)
     }
 
     /// The first batch of a log that begins here.

@@ -1,5 +1,6 @@
 //! Three servers that are one store, while some of them die.
 
+mod backups;
 mod disks;
 mod hostile;
 mod joins;

@@ -60,6 +60,7 @@ fn start(app: &App, copy: &StoreCopy, verifier: Option<&Verifier>) -> CopyStart 
         log_record: beginning.record(),
         head: Some(lineage::checkpoint(size, root)),
         verifier: verifier.map(Verifier::to_string).unwrap_or_default(),
+        hashes_log: true,
     }
 }
 
@@ -97,6 +98,10 @@ fn answer(
                 send(Reply::Data(part.split_to(part.len().min(limits::CHUNK_BYTES))))?;
             }
             return Ok(());
+        }
+        Wanted::HashOfLogFrom(index) => {
+            let hash = Bytes::copy_from_slice(Hash::of(&copy.log_part(index)?).as_bytes());
+            return Ok(send(Reply::Part(CopiedPart { hash, ..CopiedPart::default() }))?);
         }
         Wanted::ProblemOf(file) => {
             let problem = copy.problem_of(&hash(&file)?)?.unwrap_or_default();

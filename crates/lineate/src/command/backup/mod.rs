@@ -71,7 +71,7 @@ enum Action {
         #[arg(value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Read all files of all backups in a directory, and check their hashes and signatures
+    /// Read all files of all backups in a directory, and check their hashes, signatures and logs
     Verify {
         /// The directory
         #[arg(value_name = "DIR")]
@@ -249,6 +249,10 @@ impl Source for Server {
             Wanted::File(file) => copy.file(&file).await?,
             Wanted::FileInUse(file) => copy.file_in_use(&file).await?,
         })
+    }
+
+    async fn hash_of_log_from(&mut self, index: u64) -> Result<Option<Hash>, Error> {
+        Ok(self.copy.hash_of_log_from(index).await?)
     }
 
     async fn problem_of(&mut self, file: Hash) -> Result<Option<String>, Error> {
@@ -463,6 +467,12 @@ fn advice(kind: ProblemKind) -> String {
         }
         ProblemKind::Manifest { later } => format!(
             "replace the manifest by an intact copy, or remove this backup and all before it: `lineate backup prune DIR --keep {later}`"
+        ),
+        ProblemKind::Log { later: 0 } => {
+            "it cannot be restored; back up again now, which copies the log as the store has it".to_owned()
+        }
+        ProblemKind::Log { later } => format!(
+            "it cannot be restored; when the backups before it are not needed any more, remove them with it: `lineate backup prune DIR --keep {later}`"
         ),
         ProblemKind::Gap { later: 0 } => "put its manifest back".to_owned(),
         ProblemKind::Gap { later } => format!(
