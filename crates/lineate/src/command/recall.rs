@@ -20,8 +20,8 @@ Examples:
   lineate recall load:l7                                         the rows of one load, as `ingest` names it
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
 
-Training sets never change. This names those that would have other values if they were made again with these rows, and the models \
-that were made with them.";
+Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
+again with all rows up to them. It also names the models that were made with those sets.";
 
 /// Shows which training sets, columns and models late rows would change
 #[derive(Debug, Args)]

@@ -43,3 +43,21 @@ fn ingest_names_the_load_and_recall_says_if_there_is_nothing_to_compare() {
     let recalled = place.embedded(&["recall", "load:l1"]).text();
     assert!(recalled.contains("no training set that reads flights/weather is older"), "{recalled}");
 }
+
+#[test]
+fn a_load_that_repeats_a_correction_still_names_the_training_set() {
+    let place = Place::new();
+    place.prepare();
+    place.json("dataset create d --spine labels.csv --service delay_model");
+    for (load, minute) in [("load:l2", 10), ("load:l3", 11)] {
+        let row = format!("JFK,2013-06-01T11:{minute}:00Z,2013-06-01T11:20:00Z,40.5,late");
+        place.write("late.csv", &format!("origin,event_timestamp,created_timestamp,temp,note\n{row}\n"));
+        place.json("ingest weather late.csv");
+        let changed = &place.json(&format!("recall {load}"))["datasets"][0];
+        assert_eq!(
+            (&changed["dataset"], &changed["changed"]),
+            (&json!("dataset:flights/d@v1"), &json!(1)),
+            "{load}"
+        );
+    }
+}

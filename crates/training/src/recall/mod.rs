@@ -1,14 +1,17 @@
 //! Finds the training sets that late rows would change.
 //!
 //! A training set is pinned to its snapshot, so rows that arrive later never change it. But they can show that it, and every model that was
-//! trained on it, was made from values that were corrected since. For each label whose entity got such rows, the answer without them is
-//! compared with the answer that has them.
+//! trained on it, was made from values that were corrected since. For each label whose entity got such rows, the answer with all rows
+//! up to the last of them is compared with the value that the training set has.
 //!
-//! Invariant: a stored feature is named if and only if its column gets another hash when the same labels are joined again with these rows. An
-//! on-demand feature is named if one of its inputs is. Rows that the retention of a view removed count neither before nor afterwards.
+//! Invariant: a stored feature is named if and only if one of the late rows wins for a label, with another value than the training set has.
+//! So it does not matter whether a load before them had the same value. An on-demand feature is named if one of its inputs is.
+//!
+//! The values of a training set follow from its snapshot. They are only read from its files if the retention of the view removed rows since.
 
 mod late_rows;
 mod phase;
+mod stored_values;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +24,7 @@ use lineate_segment::matcher::{SpinePart, Visibility, Winner, match_runs};
 use lineate_state::meta::DatasetState;
 use lineate_types::{ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
 
-use self::{late_rows::LateRows, phase::Phase};
+use self::{late_rows::LateRows, phase::Phase, stored_values::StoredValues};
 use crate::{
     Result,
     join::KeySets,
@@ -74,6 +77,15 @@ struct Pinned {
     before: TimestampUs,
     /// How commit times were read when it was made.
     clock_corrections: ClockCorrections,
+}
+
+/// A label for which a late row wins.
+struct LateAnswer {
+    /// Its position in its window.
+    label: u32,
+    /// The row that wins at the snapshot of the training set.
+    pinned: Option<Winner>,
+    late: Option<Winner>,
 }
 
 /// The state for comparing the training sets.
@@ -167,9 +179,16 @@ impl Comparison {
     fn changes(&self, pinned: &Pinned) -> Result<Option<ChangedDataset>> {
         let spine = StoredSpine::open(self.node.blobs().as_ref(), &pinned.dataset.draft.spine.physical)?;
         let (mut labels, mut columns) = (0, BTreeMap::new());
+        let mut stored: Vec<Option<StoredValues<'_>>> = pinned
+            .plan
+            .views
+            .iter()
+            .map(|plan| StoredValues::if_rows_are_removed(&self.node, &pinned.dataset, &pinned.plan, plan))
+            .collect();
         for window in spine.windows() {
             self.caller.check()?;
-            labels += self.changed_labels(pinned, &spine, &window, &mut columns)?;
+            labels += self.changed_labels(pinned, &spine, &window, &mut stored, &mut columns)?;
+            stored.iter_mut().flatten().for_each(|stored| stored.end_window(window.len()));
             self.compared.add(window.len());
         }
         if labels == 0 {
@@ -186,6 +205,7 @@ impl Comparison {
         pinned: &Pinned,
         spine: &StoredSpine,
         window: &Window,
+        stored: &mut [Option<StoredValues<'_>>],
         columns: &mut BTreeMap<usize, u64>,
     ) -> Result<u64> {
         let time = &pinned.dataset.draft.spine.time_column;
@@ -194,23 +214,23 @@ impl Comparison {
         let sorted = keys.sort(&labels.collect::<Result<Vec<RecordBatch>>>()?, time)?;
         let mut is_changed = vec![false; window.len()];
         let mut computed: BTreeSet<(u32, usize)> = BTreeSet::new();
-        for (view, plan) in pinned.plan.views.iter().enumerate() {
+        for (view, (plan, stored)) in pinned.plan.views.iter().zip(stored).enumerate() {
             let late_rows = self.late_rows.get(&plan.view.history);
             let late_rows = late_rows.expect("invariant: the rows of every view were read");
             let part = sorted.of_view(view).whole();
-            let winners = |snapshot| self.winners(late_rows, &part, pinned, plan, snapshot);
-            let (before, after) = (winners(pinned.before), winners(self.up_to));
-            for ((before, after), label) in before.iter().zip(&after).zip(part.rows()) {
-                if before == after {
-                    continue;
-                }
-                for (feature, column) in plan.features.fields().iter().zip(&plan.columns) {
-                    if late_rows.answer(feature.name(), before.as_ref())
-                        != late_rows.answer(feature.name(), after.as_ref())
-                    {
+            for answer in self.late_answers(late_rows, &part, pinned, plan) {
+                let label = answer.label;
+                for (position, (feature, column)) in
+                    plan.features.fields().iter().zip(&plan.columns).enumerate()
+                {
+                    let value = match stored {
+                        Some(stored) => stored.value(label as usize, position)?,
+                        None => *late_rows.answer(feature.name(), answer.pinned.as_ref()),
+                    };
+                    if value != *late_rows.answer(feature.name(), answer.late.as_ref()) {
                         *columns.entry(*column).or_default() += 1;
-                        computed.extend(computed_from(&pinned.plan, *column).map(|column| (*label, column)));
-                        *is_changed.get_mut(*label as usize).expect("invariant: labels are in the window") =
+                        computed.extend(computed_from(&pinned.plan, *column).map(|column| (label, column)));
+                        *is_changed.get_mut(label as usize).expect("invariant: labels are in the window") =
                             true;
                     }
                 }
@@ -218,6 +238,31 @@ impl Comparison {
         }
         computed.into_iter().for_each(|(_, column)| *columns.entry(column).or_default() += 1);
         Ok(is_changed.iter().filter(|is_changed| **is_changed).count() as u64)
+    }
+
+    /// Returns the labels for which a late row wins, in their order.
+    fn late_answers(
+        &self,
+        late_rows: &LateRows,
+        labels: &SpinePart<'_>,
+        pinned: &Pinned,
+        plan: &ViewPlan,
+    ) -> Vec<LateAnswer> {
+        let winners = |snapshot| self.winners(late_rows, labels, pinned, plan, snapshot);
+        let (before, after) = (winners(pinned.before), winners(self.up_to));
+        if before == after {
+            return Vec::new();
+        }
+        let snapshot = pinned.dataset.draft.snapshot;
+        let at_snapshot = (snapshot < pinned.before).then(|| winners(snapshot));
+        let at_snapshot = at_snapshot.as_ref().unwrap_or(&before);
+        let all = before.iter().zip(&after).zip(at_snapshot.iter().zip(labels.rows()));
+        let mut answers: Vec<LateAnswer> = all
+            .filter(|((before, after), _)| before != after)
+            .map(|((_, late), (pinned, label))| LateAnswer { label: *label, pinned: *pinned, late: *late })
+            .collect();
+        answers.sort_unstable_by_key(|answer| answer.label);
+        answers
     }
 
     /// Returns the row that answers each label at a snapshot.
