@@ -23,6 +23,7 @@ from openlineage.client.facet_v2 import (
     column_lineage_dataset,
     dataset_version_dataset,
     execution_parameters_run,
+    job_type_job,
     lifecycle_state_change_dataset,
     parent_run,
     processing_engine_run,
@@ -198,6 +199,75 @@ def test_outputs_do_not_depend_on_the_order_of_events(served):
         for place in order:
             jobs.emit(events[place])
         assert below(served, job) == {}, order
+
+
+def typed(processing: str | None) -> dict:
+    """The facets of a job that says how it processes its data."""
+    return {"jobType": job_type_job.JobTypeJobFacet(processing, "SPARK")} if processing else {}
+
+
+def origins(server, table: str) -> set[str]:
+    """The jobs whose version of a table a new run reads."""
+    client(server).emit(event(RunState.COMPLETE, "reader", str(uuid.uuid4()), [table]))
+    runs = above(server, "reader", "run").values()
+    return {title.removeprefix("run:shop/").split("@")[0] for title in runs} - {"reader"}
+
+
+@pytest.mark.parametrize("processing", ["BATCH", None])
+@pytest.mark.parametrize("end", [RunState.FAIL, RunState.ABORT])
+def test_a_run_that_fails_is_not_the_origin_of_a_table(served, processing, end):
+    jobs, table = client(served), f"orders.{processing}.{end.value}"
+    jobs.emit(event(RunState.COMPLETE, "good", str(uuid.uuid4()), outputs=[table]))
+    states = (RunState.START, RunState.RUNNING, RunState.RUNNING, end, RunState.OTHER)
+    for order in ((0, 1, 1, 3), (0, 1, 2, 3, 4), (1, 0, 3), (1, 3, 0), (3, 2, 1, 0), (4, 3), (0, 3, 1, 3)):
+        run = str(uuid.uuid4())
+        events = [event(state, "bad", run, outputs=[table], job_facets=typed(processing)) for state in states]
+        for place in order:
+            jobs.emit(events[place])
+        assert origins(served, table) == {"good"}, order
+        if processing or order == (0, 1, 1, 3):
+            assert below(served, "bad") == {}, order
+
+
+@pytest.mark.parametrize("processing", ["BATCH", None])
+def test_a_batch_job_has_written_when_it_is_complete(served, processing):
+    jobs, run, table = client(served), str(uuid.uuid4()), f"bills.{processing}"
+    jobs.emit(event(RunState.COMPLETE, "good", str(uuid.uuid4()), outputs=[table]))
+    jobs.emit(event(RunState.START, "slow", run, job_facets=typed(processing)))
+    jobs.emit(event(RunState.RUNNING, "slow", run, outputs=[table]))
+    assert origins(served, table) == {"good"}
+    jobs.emit(event(RunState.COMPLETE, "slow", run))
+    assert origins(served, table) == {"slow"}
+    # What it wrote stays if a repetition in the same run fails.
+    jobs.emit(event(RunState.FAIL, "slow", run))
+    assert origins(served, table) == {"slow"}
+
+
+def test_outputs_of_a_batch_job_count_in_any_event_and_order(served):
+    jobs = client(served)
+    for number, order in enumerate(itertools.permutations(range(3))):
+        job, run = f"batch{number}", str(uuid.uuid4())
+        states = (RunState.START, RunState.RUNNING, RunState.COMPLETE)
+        events = [event(one, job, run, outputs=[f"{job}.{one.value}"], job_facets=typed("BATCH")) for one in states]
+        for place in order * 2:
+            jobs.emit(events[place])
+        assert sorted(below(served, job).values()) == sorted(f"{job}.{state.value}" for state in states), order
+
+
+def test_a_streaming_job_writes_while_it_runs(served):
+    jobs, run = client(served), str(uuid.uuid4())
+    jobs.emit(event(RunState.START, "flink", run, outputs=["topic"], job_facets=typed("STREAMING")))
+    assert origins(served, "topic") == set()
+    jobs.emit(event(RunState.RUNNING, "flink", run))
+    assert origins(served, "topic") == {"flink"}
+    jobs.emit(event(RunState.ABORT, "flink", run))
+    assert origins(served, "topic") == {"flink"}
+    # Without the facet, it shows in the events.
+    for job, states in (("bare", [RunState.RUNNING]), ("steady", [RunState.START, RunState.RUNNING, RunState.RUNNING])):
+        run = str(uuid.uuid4())
+        for state in states:
+            jobs.emit(event(state, job, run, outputs=["topic"]))
+        assert origins(served, "topic") == {job}
 
 
 def test_a_run_never_reads_what_it_wrote_itself(served):

@@ -130,6 +130,26 @@ struct Lifecycle {
     lifecycle_state_change: String,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JobType {
+    processing_type: String,
+}
+
+/// What an event says of its run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Start,
+    Running,
+    Complete,
+    /// It failed or was aborted.
+    Failed,
+    /// The event adds something, at any time.
+    Other,
+    /// The event has no type.
+    Unknown,
+}
+
 impl InputField {
     /// Whether the column is only used to join, filter, group or sort. Then no value is made from it.
     fn is_indirect(&self) -> bool {
@@ -164,9 +184,20 @@ impl Event<'_> {
         self.event_type.as_deref() == Some("START")
     }
 
-    /// Whether the run has written its outputs, or some of them. Before that, it only says which ones it will write.
-    pub(super) fn has_written(&self) -> bool {
-        !matches!(self.event_type.as_deref(), Some("START" | "FAIL" | "ABORT"))
+    pub(super) fn stage(&self) -> Stage {
+        match self.event_type.as_deref() {
+            Some("START") => Stage::Start,
+            Some("RUNNING") => Stage::Running,
+            Some("COMPLETE") => Stage::Complete,
+            Some("FAIL" | "ABORT") => Stage::Failed,
+            Some(_) => Stage::Other,
+            None => Stage::Unknown,
+        }
+    }
+
+    /// See [`Job::is_continuous`].
+    pub(super) fn is_continuous(&self) -> Option<bool> {
+        self.job.as_ref()?.is_continuous()
     }
 
     /// The state of the run after the event, if it changes. Events can arrive out of order. `since` is the time of
@@ -223,6 +254,16 @@ impl Run<'_> {
 }
 
 impl Job<'_> {
+    /// Whether it writes while it runs, and has no end. `None` if the event does not say.
+    pub(super) fn is_continuous(&self) -> Option<bool> {
+        let JobType { processing_type } = facet(&self.facets, "jobType")?;
+        match processing_type.to_ascii_uppercase().as_str() {
+            "STREAMING" | "SERVICE" => Some(true),
+            "BATCH" => Some(false),
+            _ => None,
+        }
+    }
+
     /// The revision of its code.
     pub(super) fn revision(&self) -> Option<String> {
         facet(&self.facets, "sourceCodeLocation").map(|SourceCode { version }| version)

@@ -1,6 +1,7 @@
 //! `POST /api/v1/lineage`, where jobs of Airflow, Spark, dbt and others report what they read and wrote.
 
 mod event;
+mod outputs;
 pub(super) mod progress;
 mod record;
 

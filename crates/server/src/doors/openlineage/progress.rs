@@ -12,7 +12,7 @@ use lineate_ledger::{
     graph::{At, Direction, Graph, Node},
     record::{Role, RunEvent, RunState},
 };
-use lineate_types::{Hash, NodeKind, NodeRef, TimestampUs, VersionedName};
+use lineate_types::{Hash, NodeKind, NodeRef, RunRef, TimestampUs, VersionedName};
 
 use crate::{Result, app::App, doors::recent_runs::RecentRuns};
 
@@ -164,6 +164,23 @@ pub(super) fn is_any_written_again(app: &App, runs: &Runs, versions: &[Hash], re
         }
     }
     Ok(false)
+}
+
+/// The run that wrote a version, if it has failed or was aborted.
+///
+/// # Errors
+/// A record is lost or damaged.
+pub(super) fn failed_writer(app: &App, runs: &Runs, version: Hash) -> Result<Option<RunRef>> {
+    let writer = writer(app.node().meta().read().ledger().graph(), version);
+    let Some(Node { id, .. }) = writer else { return Ok(None) };
+    if !matches!(Progress::of(app, runs, id)?.state, RunState::Failed | RunState::Aborted) {
+        return Ok(None);
+    }
+    let record = app.node().meta().read().ledger().record(&id)?;
+    Ok(match record {
+        Some(Record::Run(run)) => Some(RunRef::Uuid(run.run)),
+        _ => None,
+    })
 }
 
 /// The run that wrote a version.

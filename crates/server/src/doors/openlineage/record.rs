@@ -2,6 +2,7 @@
 //!
 //! - A run is a run, and an event is an event of it. The first one records the run too.
 //! - A dataset is a source without a file. Each run that writes it makes one more version of it, and runs read the newest one.
+//!   `outputs` says when a run has written.
 //! - Some tools report everything at the end, first all starts. If another run may be writing what a run reads, the next event of the run
 //!   tells which version that is.
 //! - Columns that were made from others are links between two versions.
@@ -9,10 +10,7 @@
 //! Invariant: an event takes effect once, also if only a part of it was recorded before. Everything that follows from it has a name in the
 //! other system, and is imported under that.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::try_join_all;
 use lineate_ledger::record::{Certainty, ColumnLink, InputRole, Role, RunState};
@@ -23,8 +21,9 @@ use lineate_node::api::{
 use lineate_types::{Hash, Name, NodeRef, RunRef, TimestampUs};
 
 use super::{
-    event::{Dataset, Event, Job, Run},
-    progress::{Progress, Runs, is_any_written_again, written_after},
+    event::{Dataset, Event, Job, Run, Stage},
+    outputs::{self, Before, DatasetId, Output, Outputs},
+    progress::{Progress, Runs, failed_writer, is_any_written_again, written_after},
 };
 use crate::{
     Error, Result,
@@ -35,6 +34,8 @@ use crate::{
 
 /// Datasets of an event that are recorded at the same time. Their commands share the writes to the disk.
 const AT_ONCE: usize = 64;
+/// Earlier events of a run that are in memory at the same time.
+const EVENTS_AT_ONCE: usize = 16;
 
 /// Records an event, unless that was done before.
 ///
@@ -123,7 +124,9 @@ impl Recorder<'_> {
         let mut progress = blocking(move || Progress::of(&app, &runs, record)).await?;
         let is_first = event.is_start() && !progress.has_events;
         let is_unclear = is_first && self.is_any_being_written(event.inputs(), &this).await?;
-        let is_known = !self.app.node().imported(&event_name(bytes)).await?.is_empty();
+        let known = self.app.node().imported(&event_name(bytes)).await?.pop();
+        let is_known = known.is_some();
+        let has_written = self.has_written(&this, event, known, progress.state).await?;
         let mut unclear = self.app.node().imported(&unclear_name(&this)).await?;
         unclear.retain(|start| !progress.clarified.contains(start));
         let found = match is_unclear || is_known {
@@ -135,11 +138,12 @@ impl Recorder<'_> {
         };
         let new = found.into_iter().filter(|input| progress.read.insert(*input));
         let inputs = new.map(|input| (NodeRef::Id(input), InputRole::Input)).collect();
-        let names = match (event.is_start(), event.has_written()) {
-            (true, _) if is_unclear => vec![start_name(&this), unclear_name(&this)],
-            (true, _) => vec![start_name(&this)],
-            (false, true) => vec![written_name(&this)],
-            (false, false) => Vec::new(),
+        let names = match event.stage() {
+            Stage::Start if is_unclear => vec![start_name(&this), unclear_name(&this)],
+            Stage::Start => vec![start_name(&this)],
+            Stage::Failed => Vec::new(),
+            _ if has_written => vec![written_name(&this)],
+            _ => self.declaration_names(&this, event).await?,
         };
         let request = RunEventRequest {
             run: this.clone(),
@@ -162,41 +166,77 @@ impl Recorder<'_> {
             };
             blocking(mark).await?;
         }
-        // The start can arrive last. Both are recorded before they look for each other, so if they arrive together, one finds the other.
-        let has_written = event.has_written()
-            || (event.is_start() && !self.app.node().imported(&written_name(&this)).await?.is_empty());
-        if has_written { self.record_outputs(&this, event, progress).await } else { Ok(()) }
+        if has_written {
+            let mut outputs = self.declared_outputs(&this, None).await?;
+            outputs.add(event);
+            return self.record_outputs(&this, outputs, progress).await;
+        }
+        if event.stage() == Stage::Failed {
+            return Ok(());
+        }
+        // An event can arrive after the one that says that the run has written. Both are recorded before they look for each other, so if
+        // they arrive together, one finds the other.
+        let Some(written) = self.app.node().imported(&written_name(&this)).await?.pop() else {
+            return Ok(());
+        };
+        let mut outputs = self.declared_outputs(&this, Some(written)).await?;
+        if event.stage() == Stage::Other {
+            outputs.add(event);
+        }
+        self.record_outputs(&this, outputs, progress).await
     }
 
-    /// Records the versions that a run has written: of the outputs of this event, and of those that it declared at its start.
-    async fn record_outputs(&self, run: &RunRef, event: &Event<'_>, mut progress: Progress) -> Result<()> {
-        let starts = self.sent(self.app.node().imported(&start_name(run)).await?).await?;
-        let starts: Vec<Event<'_>> =
-            starts.iter().filter_map(|bytes| serde_json::from_slice(bytes).ok()).collect();
-        // A version that is known at the start is the one before.
-        let declared = starts.iter().flat_map(Event::outputs).map(|dataset| (dataset, None));
-        let written = event.outputs().iter().filter(|_| !event.is_start());
-        let written = written.map(|dataset| (dataset, dataset.version()));
-        let mut outputs: BTreeMap<(&str, &str), (&Dataset<'_>, Option<String>)> = BTreeMap::new();
-        let mut dropped: BTreeMap<(&str, &str), bool> = BTreeMap::new();
-        for (dataset, version) in declared.chain(written) {
-            let name = (dataset.namespace.as_str(), dataset.name.as_str());
-            dropped.extend(dataset.is_dropped().map(|is_dropped| (name, is_dropped)));
-            outputs.insert(name, (dataset, version));
+    /// Whether an event says that its run has written. `known` is its record if it was sent before, and then the answer stays the same.
+    async fn has_written(
+        &self,
+        run: &RunRef,
+        event: &Event<'_>,
+        known: Option<Hash>,
+        state: RunState,
+    ) -> Result<bool> {
+        if let Some(known) = known {
+            return Ok(self.app.node().imported(&written_name(run)).await?.contains(&known));
         }
-        // Producers also list a dataset that the run drops as an output.
-        outputs.retain(|name, _| dropped.get(name) != Some(&true));
-        let outputs: Vec<(&Dataset<'_>, Option<String>)> = outputs.into_values().collect();
+        let start = self.app.node().imported(&start_name(run)).await?.pop();
+        let mut before = Before { state, has_start: start.is_some(), is_continuous: None };
+        if matches!(event.stage(), Stage::Running | Stage::Other) && event.is_continuous().is_none() {
+            self.visit(start.as_slice(), |start| before.is_continuous = start.is_continuous()).await?;
+        }
+        Ok(outputs::has_written(event, before))
+    }
+
+    /// The names of an event that only declares outputs. It has none if an earlier event declared the same.
+    async fn declaration_names(&self, run: &RunRef, event: &Event<'_>) -> Result<Vec<ForeignName>> {
+        let Some(declaration) = outputs::declaration(event) else { return Ok(Vec::new()) };
+        let same =
+            ForeignName::new("declaration of run", [run.to_string().as_str(), declaration.to_hex().as_str()]);
+        let is_new = self.app.node().imported(&same).await?.is_empty();
+        Ok(if is_new { vec![same, declared_name(run)] } else { Vec::new() })
+    }
+
+    /// The outputs that a run has declared at its start and since, and those of the event `last`.
+    async fn declared_outputs(&self, run: &RunRef, last: Option<Hash>) -> Result<Outputs> {
+        let mut events = self.app.node().imported(&start_name(run)).await?;
+        events.extend(self.app.node().imported(&declared_name(run)).await?);
+        events.extend(last);
+        let mut outputs = Outputs::default();
+        self.visit(&events, |event| outputs.declare(event)).await?;
+        Ok(outputs)
+    }
+
+    /// Records the versions that a run has written.
+    async fn record_outputs(&self, run: &RunRef, outputs: Outputs, mut progress: Progress) -> Result<()> {
+        let outputs = outputs.written();
         let mut derived = Vec::new();
         for some in outputs.chunks(AT_ONCE) {
             let recording: Vec<_> = some
                 .iter()
-                .map(|(dataset, version)| self.record_output(run, dataset, version.as_deref()))
+                .map(|(dataset, Output { version, .. })| self.record_output(run, dataset, version.as_deref()))
                 .collect();
             let recorded = try_join_all(recording).await?;
             progress.not_read.extend(&recorded);
-            for ((dataset, _), output) in some.iter().zip(recorded) {
-                let columns = dataset.derived_columns().into_iter();
+            for ((_, written), output) in some.iter().zip(recorded) {
+                let columns = written.derived.clone().into_iter();
                 derived.extend(columns.map(|((namespace, name), columns)| DerivedColumns {
                     output,
                     namespace,
@@ -216,10 +256,9 @@ impl Recorder<'_> {
     async fn record_output(
         &self,
         run: &RunRef,
-        dataset: &Dataset<'_>,
+        (namespace, name): &DatasetId,
         version: Option<&str>,
     ) -> Result<Hash> {
-        let Dataset { namespace, name, .. } = dataset;
         let by = run.to_string();
         let of_run = [by.as_str(), namespace.as_str(), name.as_str()];
         let any = ForeignName::new("dataset of run", of_run);
@@ -328,13 +367,35 @@ impl Recorder<'_> {
         let (exact, others) = DatasetNames::new(namespace, name, version).divided();
         let mut versions = self.app.node().imported(&once).await?;
         versions.extend(self.app.node().imported(&exact).await?);
-        if let Some(known) = self.version_to_read(&versions, version.is_some(), progress) {
-            return Ok(known);
+        let is_unknown = versions.is_empty();
+        while let Some(known) = self.version_to_read(&versions, version.is_some(), progress) {
+            if progress.read.contains(&known) || !self.is_abandoned(known).await? {
+                return Ok(known);
+            }
+            versions.retain(|version| *version != known);
         }
         // If others know a version, this one must not become the newest one for them.
-        let names =
-            if versions.is_empty() { [exact].into_iter().chain(others).collect() } else { Vec::new() };
+        let names = if is_unknown { [exact].into_iter().chain(others).collect() } else { Vec::new() };
         self.import(once, names, Imported::Source(self.source(namespace, name, None, None))).await
+    }
+
+    /// Whether a version was recorded while its run was under way, and the run failed without showing that it wrote it.
+    async fn is_abandoned(&self, version: Hash) -> Result<bool> {
+        let (app, runs) = (self.app.clone(), self.runs.clone());
+        let Some(run) = blocking(move || failed_writer(&app, &runs, version)).await? else {
+            return Ok(false);
+        };
+        let written = self.app.node().imported(&written_name(&run)).await?;
+        let mut events = self.app.node().imported(&start_name(&run)).await?;
+        events.extend(written.first().into_iter().chain(written.iter().rev().take(EVENTS_AT_ONCE)));
+        // If the events were erased, nothing speaks against the version.
+        let (mut is_any_kept, mut exists) = (false, false);
+        self.visit(&events, |event| {
+            is_any_kept = true;
+            exists |= outputs::outlasts_failure(event);
+        })
+        .await?;
+        Ok(is_any_kept && !exists)
     }
 
     /// Which of these versions a run reads. If the other system named the version, all of them have that name.
@@ -389,6 +450,18 @@ impl Recorder<'_> {
         blocking(read).await
     }
 
+    /// Passes some recorded events to `visit`, except those that were erased.
+    async fn visit(&self, events: &[Hash], mut visit: impl FnMut(&Event<'_>)) -> Result<()> {
+        for some in events.chunks(EVENTS_AT_ONCE) {
+            for bytes in self.sent(some.to_vec()).await? {
+                if let Ok(event) = serde_json::from_slice(&bytes) {
+                    visit(&event);
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn import(&self, once: ForeignName, names: Vec<ForeignName>, what: Imported) -> Result<Hash> {
         let request = ImportRequest { once: Some(once), names, what };
         Ok(self.app.node().import(self.app.principal(), request).await?)
@@ -426,6 +499,11 @@ fn start_name(run: &RunRef) -> ForeignName {
 /// The name of the starts that do not tell which versions a run reads.
 fn unclear_name(run: &RunRef) -> ForeignName {
     ForeignName::new("unclear start of run", [run.to_string().as_str()])
+}
+
+/// The name of the events after the start that declare outputs, which the run has not written yet.
+fn declared_name(run: &RunRef) -> ForeignName {
+    ForeignName::new("declared output of run", [run.to_string().as_str()])
 }
 
 /// The name of the events that say that a run has written its outputs, or some of them.
