@@ -2,6 +2,7 @@
 
 import statistics
 import time
+import urllib.request
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 
@@ -9,7 +10,7 @@ import mlflow
 import pandas as pd
 import pytest
 from mlflow import MlflowClient
-from mlflow.entities import ViewType
+from mlflow.entities import Metric, ViewType
 from mlflow.exceptions import MlflowException
 
 with warnings.catch_warnings():
@@ -173,6 +174,70 @@ def test_a_version_has_the_files_of_the_model_that_it_names(tracked, trained):
         mlflow.pyfunc.load_model("models:/bare/1")
     with pytest.raises(MlflowException, match="names no version"):
         client.create_model_version("Staged", "models:/Staged@champion", trained[0])
+
+
+def test_a_version_keeps_its_files_when_its_source_is_deleted(tracked):
+    client, rows = MlflowClient(), pd.DataFrame({"a": [1, 2]})
+    with mlflow.start_run(experiment_id=client.create_experiment("kept")) as run:
+        saved = mlflow.pyfunc.log_model(name="m", python_model=Echo(), pip_requirements=["pandas"])
+    for name, source in (("Tried", saved.model_uri), ("OfRun", f"runs:/{run.info.run_id}/m")):
+        client.create_registered_model(name)
+        client.create_model_version(name, source, model_id=saved.model_id)
+    client.copy_model_version("models:/Tried/1", "Checked")
+    client.copy_model_version("models:/Checked/1", "Live")
+    location = client.get_logged_model(saved.model_id).artifact_location
+    client.create_logged_model(run.info.experiment_id, "m", run.info.run_id)
+    client.delete_logged_model(saved.model_id)
+    assert client.get_model_version_download_uri("Tried", "1") == location
+    client.delete_model_version("Tried", "1")
+    client.delete_registered_model("Checked")
+    tracked.client.json("remove", "model:checked@v1", "--yes")
+    client.copy_model_version("models:/Live/1", "Later")
+    for name in ("OfRun", "Live", "Later"):
+        assert client.get_model_version_download_uri(name, "1") == location, name
+    assert mlflow.pyfunc.load_model("models:/Live/1").predict(rows).equals(rows)
+    assert client.get_model_version("Live", "1").source == "models:/Checked/1"
+    for source in ("models:/Tried/1", saved.model_uri):
+        with pytest.raises(MlflowException, match="does not exist"):
+            client.create_model_version("Live", source)
+
+
+def test_logged_models_are_searched_by_their_status(tracked):
+    client = MlflowClient()
+    experiment = client.create_experiment("statuses")
+    for status in ("READY", "FAILED", "PENDING"):
+        model = client.create_logged_model(experiment, status.lower())
+        if status != "PENDING":
+            client.finalize_logged_model(model.model_id, status)
+    for query, expected in (
+        ("status = 'READY'", {"ready"}),
+        ("status != 'READY'", {"failed", "pending"}),
+        ("status IN ('FAILED', 'PENDING')", {"failed", "pending"}),
+        ("status LIKE 'F%'", {"failed"}),
+        ("status = 'LOGGED_MODEL_UPLOAD_FAILED'", {"failed"}),
+    ):
+        assert {model.name for model in client.search_logged_models([experiment], query)} == expected, query
+
+
+def test_points_of_a_metric_are_ordered_as_in_mlflow(tracked):
+    client = MlflowClient()
+    run = client.create_run("0").info.run_id
+    client.log_batch(run, [Metric("a", 9.0, 5, 1), Metric("a", 10.0, 5, 1), Metric("b", -1.0, 5, 0)])
+    client.log_batch(run, [Metric("a", 20.0, 6, 0), Metric("b", -2.0, 5, 0)])
+    assert client.get_run(run).data.metrics == {"a": 10.0, "b": -1.0}
+    assert [point.value for point in client.get_metric_history(run, "a")] == [9.0, 10.0, 20.0]
+    here = next(one for one in tracked.client.json("run", "list", "--all")["runs"] if one["id"].replace("-", "") == run)
+    assert {key: float(value) for key, value in here["metrics"].items()} == {"a": 10.0, "b": -1.0}
+
+
+def test_a_browser_saves_an_artifact_and_does_not_show_it(tracked):
+    client = MlflowClient()
+    run = client.create_run("0").info.run_id
+    client.log_text(run, "<b>x</b>", "notes.html")
+    url = f"http://{tracked.address}/api/2.0/mlflow-artifacts/artifacts/0/{run}/artifacts/notes.html"
+    with urllib.request.urlopen(url, timeout=60) as answer:
+        headers = [answer.headers[name] for name in ("Content-Type", "X-Content-Type-Options", "Content-Disposition")]
+        assert (headers, answer.read()) == (["application/octet-stream", "nosniff", "attachment"], b"<b>x</b>")
 
 
 def test_similar_names_are_different_aliases(tracked):

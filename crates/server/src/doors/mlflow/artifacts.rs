@@ -5,7 +5,7 @@
 //! Invariant: a file appears when all of its parts are recorded. A new one replaces an earlier one with the same path.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     io,
 };
 
@@ -13,6 +13,7 @@ use axum::{
     Extension, Json,
     body::Body,
     extract::{Path, Query},
+    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -26,10 +27,18 @@ use lineate_types::{RunRef, limits};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Refused, logged_models, name, number, past, registry, runs, text, unknown};
+use super::{
+    Refused, logged_models, name, number, past,
+    registry::{self, Origin},
+    runs, text, unknown,
+};
 use crate::{Error, Result, app::App, doors::events_of, grpc::blocking};
 
 const SCHEME: &str = "mlflow-artifacts:/";
+/// How a source begins that is relative to a run.
+pub(super) const RUNS: &str = "runs:/";
+/// A time after all requests.
+const NOW: i64 = i64::MAX;
 /// Bytes of the path of a file. It is also found by each directory above it.
 const PATH_BYTES: usize = 4_096;
 
@@ -127,7 +136,13 @@ pub(super) async fn read(
         let read = read_part(app.clone(), part);
         async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
     });
-    Ok(Body::from_stream(pieces).into_response())
+    // The file is a user's. A browser must save it, and not show it as a page of this server.
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CONTENT_DISPOSITION, "attachment"),
+    ];
+    Ok((headers, Body::from_stream(pieces)).into_response())
 }
 
 /// The parts of a file.
@@ -179,37 +194,71 @@ pub(super) async fn list(
     Ok(Json(json!({"files": files.into_values().collect::<Vec<_>>()})))
 }
 
-/// Where the files of a model are. `runs:/ID/PATH` and `models:/m-ID` are places relative to a run or a logged model, and `models:/NAME/N`
-/// is where those of a version were.
+/// Where the files are that the source of a new version names. `runs:/ID/PATH` and `models:/m-ID` are places relative to a run or a logged
+/// model, and `models:/NAME/N` is where those of a version are.
 ///
 /// # Errors
 /// There is no such run, model or version.
-pub(super) async fn uri(app: &App, source: &str) -> std::result::Result<String, Refused> {
-    let mut source = source.to_owned();
-    // A version can be a copy of another one, which was there before.
-    while let Some((title, number)) = version_in(&source) {
-        source = registry::source_of(app, title, number).await?;
+pub(super) async fn uri_of_source(app: &App, source: &str) -> std::result::Result<String, Refused> {
+    if let Some((title, number)) = version_in(source) {
+        return uri_of_version(app, registry::origin_of(app, title, number).await?).await;
     }
-    if let Some((run, path)) =
-        source.strip_prefix("runs:/").map(|rest| rest.split_once('/').unwrap_or((rest, "")))
-    {
+    match logged_model_in(source) {
+        Some(model) => Ok(logged_models::find(app, model).await?.artifacts),
+        None => uri_at(app, source, NOW).await,
+    }
+}
+
+/// Where the files of a version are: where its source was when it was registered, also if that was deleted since.
+///
+/// # Errors
+/// The location was not kept with the version, and its source was removed from the store or erased.
+pub(super) async fn uri_of_version(app: &App, mut origin: Origin) -> std::result::Result<String, Refused> {
+    // A version can be a copy of another one, which was there before.
+    let mut copied = BTreeSet::new();
+    while let Some((title, number)) = version_in(&origin.source) {
+        if !copied.insert(origin.source.clone()) {
+            return Err(unknown("source of the model version", &origin.source));
+        }
+        origin = registry::origin_even_if_deleted(app, title, number).await?;
+    }
+    uri_at(app, &origin.source, origin.registered_ms).await
+}
+
+/// What a source that is not a version meant at a time.
+async fn uri_at(app: &App, source: &str, at_ms: i64) -> std::result::Result<String, Refused> {
+    if let Some(rest) = source.strip_prefix(RUNS) {
+        let (run, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (found, root) = runs::find(app, run).await?;
         let place = format!("{root}/{run}/artifacts/{path}").trim_end_matches('/').to_owned();
-        let is_empty = match place.strip_prefix(SCHEME) {
-            Some(directory) => below(app, directory).await?.is_empty(),
-            None => false,
-        };
-        // A model that a run logs is not among its files.
-        let logged =
-            if is_empty { logged_models::of_run(app, found.experiment(), run, path).await? } else { None };
-        return Ok(logged.unwrap_or(place));
+        let Some(directory) = place.strip_prefix(SCHEME) else { return Ok(place) };
+        let first_file =
+            past::read_one(app, name("directory", &[directory])).await?.first().map(|file| file.time_ms);
+        // A version can be registered before its files are there.
+        for at_ms in [at_ms, NOW] {
+            if first_file.is_some_and(|written_ms| written_ms <= at_ms) {
+                break;
+            }
+            // A model that a run logs is not among its files.
+            if let Some(logged) = logged_models::of_run(app, found.experiment(), run, path, at_ms).await? {
+                return Ok(logged);
+            }
+        }
+        return Ok(place);
     }
-    match source.strip_prefix("models:/") {
-        Some(model) if model.starts_with("m-") => Ok(logged_models::find(app, model).await?.artifacts),
+    match logged_model_in(source) {
+        Some(model) => Ok(logged_models::find_even_if_deleted(app, model).await?.artifacts),
         // Later, it could mean another version, and even the one that is registered with it.
-        Some(_) => Err(Error::Invalid(format!("`{source}` names no version; write models:/NAME/1")).into()),
-        None => Ok(source),
+        None if source.starts_with("models:/") => {
+            Err(Error::Invalid(format!("`{source}` names no version; write models:/NAME/1")).into())
+        }
+        None => Ok(source.to_owned()),
     }
+}
+
+/// The id in `models:/m-ID`.
+fn logged_model_in(source: &str) -> Option<&str> {
+    source.strip_prefix("models:/").filter(|model| model.starts_with("m-"))
 }
 
 /// The name and the number in `models:/NAME/N`.

@@ -120,6 +120,24 @@ impl Filter {
         Ok(Self(conditions))
     }
 
+    /// Changes the texts with which an attribute is compared.
+    pub(super) fn map_texts(mut self, attribute: &str, change: impl Fn(&str) -> &str) -> Self {
+        let is_meant = |Column { table, key }: &Column| table == "attributes" && key == attribute;
+        for (_, test) in self.0.iter_mut().filter(|(column, _)| is_meant(column)) {
+            let texts = match test {
+                Test::Compared(_, Found::Text(text)) | Test::Like { pattern: text, .. } => {
+                    std::slice::from_mut(text)
+                }
+                Test::OneOf { texts, .. } => texts.as_mut_slice(),
+                Test::Compared(_, Found::Number(_)) | Test::Missing(_) => continue,
+            };
+            for text in texts {
+                *text = change(text).to_owned();
+            }
+        }
+        self
+    }
+
     /// Whether all conditions hold. If a column has several values, one is enough.
     pub(super) fn matches<Values>(&self, values_of: impl Fn(&Column) -> Values) -> bool
     where

@@ -11,8 +11,8 @@ use super::{
     filter::{Column, Filter, Found, Orders, Searched},
     list, listed, name, page, pairs,
     past::{self, Past},
-    runs::{self, Place},
-    text, unknown,
+    place::Place,
+    runs, text, unknown,
 };
 use crate::{Error, app::App};
 
@@ -42,6 +42,7 @@ pub(super) struct LoggedModel {
     pub(super) artifacts: String,
     /// The run that saved it.
     pub(super) run: Option<String>,
+    is_deleted: bool,
     json: Value,
 }
 
@@ -59,25 +60,38 @@ pub(super) fn measured(id: &str) -> ForeignName {
 /// # Errors
 /// It does not exist.
 pub(super) async fn find(app: &App, id: &str) -> Result<LoggedModel, Refused> {
+    let model = find_even_if_deleted(app, id).await?;
+    if model.is_deleted { Err(unknown("logged model", id)) } else { Ok(model) }
+}
+
+/// Like [`find`]. The files of a deleted model stay, for the versions that were registered from it.
+///
+/// # Errors
+/// It never existed.
+pub(super) async fn find_even_if_deleted(app: &App, id: &str) -> Result<LoggedModel, Refused> {
     let past = past::read_one(app, named(id)).await?;
-    let created = past.first().filter(|_| !is_deleted(&past)).ok_or_else(|| unknown("logged model", id))?;
+    let created = past.first().ok_or_else(|| unknown("logged model", id))?;
     let experiment = experiments::find(app, text(&created.fields, "experiment_id").unwrap_or("0")).await?;
     Ok(model(id, created, &past, &experiment.artifacts))
 }
 
-/// The location of the files of the last model that a run logged under a name.
+/// The location of the files of the last model that a run had logged under a name at a time, and had not deleted.
 pub(super) async fn of_run(
     app: &App,
     experiment: &str,
     run: &str,
     title: &str,
+    at_ms: i64,
 ) -> Result<Option<String>, Refused> {
     let is_wanted =
         |fields: &Value| text(fields, "source_run_id") == Some(run) && text(fields, "name") == Some(title);
     let created = past::read_one(app, name("logged models", &[experiment])).await?;
-    for model in created.iter().rev().filter(|created| is_wanted(&created.fields)) {
-        if !is_deleted(&past::read_one(app, named(&model.call)).await?) {
-            return Ok(Some(find(app, &model.call).await?.artifacts));
+    for model in created.iter().rev().filter(|created| created.time_ms <= at_ms && is_wanted(&created.fields))
+    {
+        let mut requests = past::read_one(app, named(&model.call)).await?;
+        requests.retain(|request| request.time_ms < at_ms);
+        if !is_deleted(&requests) {
+            return Ok(Some(find_even_if_deleted(app, &model.call).await?.artifacts));
         }
     }
     Ok(None)
@@ -112,7 +126,13 @@ fn model(id: &str, created: &Past, past: &[Past], root: &str) -> LoggedModel {
         },
         "data": {"params": listed(&params), "metrics": []},
     });
-    LoggedModel { id: id.to_owned(), run: run.map(str::to_owned), artifacts, json }
+    LoggedModel {
+        id: id.to_owned(),
+        run: run.map(str::to_owned),
+        artifacts,
+        is_deleted: is_deleted(past),
+        json,
+    }
 }
 
 /// The last point of each metric of a model, for each dataset on which it was measured.
@@ -122,7 +142,7 @@ fn last_metrics(id: &str, reports: &[Past]) -> Vec<Value> {
         let points = runs::metrics(&report.call, &report.fields).into_iter();
         for metric in points.filter(|metric| text(metric, "model_id") == Some(id)) {
             let texts = ["key", "dataset_name", "dataset_digest"].map(|field| text(metric, field));
-            let (of, place) = (texts.map(Option::unwrap_or_default), runs::place(metric));
+            let (of, place) = (texts.map(Option::unwrap_or_default), Place::of(metric));
             if last.get(&of).is_some_and(|(before, _)| *before > place) {
                 continue;
             }
@@ -183,7 +203,7 @@ pub(super) async fn delete(request: &Request, call: &str) -> Answer {
 
 pub(super) async fn search(request: &Request) -> Answer {
     let (app, fields) = (&request.app, &request.fields);
-    let filter = Filter::of(fields, &SEARCHED)?;
+    let filter = Filter::of(fields, &SEARCHED)?.map_texts("status", short_status);
     let orders = Orders::of(fields, "creation_timestamp DESC", &SEARCHED)?;
     if list(fields, "order_by").any(|order| text(order, "dataset_name").is_some()) {
         let why = "an order cannot be about one dataset here; name the dataset in `datasets` instead";
@@ -215,6 +235,12 @@ pub(super) async fn search(request: &Request) -> Answer {
     Ok(json!({"models": models, "next_page_token": next}))
 }
 
+/// A status as filters have it, such as `READY`. Requests and answers have the longer name `LOGGED_MODEL_READY`.
+fn short_status(status: &str) -> &str {
+    let prefixes = ["LOGGED_MODEL_UPLOAD_", "LOGGED_MODEL_STATUS_", "LOGGED_MODEL_"];
+    prefixes.into_iter().find_map(|prefix| status.strip_prefix(prefix)).unwrap_or(status)
+}
+
 /// The metrics of a model that were measured on one of some datasets, or all if there are none.
 fn metrics_on<'m>(model: &'m Value, datasets: &'m [&Value]) -> impl Iterator<Item = &'m Value> {
     let is_on = |metric: &Value, dataset: &Value| {
@@ -229,7 +255,12 @@ fn metrics_on<'m>(model: &'m Value, datasets: &'m [&Value]) -> impl Iterator<Ite
 /// The values of a column: those of a metric on all of its datasets.
 fn values(model: &Value, column: &Column, datasets: &[&Value]) -> Vec<Found> {
     if column.table != "metrics" {
-        return value(model, column, datasets).into_iter().collect();
+        let is_status = column.table == "attributes" && column.key == "status";
+        let as_searched = |found| match found {
+            Found::Text(status) if is_status => Found::Text(short_status(&status).to_owned()),
+            other => other,
+        };
+        return value(model, column, datasets).map(as_searched).into_iter().collect();
     }
     let points = metrics_on(model, datasets).filter(|point| text(point, "key") == Some(column.key.as_str()));
     points.filter_map(runs::value_at).collect()
@@ -248,7 +279,7 @@ fn value(model: &Value, column: &Column, datasets: &[&Value]) -> Option<Found> {
         ("attributes", _) => Found::of(info.get(key)?),
         ("metrics", _) => {
             let points = metrics_on(model, datasets).filter(|point| text(point, "key") == Some(key));
-            runs::value_at(points.max_by_key(|point| runs::place(point))?)
+            runs::value_at(points.max_by_key(|point| Place::of(point))?)
         }
         ("tags", _) => pairs(info, "tags").remove(key).map(Found::Text),
         ("params", _) => pairs(model.get("data")?, "params").remove(key).map(Found::Text),

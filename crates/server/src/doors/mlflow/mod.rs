@@ -4,6 +4,7 @@
 //! - Versions of registered models are models, and aliases are aliases.
 //! - Answers are computed from the requests that came before, which the records keep (`past`). So what was erased is gone here, too.
 //! - What is deleted is hidden from clients of MLflow, and stays in the lineage.
+//! - A version keeps the files that its source named when it was registered. The request is kept with that location added.
 //!
 //! Deliberately absent: deleting aliases, which lookups use, and the routes of MLflow's own pages.
 
@@ -13,6 +14,7 @@ mod filter;
 mod logged_models;
 mod newest_points;
 mod past;
+mod place;
 mod registry;
 mod runs;
 

@@ -8,7 +8,8 @@ use tokio::sync::Mutex;
 
 use super::{
     past,
-    runs::{Place, metrics, named, place},
+    place::Place,
+    runs::{metrics, named},
     text,
 };
 use crate::{Result, app::App, doors::recent_runs::RecentRuns};
@@ -74,7 +75,7 @@ impl Reported {
 
     fn add(&mut self, metric: &Value) {
         let Some(key) = text(metric, "key") else { return };
-        let place = place(metric);
+        let place = Place::of(metric);
         if self.places.get(key).is_none_or(|before| *before < place) {
             self.places.insert(key.to_owned(), place);
         }
@@ -84,7 +85,7 @@ impl Reported {
         let mut last: BTreeMap<&str, (Place, String)> = BTreeMap::new();
         for metric in points {
             let (Some(key), Some(value)) = (text(metric, "key"), metric.get("value")) else { continue };
-            let place = place(metric);
+            let place = Place::of(metric);
             let before = self.places.get(key).max(last.get(key).map(|(place, _)| place));
             if before.is_none_or(|before| *before <= place) {
                 let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -45,6 +45,15 @@ const SEARCHED: Searched = Searched {
 const STAGE: &str = "None";
 /// The tag that tells prompts from models in MLflow. There are no prompts here.
 const IS_PROMPT: &str = "mlflow.prompt.is_prompt";
+/// The field that is added to the request that registers a version: where its source had its files.
+const LOCATION: &str = "lineate_storage_location";
+
+/// Where the files of a version are from.
+pub(super) struct Origin {
+    /// Their location, or else the source that the request named.
+    pub(super) source: String,
+    pub(super) registered_ms: i64,
+}
 
 /// A version of a registered model, as its requests made it.
 struct Version {
@@ -223,6 +232,16 @@ impl Version {
         text(&self.fields, "source")
     }
 
+    /// # Errors
+    /// It was not registered with MLflow.
+    fn origin(&self) -> Result<Origin> {
+        let source = text(&self.fields, LOCATION).or_else(|| self.source()).ok_or_else(|| {
+            let why = "was not registered with MLflow, so its clients cannot read its files";
+            Error::Invalid(format!("`{}/{}` {why}", self.model, self.number))
+        })?;
+        Ok(Origin { source: source.to_owned(), registered_ms: self.created_ms })
+    }
+
     fn uri(&self) -> String {
         format!("models:/{}/{}", self.model, self.number)
     }
@@ -261,17 +280,22 @@ async fn version_of(app: &App, title: &str, wanted: i64) -> Result<Version, Refu
     found.ok_or_else(|| unknown("model version", &format!("{title}/{wanted}")))
 }
 
-/// Where the files of a version were when it was registered.
+/// Returns where the files of a version are from.
 ///
 /// # Errors
 /// It does not exist, or was not registered with MLflow.
-pub(super) async fn source_of(app: &App, title: &str, number: i64) -> Result<String, Refused> {
-    let version = version_of(app, title, number).await?;
-    let source = version.source().map(str::to_owned);
-    source.ok_or_else(|| {
-        let why = "was not registered with MLflow, so its clients cannot read its files";
-        Error::Invalid(format!("`{title}/{number}` {why}")).into()
-    })
+pub(super) async fn origin_of(app: &App, title: &str, number: i64) -> Result<Origin, Refused> {
+    Ok(version_of(app, title, number).await?.origin()?)
+}
+
+/// Like [`origin_of`], for a version that another one was copied from.
+///
+/// # Errors
+/// The store does not have it, or it was not registered with MLflow.
+pub(super) async fn origin_even_if_deleted(app: &App, title: &str, number: i64) -> Result<Origin, Refused> {
+    let is_wanted = |version: &Version| version.model == title && i64::from(version.number) == number;
+    let found = recorded(app, Some(title)).await?.into_iter().find(is_wanted);
+    Ok(found.ok_or_else(|| unknown("model version", &format!("{title}/{number}")))?.origin()?)
 }
 
 fn one(version: &Version) -> Value {
@@ -393,12 +417,16 @@ pub(super) async fn create_version(request: &Request) -> Answer {
     find(app, title).await?;
     let run = match (text(&request.fields, "run_id"), text(&request.fields, "model_id")) {
         (Some(run), _) => Some(run.to_owned()),
-        (None, Some(model)) => logged_models::find(app, model).await?.run,
+        (None, Some(model)) => logged_models::find_even_if_deleted(app, model).await?.run,
         (None, None) => None,
     };
     let run: Option<RunRef> = run.map(|run| past::run(app, &run)).transpose()?;
-    let artifact = artifacts::upload(app, &artifacts::uri(app, source).await?).await?;
-    let foreign = ForeignMetadata { name: Some(title.to_owned()), ..request.foreign("") };
+    let location = artifacts::uri_of_source(app, source).await?;
+    let artifact = artifacts::upload(app, &location).await?;
+    // A run can log the model after it has registered it.
+    let is_open = artifact.is_empty() && source.starts_with(artifacts::RUNS);
+    let event = Some(with_location(request, if is_open { source } else { &location }));
+    let foreign = ForeignMetadata { name: Some(title.to_owned()), event, ..request.foreign("") };
     let model = ModelRequest {
         project: app.project(None)?,
         name: name_here(app, title).await?,
@@ -414,6 +442,16 @@ pub(super) async fn create_version(request: &Request) -> Answer {
     let versions = versions(app, Some(title)).await?;
     let version = versions.into_iter().find(|version| version.number == made.version);
     Ok(one(&version.ok_or_else(|| unknown("model version", title))?))
+}
+
+/// The bytes of a request that registers a version, with the location of the files unless that is its source.
+fn with_location(request: &Request, location: &str) -> Vec<u8> {
+    let mut fields = request.fields.clone();
+    if text(&fields, LOCATION).or_else(|| text(&fields, "source")) == Some(location) {
+        return request.bytes.clone();
+    }
+    fields[LOCATION] = location.into();
+    fields.to_string().into_bytes()
 }
 
 pub(super) async fn get_version(request: &Request) -> Answer {
@@ -435,8 +473,8 @@ pub(super) async fn search_versions(request: &Request) -> Answer {
 }
 
 pub(super) async fn download_uri(request: &Request) -> Answer {
-    let uri = find_version(request).await?.uri();
-    Ok(json!({"artifact_uri": artifacts::uri(&request.app, &uri).await?}))
+    let origin = find_version(request).await?.origin()?;
+    Ok(json!({"artifact_uri": artifacts::uri_of_version(&request.app, origin).await?}))
 }
 
 /// Records a tag or a description of a version, or that it is deleted.

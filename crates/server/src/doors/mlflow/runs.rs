@@ -20,6 +20,7 @@ use super::{
     filter::{Column, Filter, Found, Orders, Searched},
     is_wanted, lifecycle_stage, list, listed, logged_models, name, number, page, pairs,
     past::{self, Past},
+    place::{self, Place},
     text, unknown,
 };
 use crate::{Error, Result, app::App, doors::foreign_name::name_like, grpc::blocking};
@@ -41,8 +42,6 @@ const CONTEXT: &str = "mlflow.data.context";
 static NOTHING: Value = Value::Null;
 
 type Points = BTreeMap<Place, Value>;
-/// The step, time and value of a point.
-pub(super) type Place = (Option<i64>, Option<i64>, String);
 
 /// A run, as its requests made it.
 #[derive(Default)]
@@ -75,11 +74,6 @@ pub(super) fn metrics<'v>(call: &str, fields: &'v Value) -> Vec<&'v Value> {
     entries(call, fields, "runs/log-metric", "metrics")
 }
 
-pub(super) fn place(metric: &Value) -> Place {
-    let value = metric.get("value").unwrap_or(&NOTHING).to_string();
-    (number(metric, "step"), number(metric, "timestamp"), value)
-}
-
 /// A point of a metric, as MLflow lists it.
 pub(super) fn point(metric: &Value) -> Value {
     json!({
@@ -88,10 +82,9 @@ pub(super) fn point(metric: &Value) -> Value {
     })
 }
 
-/// The value of a point. `NaN` and `Infinity` are texts in JSON.
+/// The value of a point.
 pub(super) fn value_at(point: &Value) -> Option<Found> {
-    let value = point.get("value")?;
-    value.as_f64().or_else(|| value.as_str()?.parse().ok()).map(Found::Number)
+    place::value_of(point).map(Found::Number)
 }
 
 fn params(call: &str, fields: &Value) -> BTreeMap<String, String> {
@@ -116,7 +109,7 @@ impl Run {
             }
             for metric in metrics(call, fields) {
                 let key = text(metric, "key").unwrap_or_default().to_owned();
-                run.metrics.entry(key).or_default().insert(place(metric), point(metric));
+                run.metrics.entry(key).or_default().insert(Place::of(metric), point(metric));
             }
             run.params.extend(params(call, fields));
             run.tags.extend(pairs(fields, "tags"));
@@ -411,7 +404,9 @@ async fn dataset(request: &Request, dataset: &Value) -> Result<NodeRef> {
 pub(super) async fn history(request: &Request) -> Answer {
     let (run, _) = find(&request.app, run_id(request)?).await?;
     let points = run.metrics.get(request.text("metric_key")?);
-    let points = points.into_iter().flat_map(BTreeMap::values).cloned().collect();
+    let mut points: Vec<(&Place, &Value)> = points.into_iter().flatten().collect();
+    points.sort_by_key(|(place, _)| place.in_history());
+    let points = points.into_iter().map(|(_, point)| point.clone()).collect();
     let (metrics, next) = page(request, points, PAGE);
     Ok(json!({"metrics": metrics, "next_page_token": next}))
 }
