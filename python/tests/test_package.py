@@ -442,17 +442,6 @@ def test_a_server_ends_with_the_process_that_opened_it(tmp_path):
     raise AssertionError("the server is still there")
 
 
-@pytest.mark.parametrize("version", ["3.10", "3.14"])
-def test_the_types_of_the_package_are_right(version):
-    checked = subprocess.run(
-        [sys.executable, "-m", "mypy", "--python-version", version],
-        cwd=ROOT / "python",
-        capture_output=True,
-        check=False,
-    )
-    assert checked.returncode == 0, checked.stdout.decode() + checked.stderr.decode()
-
-
 def test_a_reply_without_the_schema_that_is_known_is_read(store):
     store.ingest("spend", FRAME)
     first, again = (store.get("spend_model", {"user_id": 1}) for _ in range(2))

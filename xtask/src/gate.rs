@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{Error, layers, packages, process, programs, python, skips, tidy, tree::Tree};
+use crate::{Error, layers, lint, packages, process, programs, python, skips, tidy, tree::Tree};
 
 /// What a step may use.
 #[derive(Debug)]
@@ -65,12 +65,17 @@ pub const STEPS: &[Step] = &[
         about: "licences, sources and advisories of dependencies (needs cargo-deny)",
         run: deny,
     },
-    Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
     Step {
         name: "packages",
         about: "installs the system packages that tests need, where it may",
         run: packages_step,
     },
+    Step {
+        name: "lint",
+        about: "ruff, mypy and Biome find nothing in new Python and JavaScript",
+        run: lint_step,
+    },
+    Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
     Step { name: "test", about: "all Rust tests", run: test },
     Step { name: "doc", about: "the documentation builds without a warning", run: doc },
     Step { name: "python", about: "the Python tests, in .venv (needs python3)", run: python_step },
@@ -201,6 +206,31 @@ fn packages_step(context: &Context) -> Result<Outcome, Error> {
         python::prepare(&context.root)?;
     }
     Ok(found(0))
+}
+
+fn lint_step(context: &Context) -> Result<Outcome, Error> {
+    let root = &context.root;
+    let files = lint::Files::of(&Tree::read(root)?);
+    if !files.stale.is_empty() {
+        for path in &files.stale {
+            println!("{}: there is no `{path}`; remove its line, or write its new path", lint::UNCHECKED);
+        }
+        return Ok(found(files.stale.len()));
+    }
+    let mut skips = Vec::new();
+    if python::exists(root) {
+        python::prepare(root)?;
+        lint::ruff(root, &files.python)?;
+        lint::mypy(root, &files.python_source)?;
+        lint::mypy_package(root)?;
+    } else {
+        skips.push("skip[no-python3]: ruff and mypy need Python".to_owned());
+    }
+    match lint::has_npm(root) {
+        true => lint::biome(root, &files.javascript)?,
+        false => skips.push("skip[no-npm]: Biome is fetched with npm".to_owned()),
+    }
+    Ok(Outcome::Passed { skips })
 }
 
 fn test(context: &Context) -> Result<Outcome, Error> {

@@ -2,17 +2,20 @@
 //!
 //! Where to look: [`gate`] holds the steps in order, [`layers`] the table of who may import whom, [`tidy`] the
 //! rules for text, manifests and docs, [`packages`] what is installed for tests, [`python`] the virtual environment of
-//! the Python tests, [`wheel`] the package for `pip install`.
+//! the Python tests, [`lint`] the checks of Python and JavaScript, [`explore`] property tests with new seeds, [`wheel`] the package for
+//! `pip install`.
 //!
 //! Invariants:
-//! - a step has exactly three ends: passed, failed, skipped; a skip carries an id listed in `docs/skips.md`;
+//! - a step has exactly three ends: passed, failed, skipped; a skip carries an id listed in `docs/testing.md`;
 //! - `tidy` and `layers` read the checkout and change nothing, so they run as tests too;
 //! - no step builds with optimisations, and nothing names a machine or a package mirror.
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 
+pub mod explore;
 pub mod gate;
 pub mod layers;
+pub mod lint;
 pub mod packages;
 pub mod picture;
 pub mod process;

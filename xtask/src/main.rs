@@ -5,6 +5,7 @@
 use std::{path::Path, process::ExitCode};
 
 use xtask::{
+    explore,
     gate::{self, Context, STEPS, Step},
     picture, programs, tidy, tree, wheel,
 };
@@ -14,6 +15,7 @@ fn main() -> ExitCode {
     match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("demo-picture", rest)) => return draw(rest.first().map(String::as_str)),
         Some(("cluster", rest)) => return run_cluster(rest),
+        Some(("explore", rest)) => return run_explore(rest),
         Some(("wheel", rest)) => return pack(rest),
         _ => {}
     }
@@ -54,6 +56,26 @@ fn run_cluster(arguments: &[String]) -> ExitCode {
         Ok(_) => ExitCode::FAILURE,
         Err(why) => {
             eprintln!("{why}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the property tests with new seeds.
+fn run_explore(arguments: &[String]) -> ExitCode {
+    let rounds = match arguments {
+        [] => Some(1),
+        [rounds] => rounds.parse().ok(),
+        _ => None,
+    };
+    let Some(rounds) = rounds else {
+        eprintln!("write `cargo xtask explore [ROUNDS]`");
+        return ExitCode::from(2);
+    };
+    match explore::run(&tree::root(), rounds) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{}", gate::explain(&error));
             ExitCode::FAILURE
         }
     }
@@ -130,6 +152,7 @@ The tasks of this repository.
   cargo xtask ci [--keep-going] [--nextest]     the whole gate: every step below, in order
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
+  cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
   cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`
 
@@ -146,7 +169,7 @@ Examples:
   cargo xtask test -- -p lineate-segment        the tests of one crate
   cargo xtask python -- -k oracle               some Python tests
 
-A step that cannot run here is skipped, named in the table at the end with its reason; docs/skips.md lists
+A step that cannot run here is skipped, named in the table at the end with its reason; docs/testing.md lists
 every skip there is, and one that is not listed fails. Exit code: 0 passed, 1 failed, 2 wrong usage."
     )
 }

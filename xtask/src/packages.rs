@@ -1,6 +1,6 @@
 //! The system packages that tests need: servers and tools of others, to test and measure against.
 //!
-//! Nothing fails here. A test whose program is missing reports a skip, and `docs/skips.md` says where that is allowed.
+//! Nothing fails here. A test whose program is missing reports a skip, and `docs/testing.md` says where that is allowed.
 
 use std::path::Path;
 
@@ -21,6 +21,7 @@ const PACKAGES: &[Package] = &[
     Package { name: "nftables", program: "nft", arguments: &["--version"] },
     Package { name: "node-redis", program: "sh", arguments: &["-c", HAS_NODE_REDIS] },
     Package { name: "nodejs", program: "node", arguments: &["--version"] },
+    Package { name: "npm", program: "npm", arguments: &["--version"] },
     Package { name: "postgresql", program: "sh", arguments: &["-c", HAS_POSTGRESQL] },
     Package { name: "prometheus", program: "promtool", arguments: &["--version"] },
     Package { name: "python3-venv", program: "python3", arguments: python::IS_USABLE },

@@ -1,5 +1,7 @@
 //! The rules of this repository, applied to it: the same checks as `cargo xtask tidy layers`, as tests.
 
+mod lint;
+
 use xtask::{layers, tidy, tree};
 
 #[test]
