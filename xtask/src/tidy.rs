@@ -78,17 +78,11 @@ pub const RULES: &[Rule] = &[
         check: manifests::lints,
     },
     Rule {
-        name: "decisions",
-        asks: "every ADR is in the index of docs/adr/README.md",
-        check: docs::decisions,
-    },
-    Rule {
         name: "links",
-        asks: "every relative link of a Markdown file leads to a file",
+        asks: "links in Markdown, and pages that source files name, lead to a file and a heading",
         check: docs::links,
     },
-    Rule { name: "bugs", asks: "the tests that docs/bugs.md names are there", check: docs::bugs },
-    Rule { name: "skips", asks: "every skip has an id, listed in docs/skips.md", check: skips::check },
+    Rule { name: "skips", asks: "every skip has an id, listed in docs/testing.md", check: skips::check },
 ];
 
 /// Applies every rule.

@@ -1,79 +1,90 @@
-//! Rules about Markdown.
+//! The rule that no reference to the docs is broken: links in Markdown, and the pages that source files name.
 
 use std::collections::BTreeSet;
 
 use super::Finding;
-use crate::tree::Tree;
+use crate::tree::{TextFile, Tree};
 
-/// Where decisions live, and the page that lists them.
-const DECISIONS: &str = "docs/adr/";
-const INDEX: &str = "docs/adr/README.md";
-/// The table of bugs, whose last column names the tests that would show them again.
-const BUGS: &str = "docs/bugs.md";
-
-pub(super) fn decisions(tree: &Tree) -> Vec<Finding> {
-    let index = tree.text(INDEX).unwrap_or_default();
-    let pages = tree.ending(".md").filter(|file| file.path.starts_with(DECISIONS) && file.path != INDEX);
-    pages
-        .filter(|file| {
-            let name = file.path.strip_prefix(DECISIONS).unwrap_or(&file.path);
-            !index.contains(&format!("({name})"))
-        })
-        .map(|file| Finding::new(&file.path, 0, format!("add a line with a link to it to {INDEX}")))
-        .collect()
-}
+/// The tests in this file name pages that do not exist.
+const EXEMPT: &str = "xtask/src/tidy/docs.rs";
 
 pub(super) fn links(tree: &Tree) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in tree.ending(".md") {
-        let directory = file.path.rsplit_once('/').map_or("", |(directory, _)| directory);
+    for file in tree.texts.iter().filter(|file| file.path != EXEMPT) {
+        // A link is relative to its page, and a path in a source file to the root.
+        let is_page = file.path.ends_with(".md");
+        let from = if is_page { file.path.as_str() } else { "" };
         for (number, line) in file.lines() {
-            for target in targets(line).filter(|target| is_relative(target)) {
-                let leads = resolve(directory, target).is_some_and(|path| exists(tree, &path));
-                if !leads {
-                    found.push(Finding::new(
-                        &file.path,
-                        number,
-                        format!("the link `{target}` leads nowhere"),
-                    ));
-                }
-            }
+            let targets = if is_page { link_targets(line) } else { named_pages(line) };
+            let problems = targets.into_iter().filter_map(|target| problem(tree, from, target));
+            found.extend(problems.map(|message| Finding::new(&file.path, number, message)));
         }
     }
     found
 }
 
-pub(super) fn bugs(tree: &Tree) -> Vec<Finding> {
-    let lines = tree.ending(".rs").flat_map(|file| file.lines());
-    let functions: BTreeSet<&str> = lines.filter_map(|(_, line)| function(line)).collect();
-    let mut found = Vec::new();
-    for (number, line) in tree.ending(BUGS).flat_map(|file| file.lines()) {
-        let shown_by = line.trim_end_matches(['|', ' ']).rsplit_once('|').map_or("", |(_, column)| column);
-        for name in shown_by.split('`').skip(1).step_by(2) {
-            if !functions.contains(name) && !exists(tree, name) {
-                found.push(Finding::new(BUGS, number, format!("there is no test `{name}`")));
-            }
+/// What is wrong with a target, which is relative to the file `from`.
+fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
+    let (relative, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let directory = from.rsplit_once('/').map_or("", |(directory, _)| directory);
+    let path = if relative.is_empty() { Some(from.to_owned()) } else { resolve(directory, relative) };
+    let Some(path) = path.filter(|path| exists(tree, path)) else {
+        return Some(format!("the link `{target}` leads nowhere"));
+    };
+    // Only pages have headings. In other files, an anchor is a line number.
+    let page = tree.ending(".md").find(|file| file.path == path)?;
+    let is_missing = !anchor.is_empty() && !anchors(page).contains(anchor);
+    is_missing.then(|| format!("the link `{target}` leads to no heading of {path}"))
+}
+
+/// The relative targets of inline links: what stands between `](` and `)`.
+fn link_targets(line: &str) -> Vec<&str> {
+    let targets = line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+    targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:")).collect()
+}
+
+/// The pages below `docs` that a line of a source file names, with their anchors.
+fn named_pages(line: &str) -> Vec<&str> {
+    let words = line.split(|c: char| !c.is_ascii_alphanumeric() && !"_-./#".contains(c));
+    words
+        .map(|word| word.trim_start_matches(['.', '/', '#']).trim_end_matches('.'))
+        .filter(|word| word.starts_with("docs/") && (word.ends_with(".md") || word.contains(".md#")))
+        .collect()
+}
+
+/// The anchors of the headings of a page, as GitHub makes them. A repeated one gets a number.
+fn anchors(page: &TextFile) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    let mut in_code = false;
+    for line in page.text.lines() {
+        in_code ^= line.trim_start().starts_with("```");
+        if in_code || !line.starts_with('#') {
+            continue;
+        }
+        let Some(title) = line.trim_start_matches('#').strip_prefix(' ') else { continue };
+        let slug = slug(title);
+        let mut anchor = slug.clone();
+        let mut repeats = 0;
+        while !anchors.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{slug}-{repeats}");
         }
     }
-    found
+    anchors
 }
 
-/// The function that begins in a line.
-fn function(line: &str) -> Option<&str> {
-    let (_, name) = line.split_once("fn ")?;
-    name.split_once('(').map(|(name, _)| name)
-}
-
-/// The targets of inline links: what stands between `](` and `)`.
-fn targets(line: &str) -> impl Iterator<Item = &str> {
-    line.match_indices("](").filter_map(|(start, mark)| {
-        let (target, _) = line.get(start + mark.len()..)?.split_once(')')?;
-        Some(target.split_once('#').map_or(target, |(path, _)| path))
-    })
-}
-
-fn is_relative(target: &str) -> bool {
-    !target.is_empty() && !target.contains("://") && !target.starts_with("mailto:")
+/// A title in lower case, with hyphens for blanks, and without punctuation and the targets of links.
+fn slug(title: &str) -> String {
+    let mut parts = title.trim().split("](");
+    let first = parts.next();
+    let shown =
+        first.into_iter().chain(parts.map(|part| part.split_once(')').map_or(part, |(_, rest)| rest)));
+    shown
+        .flat_map(str::chars)
+        .filter(|c| c.is_alphanumeric() || " -_".contains(*c))
+        .map(|c| if c == ' ' { '-' } else { c })
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 /// The path a relative target means; none if it leaves the checkout.
@@ -98,35 +109,60 @@ fn exists(tree: &Tree, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use expect_test::{Expect, expect};
+
     use super::*;
 
-    #[test]
-    fn a_decision_outside_the_index_is_a_breach() {
-        let tree = Tree::of(&[
-            (INDEX, "- [One](0001-one.md)\n"),
-            ("docs/adr/0001-one.md", "# One\n"),
-            ("docs/adr/0002-two.md", "# Two\n"),
-        ]);
-        let paths: Vec<_> = decisions(&tree).into_iter().map(|finding| finding.path).collect();
-        assert_eq!(paths, ["docs/adr/0002-two.md"]);
-    }
-
-    #[test]
-    fn a_bug_whose_test_is_gone_is_a_breach() {
-        let table = "| what | found by | shown by |\n|---|---|---|\n\
-                     | a | `kill --seed 1` | `it_works`, `it_is_gone` |\n| b | reading | `a/it.rs`, `a/no.rs` |\n";
-        let tree = Tree::of(&[(BUGS, table), ("a/it.rs", "#[test]\nasync fn it_works() {\n")]);
-        assert_eq!(
-            super::super::shown(bugs(&tree)),
-            "docs/bugs.md:3: there is no test `it_is_gone`\ndocs/bugs.md:4: there is no test `a/no.rs`\n"
-        );
+    fn check(files: &[(&str, &str)], expected: &Expect) {
+        expected.assert_eq(&super::super::shown(links(&Tree::of(files))));
     }
 
     #[test]
     fn a_link_that_leads_nowhere_is_a_breach() {
-        let page = "[a](b.md) [up](../README.md#x) [dir](../docs) [web](https://a.b) [here](#x)\n[bad](c.md) [out](../../x)\n";
-        let tree = Tree::of(&[("docs/a.md", page), ("docs/b.md", ""), ("README.md", "")]);
-        let messages: Vec<_> = links(&tree).into_iter().map(|finding| finding.message).collect();
-        assert_eq!(messages, ["the link `c.md` leads nowhere", "the link `../../x` leads nowhere"]);
+        let page =
+            "[a](b.md) [up](../README.md) [dir](../docs) [web](https://a.b#c)\n[bad](c.md) [out](../../x)\n";
+        check(
+            &[("docs/a.md", page), ("docs/b.md", ""), ("README.md", "")],
+            &expect![[r"
+                docs/a.md:2: the link `c.md` leads nowhere
+                docs/a.md:2: the link `../../x` leads nowhere
+            "]],
+        );
+    }
+
+    #[test]
+    fn an_anchor_without_a_heading_is_a_breach() {
+        let headings = "# Feast's `get --at`\n## Limits\n### Limits\n## See [run_event](a.md), too\n\
+                        ```sh\n# comment\n```\n#hashtag\n## What happens when …\n";
+        let page = "# Here\n[a](#here) [b](b.md#feasts-get---at) [c](b.md#limits-1) [d](b.md#see-run_event-too)\n\
+                    [e](b.md#what-happens-when-) [line](../a.rs#L1)\n\
+                    [f](#limits) [g](b.md#limits-2) [h](b.md#comment) [i](b.md#hashtag)\n";
+        check(
+            &[("docs/a.md", page), ("docs/b.md", headings), ("a.rs", "")],
+            &expect![[r"
+                docs/a.md:4: the link `#limits` leads to no heading of docs/a.md
+                docs/a.md:4: the link `b.md#limits-2` leads to no heading of docs/b.md
+                docs/a.md:4: the link `b.md#comment` leads to no heading of docs/b.md
+                docs/a.md:4: the link `b.md#hashtag` leads to no heading of docs/b.md
+            "]],
+        );
+    }
+
+    #[test]
+    fn a_missing_page_in_a_source_file_is_a_breach() {
+        let source = "//! See `docs/a.md#here`, docs/a.md and https://a.b/docs/other.md. Not rows[0](x).\n\
+                      //! See docs/gone.md. Or (`../docs/a.md#there`).\n";
+        check(
+            &[
+                ("crates/a/src/lib.rs", source),
+                ("b.py", "open(f'{ROOT}/docs/b.md')\n"),
+                ("docs/a.md", "# Here\n"),
+            ],
+            &expect![[r"
+                crates/a/src/lib.rs:2: the link `docs/gone.md` leads nowhere
+                crates/a/src/lib.rs:2: the link `docs/a.md#there` leads to no heading of docs/a.md
+                b.py:1: the link `docs/b.md` leads nowhere
+            "]],
+        );
     }
 }
