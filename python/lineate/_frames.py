@@ -13,9 +13,6 @@ from .errors import InvalidError, MissingColumnError, WrongTypeError
 if TYPE_CHECKING:
     import pandas
 
-_FAILED_COLUMN = re.compile("Conversion failed for column (.*) with type", re.S)
-"""How PyArrow names a column that it cannot convert."""
-
 
 @contextlib.contextmanager
 def advising(data: Any) -> Iterator[None]:
@@ -38,16 +35,17 @@ def _advise(error: InvalidError, data: pandas.DataFrame) -> None:
             error._add(found)
 
 
-def unreadable(data: Any, error: Exception) -> str:
-    """Why PyArrow cannot convert data."""
-    # It names the column in a second argument.
+def unreadable(data: Any, error: Exception, column: str | None = None) -> str:
+    """Why data, or a column of it, cannot be converted to Arrow."""
+    # PyArrow names the column in a second argument.
     why = "; ".join(map(str, error.args))
-    column = _FAILED_COLUMN.search(why)
-    found = _text_among_numbers(data, column[1]) if column and _is_frame(data) else None
-    if not column or not found:
+    if column is None:
         return why
-    text = f'`df["{column[1]}"].astype(str)` makes all of them text'
-    return f"column `{column[1]}` has values of several types; {found}, and {text}"
+    found = _text_among_numbers(data, column) if _is_frame(data) else None
+    if not found:
+        return f"column `{column}`: {why}"
+    text = f'`df["{column}"].astype(str)` makes all of them text'
+    return f"column `{column}` has values of several types; {found}, and {text}"
 
 
 def has_unnamed_times(data: Any) -> bool:

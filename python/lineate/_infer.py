@@ -10,7 +10,7 @@ from pathlib import Path
 from . import _program
 from ._client import warn
 from ._frames import has_unnamed_times, named_index
-from ._rows import Data, source
+from ._rows import Data, sample_source
 from ._upload import file_source
 from .definitions import Entity, Feature, Service, View
 from .errors import InvalidError, LineateError
@@ -41,7 +41,7 @@ def infer(
             path = file_source(data).path
         else:
             path = Path(directory, name)
-            path.write_bytes(b"".join(source(data, None).chunks()))
+            path.write_bytes(b"".join(sample_source(data).chunks()))
         try:
             document, warnings = _program.run("infer", str(path), "--view", name, *words)
         except LineateError as error:

@@ -1,13 +1,17 @@
-"""What a service needs from entities and labels, for errors about what they lack."""
+"""What a service needs from entities and labels, for sending them, and for errors about what they lack."""
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from . import _wire
 from ._client import Client
 from .errors import InvalidError, LineateError, MissingKeyError, MissingRequestDataError
+
+_TIME = "event_timestamp"
+"""The column with the times of labels, unless the caller names another one."""
 
 
 def explained(error: InvalidError, client: Client, service: str, has: Callable[[str], bool]) -> InvalidError:
@@ -30,6 +34,20 @@ def explained(error: InvalidError, client: Client, service: str, has: Callable[[
         why = f"{name} computes features from {_listed(found.request)}, so send that beside the keys"
         return MissingRequestDataError(f"{error.message}; {why}", details=error.details)
     return error
+
+
+def converted_labels(describe: Callable[[], Any], time: str | None) -> Callable[[str], bool]:
+    """Returns whether the server converts a column of labels. The service is only described if that is asked.
+
+    The server also finds columns whose names differ in case and punctuation. Those go with their own types.
+    """
+
+    @functools.cache
+    def needed() -> set[str]:
+        service = describe()
+        return {time or _TIME, *(column.name for column in (*service.keys, *service.request))}
+
+    return lambda name: name in needed()
 
 
 def _listed(columns: Iterable[Any]) -> str:

@@ -12,7 +12,8 @@ from . import _wire
 from ._change import NEW_EPOCH, NEW_SESSION
 from ._client import Client
 from ._connection import Retry
-from ._rows import batches, ipc_stream, is_row, is_rows, ndjson, rows_to_arrow
+from ._rows import batches, ipc_stream, is_row, is_rows, rows_to_arrow
+from ._values import typed_lines
 from .errors import InvalidError, LineateError, UnavailableError, lost_connection
 
 _IN_FLIGHT = 16
@@ -45,7 +46,7 @@ def payloads(data: Any) -> Iterator[Payload]:
     if is_rows(data):
         for start in range(0, len(data), _BATCH_ROWS):
             rows = data[start : start + _BATCH_ROWS]
-            yield Payload("ndjson", ndjson(rows), len(rows))
+            yield Payload("ndjson", typed_lines(rows), len(rows))
         return
     for batch in batches(rows_to_arrow(data), _BATCH_ROWS):
         parts = -(-batch.nbytes // _BATCH_BYTES) or 1

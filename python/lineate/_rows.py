@@ -1,29 +1,28 @@
 """Rows of any kind, as bytes for an upload or a push.
 
-Tables go as Arrow, so that no value changes on the way. Dictionaries go as JSON lines: there the server sees which
-columns a row lacks. Named levels of a pandas index are columns, and an index without a name is left out.
+Tables go as Arrow, and dictionaries as lines of typed JSON: there the server sees which columns a row lacks. No value
+changes on the way, except that the NaN of pandas is null. Named levels of a pandas index are columns, and an index
+without a name is left out.
 """
 
 from __future__ import annotations
 
-import base64
-import datetime
-import decimal
+import functools
 import io
-import json
-import math
 import os
 import sys
-import uuid
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, Union
 
 import pyarrow as pa
 
+from . import _columns
+from ._client import warn
 from ._frames import unreadable
 from ._upload import CHUNK_BYTES, BytesSource, Source
-from .errors import ConflictError, WrongTypeError, unexpected
+from ._values import typed_lines
+from .errors import ConflictError, LineateError, MissingColumnError, WrongTypeError, unexpected
 
 if TYPE_CHECKING:
     import pandas
@@ -54,6 +53,9 @@ RowsLike = Union[
 Path = str | os.PathLike[str]
 Data = RowsLike | Path | Sequence[Path]
 """Rows in memory, or files with them."""
+
+IsConverted = Callable[[str], bool]
+"""Whether the server converts the column with this name to a type of its own. Other columns keep their types."""
 
 BATCH_ROWS = 65_536
 """Rows of one Arrow message."""
@@ -125,14 +127,42 @@ def is_rows(data: object) -> bool:
     return isinstance(data, Sequence) and not isinstance(data, str) and all(isinstance(row, Mapping) for row in data)
 
 
-def source(data: Any, name: str | None, *, are_labels: bool = False) -> Source:
-    """Rows as the content of an upload. All columns of labels keep their types."""
+def source(data: Any, name: str | None) -> Source:
+    """Rows of a view as the content of an upload."""
     name = name or described(data)
     if is_row(data):
         data = [data]
     if is_rows(data):
-        return BytesSource(name, ndjson(data))
-    return TableSource(name, to_arrow(data) if are_labels else rows_to_arrow(data))
+        return BytesSource(name, typed_lines(data))
+    return TableSource(name, rows_to_arrow(data))
+
+
+def labels_source(data: Any, name: str, is_converted: IsConverted) -> Source:
+    """Labels as the content of an upload."""
+    if is_row(data):
+        data = [data]
+    if is_rows(data) and not data:
+        return BytesSource(name, b"")  # The server says that there are none.
+    table = rows_table(data, is_converted) if is_rows(data) else to_arrow(data, is_converted)
+    if isinstance(table, pa.Table) and isinstance(data, Mapping | Sequence):
+        # The server reports those of the columns that it converts.
+        kept = [name for name in table.column_names if _columns.has_nan(table[name]) and not _is_arrow(data, name)]
+        advice = "NaN is kept, although it is a missing value in a pandas data frame; write None for one"
+        warn((), [f"column `{name}`: {advice}" for name in kept])
+    return TableSource(name, table)
+
+
+def sample_source(data: Any) -> Source:
+    """Rows that have no view yet, with the types of their values."""
+    rows = [data] if is_row(data) else data
+    if not is_rows(rows):
+        return TableSource(described(data), _without_types_of_nulls(to_arrow(data), _always))
+    if not rows:
+        return BytesSource(described(data), b"")
+    column = functools.partial(_columns.to_keep_or_json, is_sample=True)
+    names = dict.fromkeys(name for row in rows for name in row)
+    columns = {str(name): _named(name, rows, column, [row.get(name) for row in rows]) for name in names}
+    return TableSource(described(data), pa.table(columns))
 
 
 def described(data: object) -> str:
@@ -142,126 +172,137 @@ def described(data: object) -> str:
 
 
 def rows_to_arrow(data: Any) -> pa.Table | pa.RecordBatchReader:
-    """As `to_arrow`, for rows of a view, where a column without values fits every type. Pandas has floats for texts that
-    are all missing, and times without a zone."""
-    table = to_arrow(data)
-    if isinstance(table, pa.Table):
-        for position, column in enumerate(table.columns):
-            if 0 < len(column) == column.null_count:
-                table = table.set_column(position, table.column_names[position], pa.nulls(len(column)))
-    return table
+    """As `to_arrow`, for rows of a view or entities of a lookup, of which the server converts every column."""
+    return to_arrow(data, _always)
 
 
-def to_arrow(data: Any) -> pa.Table | pa.RecordBatchReader:
+def _always(name: str) -> bool:
+    return True
+
+
+def _never(name: str) -> bool:
+    return False
+
+
+def to_arrow(data: Any, is_converted: IsConverted = _never) -> pa.Table | pa.RecordBatchReader:
     """A table of pandas, Polars, PyArrow, DuckDB, or any other library that exports Arrow; or a dictionary of
     columns."""
+    try:
+        table = _table(data, is_converted)
+    except LineateError:
+        raise
+    except _columns.CONVERSION_ERRORS as error:
+        raise WrongTypeError(f"the {described(data)} cannot be read: {unreadable(data, error)}") from error
+    return _without_types_of_nulls(table, is_converted)
+
+
+def rows_table(rows: Sequence[Mapping[str, Any]], is_converted: IsConverted = _never) -> pa.Table:
+    """Rows that have the same columns as a table."""
+    names = dict.fromkeys(name for row in rows for name in row)
+    for number, row in enumerate(rows, 1):
+        if len(row) < len(names):
+            missing = next(name for name in names if name not in row)
+            why = f"row {number} has no `{missing}`, which other rows have; write None for an unknown value"
+            raise MissingColumnError(why, details={"column": str(missing)})
+
+    def column(name: str) -> Any:
+        to_convert = functools.partial(_columns.to_convert, nan_is_null=False, lists_as_json=True)
+        make = to_convert if is_converted(name) else _columns.to_keep_or_json
+        return _named(name, rows, make, [row[name] for row in rows])
+
+    return pa.table({str(name): column(name) for name in names})
+
+
+def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:
     if isinstance(data, pa.Table | pa.RecordBatchReader):
         return data
-    try:
-        if isinstance(data, pa.RecordBatch):
-            return pa.Table.from_batches([data])
-        pandas = sys.modules.get("pandas")
-        if pandas and isinstance(data, pandas.Series) and data.index.inferred_type == "string":
-            data = data.to_frame().T  # One row, as `iloc` and `iterrows` return it.
-        if pandas and isinstance(data, pandas.DataFrame):
-            return _from_pandas(data)
-        polars = sys.modules.get("polars")
-        if polars and isinstance(data, polars.LazyFrame):
-            data = data.collect()
-        if polars and isinstance(data, polars.DataFrame):
-            return data.to_arrow(compat_level=polars.CompatLevel.oldest())
-        if hasattr(data, "__arrow_c_stream__"):
-            return pa.RecordBatchReader.from_stream(data)
-        if isinstance(data, Mapping):
-            return pa.table({name: _column(values) for name, values in data.items()})
-    except (pa.ArrowException, TypeError, ValueError) as error:
-        raise WrongTypeError(f"the {described(data)} cannot be read: {unreadable(data, error)}") from error
+    if isinstance(data, pa.RecordBatch):
+        return pa.Table.from_batches([data])
+    pandas = sys.modules.get("pandas")
+    if pandas and isinstance(data, pandas.Series) and data.index.inferred_type == "string":
+        data = data.to_frame().T  # One row, as `iloc` and `iterrows` return it.
+    if pandas and isinstance(data, pandas.DataFrame):
+        return _from_pandas(data, is_converted)
+    polars = sys.modules.get("polars")
+    if polars and isinstance(data, polars.LazyFrame):
+        data = data.collect()
+    if polars and isinstance(data, polars.DataFrame):
+        return _from_polars(data, is_converted)
+    if hasattr(data, "__arrow_c_stream__"):
+        return pa.RecordBatchReader.from_stream(data)
+    if isinstance(data, Mapping):
+        return pa.table({name: _column(name, data, is_converted) for name in data})
     raise unexpected(data, "a table of pandas, Polars or PyArrow, a list of dictionaries, or the path of a file")
 
 
-def rows_table(rows: Sequence[Mapping[str, Any]]) -> pa.Table:
-    """Rows that have the same columns as a table."""
-    return pa.table({name: _array([row[name] for row in rows]) for name in rows[0]})
+def _without_types_of_nulls(table: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:
+    """A column without values fits every type. Pandas has floats for texts that are all missing, and times without a
+    zone."""
+    if isinstance(table, pa.Table):
+        for position, (name, column) in enumerate(zip(table.column_names, table.columns, strict=True)):
+            if 0 < len(column) == column.null_count and is_converted(name):
+                table = table.set_column(position, name, pa.nulls(len(column)))
+    return table
 
 
-def _array(values: list[Any]) -> pa.Array:
-    """A column. What Arrow has no type for becomes text, which the server reads by the type of its column."""
-    try:
-        return pa.array(values)
-    except (pa.ArrowException, TypeError, ValueError):
-        return pa.array([None if value is None else text(value) for value in values])
-
-
-def _from_pandas(frame: Any) -> pa.Table:
+def _from_pandas(frame: Any, is_converted: IsConverted) -> pa.Table:
     named = [level for level in frame.index.names if level is not None and level not in frame.columns]
     if named:
         frame = frame.reset_index(level=named)
-    _check_zones(frame)
-    return pa.Table.from_pandas(frame, preserve_index=False)
+    has_objects = [data_type == object for data_type in frame.dtypes]  # noqa: E721
+    if not any(has_objects):
+        return pa.Table.from_pandas(frame, preserve_index=False)
+    typed = pa.Table.from_pandas(frame.loc[:, [not one for one in has_objects]], preserve_index=False)
+    others = iter(typed.columns)
+    columns = [
+        _of_objects(str(name), frame, column.tolist(), is_converted, nan_is_null=True) if is_objects else next(others)
+        for (name, column), is_objects in zip(frame.items(), has_objects, strict=True)
+    ]
+    return pa.table(columns, names=[str(name) for name in frame.columns], metadata=typed.schema.metadata)
 
 
-def _check_zones(frame: Any) -> None:
-    """Refuses times of which only some have a zone. Arrow would read the others as UTC, and say nothing."""
-    infer_dtype = sys.modules["pandas"].api.types.infer_dtype
-    for name, column in frame.items():
-        if column.dtype == object and infer_dtype(column, skipna=True) == "datetime":
-            naive = [time.tzinfo is None for time in column.dropna()]
-            if any(naive) and not all(naive):
-                count = f"{sum(naive):,} of {len(naive):,} times in `{name}`"
-                raise ValueError(f"{count} have no zone, so it is not clear when they are; see `tz_localize`")
+def _from_polars(frame: Any, is_converted: IsConverted) -> pa.Table:
+    """Polars exports a column of Python objects as their addresses."""
+    polars = sys.modules["polars"]
+    objects = [name for name, data_type in frame.schema.items() if data_type == polars.Object]
+    typed = frame.with_columns([polars.lit(None).alias(name) for name in objects]) if objects else frame
+    table = typed.to_arrow(compat_level=polars.CompatLevel.oldest())
+    for name in objects:
+        column = _of_objects(name, frame, frame[name].to_list(), is_converted, nan_is_null=False)
+        table = table.set_column(table.column_names.index(name), name, column)
+    return table
 
 
-def _column(values: Any) -> Any:
-    """A column for PyArrow, which takes no tuples and ranges."""
-    return values if hasattr(values, "__array__") or isinstance(values, pa.Array | pa.ChunkedArray) else list(values)
+def _column(name: str, columns: Mapping[str, Any], is_converted: IsConverted) -> Any:
+    """A column of a dictionary of columns."""
+    values = columns[name]
+    if _is_arrow(columns, name):
+        return values
+    is_of_pandas = type(values).__module__.startswith("pandas")
+    kind = getattr(getattr(values, "dtype", None), "kind", None)
+    is_objects = values.dtype == object if is_of_pandas else kind in ("O", "S", "U") or getattr(values, "ndim", 1) > 1
+    if is_objects or not hasattr(values, "__array__"):
+        return _of_objects(name, columns, list(values), is_converted, nan_is_null=is_of_pandas)
+    if kind == "f" and not is_of_pandas and is_converted(name):
+        return _columns.floats_to_convert(pa.array(values))
+    return values
 
 
-def ndjson(rows: Iterable[Mapping[str, Any]]) -> bytes:
-    """Rows as JSON lines."""
-    return b"".join(json.dumps(_plain(row), ensure_ascii=False).encode() + b"\n" for row in rows)
+def _is_arrow(data: Any, name: str) -> bool:
+    return isinstance(data, Mapping) and isinstance(data[name], pa.Array | pa.ChunkedArray)
 
 
-def _plain(value: Any) -> Any:
-    """A value as JSON. What JSON lacks is text, which the server reads by the type of the column."""
-    match value:
-        case None | bool() | int() | str():
-            return value
-        case _ if type(value).__name__ in ("NaTType", "NAType"):  # Of pandas.
-            return None
-        case float():
-            return value if math.isfinite(value) else _not_finite(value)
-        case Mapping():
-            return {str(name): _plain(inner) for name, inner in value.items()}
-        case _ if hasattr(value, "tolist"):  # Of numpy.
-            return _plain(value.tolist())
-        case list() | tuple():
-            return [_plain(inner) for inner in value]
-        case _:
-            return text(value)
+def _of_objects(name: str, data: Any, values: list[Any], is_converted: IsConverted, *, nan_is_null: bool) -> Any:
+    make = _columns.to_convert if is_converted(name) else _columns.to_keep
+    return _named(name, data, functools.partial(make, nan_is_null=nan_is_null), values)
 
 
-def _not_finite(value: float) -> str:
-    return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
-
-
-def text(value: Any) -> str:
-    """A value as the server reads it from text."""
-    if hasattr(value, "item"):  # Of numpy.
-        value = value.item()
-    match value:
-        case bool():
-            return "true" if value else "false"
-        case datetime.datetime():
-            return value.isoformat()
-        case datetime.date():
-            return value.isoformat()
-        case bytes():
-            return base64.b64encode(value).decode()
-        case float():
-            return repr(value) if math.isfinite(value) else _not_finite(value)
-        case str() | int() | decimal.Decimal() | uuid.UUID():
-            return str(value)
-        case _:
-            raise WrongTypeError(
-                f"`{value!r}` of type {type(value).__name__} cannot be sent; convert it to a plain value"
-            )
+def _named(name: str, data: Any, make: Callable[[list[Any]], Any], values: list[Any]) -> Any:
+    """Makes a column of some data. An error says which one."""
+    try:
+        return make(values)
+    except _columns.MixedZonesError as error:
+        why = f"{error.count} times in `{name}` have no zone, so it is not clear when they are; see `tz_localize`"
+        raise WrongTypeError(f"the {described(data)} cannot be read: {why}") from None
+    except _columns.CONVERSION_ERRORS as error:
+        raise WrongTypeError(f"the {described(data)} cannot be read: {unreadable(data, error, name)}") from error

@@ -7,17 +7,8 @@ from typing import Any
 
 import pyarrow as pa
 
+from ._columns import as_in_lookups, is_wrapped
 from ._names import name
-
-_SCALARS = {
-    "bool": pa.bool_(),
-    "int32": pa.int32(),
-    "int64": pa.int64(),
-    "float32": pa.float32(),
-    "float64": pa.float64(),
-    "date": pa.date32(),
-    "timestamp": pa.timestamp("us", "UTC"),
-}
 
 
 def of_arrow(data_type: pa.DataType) -> str:
@@ -43,9 +34,8 @@ def of_arrow(data_type: pa.DataType) -> str:
 
 
 def read(column: pa.ChunkedArray, data_type: str) -> pa.ChunkedArray:
-    """A column whose values may be text, as callers can send them whatever their type is."""
+    """A column of a lookup, for a view. Lookups take text for every type, and may take times without a zone."""
     is_text = pa.types.is_string(column.type) or pa.types.is_large_string(column.type)
-    if is_text and data_type.startswith("decimal("):
-        precision, scale = data_type.removeprefix("decimal(").rstrip(")").split(",")
-        return column.cast(pa.decimal128(int(precision), int(scale)))
-    return column.cast(_SCALARS[data_type]) if is_text and data_type in _SCALARS else column
+    is_naive = pa.types.is_timestamp(column.type) and column.type.tz is None
+    is_as_in_rows = data_type in ("string", "json") if is_text else not (is_naive or is_wrapped(column.type))
+    return column if is_as_in_rows else as_in_lookups(column)

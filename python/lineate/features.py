@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import datetime
+import decimal
+import math
+import uuid
+from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, overload
 
 import pyarrow as pa
 
-from . import _wire
+from . import _columns, _wire
 from ._one_row import OneRowReader
-from ._rows import ipc_stream, is_row, is_rows, rows_table, text, to_arrow
+from ._rows import ipc_stream, is_row, is_rows, rows_table, rows_to_arrow
 from ._times import Time, from_us
+from ._values import text
 from .errors import InvalidError, MissingKeyError, TooManyEntitiesError, unexpected
 from .rows import to_pandas
 
@@ -21,6 +26,8 @@ if TYPE_CHECKING:
 MOST_ENTITIES = 10_000
 """What a server answers at once."""
 _INT64_END = 2**63
+_STRICT = {"lineate.strict": "true"}
+"""Asks the server to refuse columns that the service does not need, as it does for text and numbers."""
 _STATUSES = ("unknown", "present", "null", "absent", "expired")
 
 
@@ -85,7 +92,14 @@ class Features(Sequence[dict[str, Any]]):
     @property
     def entities(self) -> pa.Table:
         """The keys that were looked up, and what was sent beside them."""
-        return rows_table(self._entities) if is_rows(self._entities) else to_arrow(self._entities)
+        if is_rows(self._entities):
+            return rows_table(self._entities)
+        sent = self._sent()
+        return pa.table([_columns.unwrapped(column) for column in sent.columns], names=sent.column_names)
+
+    def _sent(self) -> pa.Table:
+        """The entities as the server reads them."""
+        return _table(self._entities) if is_rows(self._entities) else pa.table(self._entities)
 
     def status(self, row: int, feature: str) -> str:
         """Why a feature has a value or not: `present`, `null`, `absent` or `expired`."""
@@ -129,14 +143,20 @@ def read_schema(reply: Any) -> pa.Schema:
     return pa.ipc.open_stream(reply.features).schema
 
 
-def request(service: str, entities: Any, at_us: int | None, mode: str | None = None) -> tuple[Any, Any]:
+def request(
+    service: str, entities: Any, at_us: int | None, mode: str | None = None, typed: Container[tuple[str, str]] = ()
+) -> tuple[Any, Any]:
     """A lookup, and its entities as rows, columns or a table. Few entities go as text and numbers, which is faster
-    than Arrow; the server knows their types."""
+    than Arrow; the server knows their types.
+
+    As text, a float or a boolean would also fit a column of strings. So these go as Arrow, unless the service and the
+    column are in `typed`: the server has taken such values there before.
+    """
     message = _wire.GetFeaturesRequest(service=service, at_us=at_us, mode=mode or "")
     if _is_list_of_keys(entities):
         ((name, values),) = entities.items()
         _check_number(len(values))
-        _fill(message.columns.columns.add(name=name), values)
+        _fill(message.columns.columns.add(name=name), values, False)
         return message, {name: values.copy()}
     if is_row(entities):
         entities = [entities]
@@ -145,21 +165,28 @@ def request(service: str, entities: Any, at_us: int | None, mode: str | None = N
         names = entities[0].keys()
         if any(entity.keys() != names for entity in entities):
             raise MissingKeyError("the entities have different keys; give each of them every key")
-        if not _has_null(entities):
-            for name in names:
-                if not isinstance(name, str):
-                    raise unexpected(name, "text for the name of a key")
-                _fill(message.columns.columns.add(name=name), [entity[name] for entity in entities])
-            return message, entities
-        entities = rows_table(entities)
-    elif is_rows(entities):
-        entities = pa.table({})  # The server says which keys are missing.
-    found = to_arrow(entities)
-    table = (found if isinstance(found, pa.Table) else found.read_all()).combine_chunks()
+        for name in names:
+            if not isinstance(name, str):
+                raise unexpected(name, "text for the name of a key")
+        # A log of predictions reads them later, when the caller may have changed them.
+        rows, columns = [dict(entity) for entity in entities], message.columns.columns
+        if not all(_fill(columns.add(name=one), [row[one] for row in rows], (service, one) in typed) for one in names):
+            has_none = any(value is None for row in rows for value in row.values())
+            message.arrow_ipc = _ipc(_table(rows).replace_schema_metadata(None if has_none else _STRICT))
+        return message, rows
+    # Without entities, the server says which keys are missing.
+    found = rows_to_arrow(pa.table({}) if is_rows(entities) else entities)
+    table = found if isinstance(found, pa.Table) else found.read_all()
     _check_number(table.num_rows)
-    batches = table.to_batches()
-    message.arrow_ipc = ipc_stream(batches[0] if batches else pa.RecordBatch.from_pylist([], table.schema))
+    message.arrow_ipc = _ipc(table)
     return message, table
+
+
+def typed_columns(message: Any, entities: Any) -> list[tuple[str, str]]:
+    """What `request` may add to its `typed` after the server has answered this lookup."""
+    if not (message.arrow_ipc and isinstance(entities, list)):
+        return []
+    return [(message.service, name) for name, value in entities[0].items() if _is_float_or_bool(value)]
 
 
 def column_names(entities: Any) -> list[str]:
@@ -184,11 +211,8 @@ def _check_number(entities: int) -> None:
         raise TooManyEntitiesError(f"there are {entities} entities, but the limit is {MOST_ENTITIES}; {advice}")
 
 
-def _has_null(entities: Sequence[Mapping[str, Any]]) -> bool:
-    return any(value is None for entity in entities for value in entity.values())
-
-
-def _fill(column: Any, values: list[Any]) -> None:
+def _fill(column: Any, values: list[Any], is_typed: bool) -> bool:
+    """Writes values as numbers, bytes or text. Returns false if only Arrow can tell the server what they are."""
     types = set(map(type, values))
     if types == {str}:
         column.texts.values.extend(values)
@@ -196,5 +220,43 @@ def _fill(column: Any, values: list[Any]) -> None:
         column.integers.values.extend(values)
     elif types == {bytes}:
         column.blobs.values.extend(values)
-    else:
+    elif all(_is_written_as_text(value) or (is_typed and _is_float_or_bool(value)) for value in values):
         column.texts.values.extend(map(text, values))
+    else:
+        return False
+    return True
+
+
+def _is_written_as_text(value: Any) -> bool:
+    """Whether the text of a value means the same as the value, for a column of any type."""
+    if isinstance(value, decimal.Decimal):
+        return value.is_finite()
+    if isinstance(value, str | int | uuid.UUID | datetime.date):
+        return not isinstance(value, bool) and value == value
+    return _kind_in_numpy(value) in ("i", "u", "M") and bool(value == value)
+
+
+def _is_float_or_bool(value: Any) -> bool:
+    return (isinstance(value, float | bool) or _kind_in_numpy(value) in ("f", "b")) and math.isfinite(value)
+
+
+def _kind_in_numpy(value: Any) -> str | None:
+    """The kind of a scalar of numpy."""
+    return getattr(value.dtype, "kind", None) if getattr(value, "ndim", None) == 0 else None
+
+
+def _table(rows: Sequence[Mapping[str, Any]]) -> pa.Table:
+    """Entities as Arrow, with the meaning that `_fill` gives them."""
+    table = rows_table(rows, lambda name: True)
+    for position, name in enumerate(table.column_names):
+        values = [row[name] for row in rows]
+        present = [value for value in values if value is not None]
+        if any(type(value) is not int for value in present) and all(map(_is_written_as_text, present)):
+            texts = pa.array([None if value is None else text(value) for value in values], pa.string())
+            table = table.set_column(position, name, texts)
+    return table
+
+
+def _ipc(table: pa.Table) -> bytes:
+    batches = table.combine_chunks().to_batches()
+    return ipc_stream(batches[0] if batches else pa.RecordBatch.from_pylist([], table.schema))

@@ -10,7 +10,7 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -105,17 +105,21 @@ def to_pandas(table: pa.Table) -> pandas.DataFrame:
     with needing("pandas", "`to_pandas`"):
         import pandas
 
-    nullable = {
-        pa.int32(): pandas.Int32Dtype(),
-        pa.int64(): pandas.Int64Dtype(),
-        pa.bool_(): pandas.BooleanDtype(),
-    }
-    with_nulls = [field.name for field in table.schema if field.type in nullable and table[field.name].null_count]
+    def nullable(data_type: pa.DataType) -> Any:
+        if pa.types.is_integer(data_type):
+            sign = "" if pa.types.is_signed_integer(data_type) else "U"
+            return pandas.api.types.pandas_dtype(f"{sign}Int{data_type.bit_width}")
+        return pandas.BooleanDtype() if pa.types.is_boolean(data_type) else None
+
+    with_nulls = [at for at, column in enumerate(table.columns) if column.null_count and nullable(column.type)]
+    others = [at for at in range(table.num_columns) if at not in with_nulls]
+    # Inside of lists, structs and maps, integers beside a null are then those of Python.
+    frame: pandas.DataFrame = table.select(others).to_pandas(integer_object_nulls=True)
     if not with_nulls:
-        frame: pandas.DataFrame = table.to_pandas()
         return frame
-    parts = [table.drop_columns(with_nulls).to_pandas(), table.select(with_nulls).to_pandas(types_mapper=nullable.get)]
-    frame = pandas.concat(parts, axis=1)[table.column_names]
+    parts = [frame, table.select(with_nulls).to_pandas(types_mapper=nullable)]
+    places = {at: place for place, at in enumerate([*others, *with_nulls])}
+    frame = pandas.concat(parts, axis=1).iloc[:, [places[at] for at in range(table.num_columns)]]
     return frame
 
 

@@ -30,11 +30,12 @@ from feast.utils import compute_non_entity_date_range
 
 from .. import _wire
 from .._names import names
+from .._rows import to_arrow
 from ..definitions import Service
 from ..errors import InvalidError, MissingKeyError, UnsupportedError
 from ..rows import to_pandas, without_extensions
 from ..store import Store
-from .sources import fitted_column, offline_copy, with_all_rows
+from .sources import dataset, fitted_column, offline_copy, with_all_rows
 from .views import NO_ENTITY, SOURCE, Table, check_sources, define, store_of, types_of
 
 _TIME = "event_timestamp"
@@ -286,12 +287,12 @@ class HistoricalFeatures(Rows):
         """The column of the entity data frame for a key."""
         return str(view.projection.join_key_map.get(key, key))
 
-    def _key(self, column: str) -> pa.Array:
+    def _key(self, column: str) -> pa.Array | pa.ChunkedArray:
         if column == NO_ENTITY:
             return pa.array([""] * len(self._entities), pa.string())
         if column not in self._entities:
             raise MissingKeyError(f"the entity data frame has no column `{column}`; it has {', '.join(self._entities)}")
-        return pa.Array.from_pandas(self._entities[column])
+        return to_arrow(self._entities[[column]]).column(0)
 
 
 def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
@@ -310,9 +311,7 @@ def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
                 return without_extensions(rows).rename_columns(columns)
     if not isinstance(source, FileSource):
         raise UnsupportedError(f"the rows of `{source.name}` are not in the store, and only a FileSource can be read")
-    return ds.dataset(FileSource.get_uri_for_file_path(config.repo_path, source.path), format="parquet").to_table(
-        columns
-    )
+    return dataset(config, source).to_table(columns)
 
 
 def _all_columns(view: Any) -> list[Any]:

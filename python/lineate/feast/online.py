@@ -130,6 +130,11 @@ def _row(table: Table, key: Any, values: dict[str, Any], event: datetime, create
 
 
 def _python(value: Any) -> Any:
+    # JSON stays text, as a column of JSON takes it.
+    if value.WhichOneof("val") == "json_val":
+        return value.json_val
+    if value.WhichOneof("val") == "json_list_val":
+        return list(value.json_list_val.val)
     found = feast_value_type_to_python_type(value)
     return sorted(found) if isinstance(found, set) else found
 

@@ -8,6 +8,7 @@ view that no lookup reads, with the whole source and all rows of the first one (
 from __future__ import annotations
 
 import functools
+import glob
 import threading
 import warnings
 import weakref
@@ -22,14 +23,16 @@ import pyarrow.dataset as ds
 
 from .._client import DataWarning
 from .._names import name
-from .._rows import text
+from .._values import text
 from ..definitions import View
-from ..errors import MissingColumnError, WrongTypeError
+from ..errors import MissingColumnError, NotFoundError, WrongTypeError
 from ..store import Store
 from .views import NO_ENTITY, Table, check_sources, define_offline_copy, has_files, types_of
 
 _UTC = pa.timestamp("us", "UTC")
 _REMEMBERED_FILES = 4096
+_ENDINGS = (".parquet", ".parq", ".pq")
+"""Of the files that Feast reads in a directory."""
 
 _loading = threading.Lock()
 _loaded: weakref.WeakKeyDictionary[Store, dict[tuple[str, str], tuple[View, _Part, datetime | None]]]
@@ -52,7 +55,7 @@ class _Part:
 def materialize(store: Store, config: Any, feature_view: Any, view: View, end: datetime) -> None:
     """Loads the rows of the source up to an event time, inclusive."""
     check_sources([feature_view])
-    for part in _parts(config, feature_view.batch_source):
+    for part in _parts(config, feature_view.batch_source, may_be_empty=_is_streamed(feature_view)):
         _load(store, part, view, end)
 
 
@@ -61,7 +64,8 @@ def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) ->
     if not has_files(feature_view):
         return table
     source, end = feature_view.batch_source, feature_view.most_recent_end_time
-    if any(end is None or _has_rows_after(part, table.view, end) for part in _parts(config, source)):
+    parts = _parts(config, source, may_be_empty=_is_streamed(feature_view))
+    if any(end is None or _has_rows_after(part, table.view, end) for part in parts):
         return replace(table, view=offline_copy(store, config, source, table.view))
     materialize(store, config, feature_view, table.view, end)
     return table
@@ -69,8 +73,10 @@ def with_all_rows(store: Store, config: Any, feature_view: Any, table: Table) ->
 
 def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
     """Brings the offline copy of a view up to date, and returns it."""
+    # Only a feature view says whether rows are pushed to its source. If they were, the view has some.
+    parts = _parts(config, source, may_be_empty=True) or _parts(config, source, may_be_empty=_has_rows(store, view))
     copy = define_offline_copy(store, view)
-    for part in _parts(config, source):
+    for part in parts:
         _load(store, part, copy, None)
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DataWarning)
@@ -79,14 +85,41 @@ def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
     return copy
 
 
-def _parts(config: Any, source: Any) -> list[_Part]:
-    """The files of a source. A source to which only is pushed may have none."""
-    uri = source.get_uri_for_file_path(config.repo_path, source.path)
+def dataset(config: Any, source: Any) -> ds.Dataset:
+    """All files of a source."""
+    paths = [part.path for part in _parts(config, source, may_be_empty=False)]
+    return ds.dataset(paths[0] if "://" in paths[0] else paths, format="parquet")
+
+
+def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
+    """The files of a source: a file, those in a directory, or those that a pattern matches."""
+    uri = source.get_uri_for_file_path(config.repo_path, source.path).removeprefix("file://")
     if "://" in uri:
         return [_Part(uri)]
-    path = Path(uri)
-    files = sorted(path.rglob("*.parquet")) if path.is_dir() else [path] * path.exists()
+    matches = [uri] if Path(uri).exists() else glob.glob(uri, recursive=True)
+    files = sorted({file for match in matches for file in _files(Path(match), is_named=match == uri)})
+    if not files and not may_be_empty:
+        raise NotFoundError(
+            f"the source `{source.name}` has no Parquet file at {uri}; correct its `path`, or use a PushSource if "
+            f"its rows are only pushed; files in a directory must end with one of {', '.join(_ENDINGS)}"
+        )
     return [_Part(str(file), (file.stat().st_mtime_ns, file.stat().st_size)) for file in files]
+
+
+def _files(path: Path, *, is_named: bool) -> list[Path]:
+    """The files in a directory, or a file itself. One that a pattern matches may be a marker, such as `_SUCCESS`."""
+    if path.is_dir():
+        return [file for file in path.rglob("*") if file.suffix in _ENDINGS and file.is_file()]
+    return [path] if is_named or path.suffix in _ENDINGS or not path.name.startswith(("_", ".")) else []
+
+
+def _is_streamed(feature_view: Any) -> bool:
+    """Whether rows are pushed or streamed to a feature view, so that its source needs no files."""
+    return getattr(feature_view, "stream_source", None) is not None
+
+
+def _has_rows(store: Store, view: View) -> bool:
+    return any(batch.num_rows for batch in store.history(view).batches(columns=[view.event_time]))
 
 
 def _load(store: Store, part: _Part, view: View, end: datetime | None) -> None:

@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 use super::{
     builder::{Builder, Column, ValueError},
     ndjson::{Raw, visit_object},
+    typed::Json,
     value,
 };
 use crate::conversion_error::{excerpt, hint};
@@ -14,9 +15,17 @@ use crate::conversion_error::{excerpt, hint};
 impl Builder {
     /// Appends a JSON value.
     pub(crate) fn push_json(&mut self, raw: &RawValue) -> Result<(), ValueError> {
+        self.push_value(raw, Json::Plain)
+    }
+
+    /// Appends a value of plain or typed JSON.
+    pub(crate) fn push_value(&mut self, raw: &RawValue, json: Json) -> Result<(), ValueError> {
         let text = raw.get();
         if text == "null" {
             self.push_null();
+            return Ok(());
+        }
+        if json == Json::Typed && self.push_typed(text)? {
             return Ok(());
         }
         let Self { column, options } = self;
@@ -59,7 +68,7 @@ impl Builder {
             Column::List { elements, lengths, .. } => {
                 let items = array(text, "a list")?;
                 for (at, item) in items.iter().enumerate() {
-                    elements.push_json(item).map_err(|error| error.inside(&format!("[{at}]")))?;
+                    elements.push_value(item, json).map_err(|error| error.inside(&format!("[{at}]")))?;
                 }
                 lengths.push(items.len());
             }
@@ -73,20 +82,28 @@ impl Builder {
                         return Err(ValueError::from("the elements of a vector must not be null".to_owned())
                             .inside(&format!("[{at}]")));
                     }
-                    elements.push_json(item).map_err(|error| error.inside(&format!("[{at}]")))?;
+                    elements.push_value(item, json).map_err(|error| error.inside(&format!("[{at}]")))?;
                 }
                 nulls.append_non_null();
             }
             Column::Map { keys, values, lengths, .. } => {
                 let mut entries: Vec<(String, Raw<'_>)> = Vec::new();
-                object(text, "a map as an object", |key, raw| entries.push((key.to_owned(), raw)))?;
+                match json == Json::Typed && text.starts_with('[') {
+                    // Pairs, as PyArrow returns a map.
+                    true => entries = serde_json::from_str(text).map_err(|_| unlike("a map", text))?,
+                    false => {
+                        object(text, "a map as an object", |key, raw| entries.push((key.to_owned(), raw)))?;
+                    }
+                }
                 let distinct: BTreeSet<&str> = entries.iter().map(|(key, _)| key.as_str()).collect();
                 if distinct.len() != entries.len() {
                     return Err(String::from("a key occurs twice in a map").into());
                 }
                 for (key, raw) in &entries {
                     keys.append_value(key);
-                    values.push_json(raw).map_err(|error| error.inside(&format!("[{}]", excerpt(key))))?;
+                    values
+                        .push_value(raw, json)
+                        .map_err(|error| error.inside(&format!("[{}]", excerpt(key))))?;
                 }
                 lengths.push(entries.len());
             }
@@ -108,12 +125,17 @@ impl Builder {
                     return Err(why.into());
                 }
                 for ((field, column), raw) in fields.iter().zip(columns).zip(found) {
+                    // As in a data frame whose dictionaries have different keys.
+                    if raw.is_none() && json == Json::Typed {
+                        column.push_null();
+                        continue;
+                    }
                     let step = format!(".{}", field.name);
                     let raw = raw.ok_or_else(|| {
                         ValueError::from(String::from("the field is missing; use null for an unknown value"))
                             .inside(&step)
                     })?;
-                    column.push_json(raw).map_err(|error| error.inside(&step))?;
+                    column.push_value(raw, json).map_err(|error| error.inside(&step))?;
                 }
                 nulls.append_non_null();
             }
@@ -122,7 +144,7 @@ impl Builder {
     }
 }
 
-fn unlike(expected: &str, text: &str) -> ValueError {
+pub(super) fn unlike(expected: &str, text: &str) -> ValueError {
     format!("expected {expected}, found {}", excerpt(text)).into()
 }
 
@@ -144,7 +166,7 @@ fn float<'a>(text: &'a str, name: &str) -> Result<&'a str, ValueError> {
     })
 }
 
-fn string<'a>(text: &'a str, expected: &str) -> Result<Cow<'a, str>, ValueError> {
+pub(super) fn string<'a>(text: &'a str, expected: &str) -> Result<Cow<'a, str>, ValueError> {
     let inner = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     match inner {
         Some(plain) if !plain.contains('\\') => Ok(Cow::Borrowed(plain)),

@@ -1,4 +1,4 @@
-//! Reads rows from NDJSON, with one JSON object per line. Blank lines are skipped.
+//! Reads rows from NDJSON, with one JSON object per line. Blank lines are skipped. A line can be typed JSON.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -11,7 +11,7 @@ use lineate_types::{DataType, limits};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{Builder, Lines, lines::utf8};
+use super::{Builder, Json, Lines, TYPED_LINE, lines::utf8};
 use crate::{
     Error, Intake, Result,
     conversion_error::{RowNumbers, excerpt, hint},
@@ -93,7 +93,9 @@ impl NdjsonTable {
         while self.row_lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
             let Some((line, number)) = self.lines.next()? else { break };
             bytes += line.len();
-            let text = utf8(line, number)?.trim_ascii();
+            let text = utf8(line, number)?;
+            let json = if text.starts_with(TYPED_LINE) { Json::Typed } else { Json::Plain };
+            let text = text.trim_ascii();
             if text.is_empty() {
                 continue;
             }
@@ -109,7 +111,7 @@ impl NdjsonTable {
                 self.names.columns.iter().zip(&mut self.columns).zip(raws).enumerate()
             {
                 match raw {
-                    Some(raw) => column.push_json(raw).map_err(|error| Error::Value {
+                    Some(raw) => column.push_value(raw, json).map_err(|error| Error::Value {
                         place: format!("line {number}"),
                         column: format!("{name}{}", error.path),
                         why: error.why,

@@ -6,7 +6,7 @@ use arrow::{
     array::{ArrayRef, RecordBatch, RecordBatchOptions},
     datatypes::{Field, Schema},
 };
-use lineate_intake::{convert_columns, convert_keys};
+use lineate_intake::{Notice, convert_keys, convert_request};
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{EntityKey, KeyValue, Name};
 
@@ -21,6 +21,7 @@ pub struct LookupKeys {
     keys: Vec<HashedKeys>,
     /// What on-demand features need beside the keys ([`LookupPlan::request_columns`]). `None` if that is nothing.
     request: Option<RecordBatch>,
+    notices: Vec<Notice>,
 }
 
 /// The canonical bytes of some keys, back to back, with their hashes. If a part of a key is null, it has no bytes.
@@ -35,6 +36,11 @@ impl LookupKeys {
     /// The number of entities.
     pub fn entities(&self) -> usize {
         self.entities
+    }
+
+    /// What the caller should know about the values that it sent.
+    pub fn notices(&self) -> &[Notice] {
+        &self.notices
     }
 
     /// The first key of the only entity.
@@ -82,7 +88,7 @@ impl LookupPlan {
             Ok(keys)
         };
         let keys = self.key_makers().iter().map(encode).collect::<Result<_>>()?;
-        Ok(LookupKeys { entities, keys, request: None })
+        Ok(LookupKeys { entities, keys, request: None, notices: Vec::new() })
     }
 
     /// Encodes the keys of the rows of a batch, which has the key columns by name, and the [`Self::request_columns`]. Their values are
@@ -109,14 +115,15 @@ impl LookupPlan {
             Ok(keys)
         };
         let keys = self.key_makers().iter().map(encode).collect::<Result<_>>()?;
-        let request = match self.request_columns() {
-            [] => None,
+        let (request, notices) = match self.request_columns() {
+            [] => (None, Vec::new()),
             columns => {
                 let columns = columns.iter().map(|(name, data_type)| (name, data_type.clone()));
-                Some(convert_columns(&named, columns, self.naive_times_are_utc())?)
+                let (request, notices) = convert_request(&named, columns, self.naive_times_are_utc())?;
+                (Some(request), notices)
             }
         };
-        Ok(LookupKeys { entities: rows.num_rows(), keys, request })
+        Ok(LookupKeys { entities: rows.num_rows(), keys, request, notices })
     }
 
     /// Renames the keys that have the name that they have in the data ([`Self::key_sent_as`]).

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray},
-    datatypes::Schema,
+    datatypes::{FieldRef, Schema},
 };
 use axum::{body::Body, extract::Request, response::Response};
 use bytes::Bytes;
@@ -38,6 +38,9 @@ pub(crate) const LIMITS: IpcLimits = IpcLimits {
     batches: 1,
     ..IpcLimits::PUSH
 };
+
+/// With this key in the metadata of its schema, a batch of entities may only have the columns that the service needs.
+const STRICT: &str = "lineate.strict";
 
 service! {
     impl Online for Service, |Service(app), request| {
@@ -88,31 +91,33 @@ async fn lookup(app: &App, request: GetFeaturesRequest) -> Result<GetFeaturesRep
     let keys = match entities {
         Some(Entities::ArrowIpc(bytes)) => {
             let (schema, mut batches) = decode_ipc_stream(&bytes, LIMITS)?;
+            if schema.metadata().contains_key(STRICT) {
+                let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
+                let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
+                check_needed(&with_own_names(&plan, columns), &needed(&plan)?)?;
+            }
             plan.keys_of(&batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))?
         }
         Some(Entities::Columns(columns)) => match keys_as_they_are(&plan, &columns)? {
             Some(keys) => keys,
             None => {
-                let keys = plan.key_columns()?.iter().map(|(name, _)| (name, ErrorCode::MissingKey));
-                let others = plan.columns_beside_keys().map(|name| (name, ErrorCode::MissingRequestData));
                 let columns = with_own_names(&plan, columns);
-                plan.keys_of(&from_columns(columns, &keys.chain(others).collect::<Vec<_>>())?)?
+                plan.keys_of(&from_columns(columns, &needed(&plan)?)?)?
             }
         },
         None => return Err(Error::Invalid("no entities were given".into())),
     };
     app.metrics().looked_up(keys.entities() as u64);
     let nodes = app.network().map(|_| nodes(app, &keys, max_staleness_us > 0));
+    let of_request = store::notices(keys.notices().to_vec());
     let (planned, metrics) = (plan.clone(), app.metrics().clone());
     let reply = move |rows: &FoundRows<'_>| -> Result<GetFeaturesReply> {
         let features = rows.encode()?;
         metrics.lookup_counts().of(planned.name()).add(StatusCounts::of(&features.statuses));
         let schema: &[u8] = if known_schema == planned.schema_id() { &[] } else { planned.schema() };
-        Ok(GetFeaturesReply {
-            features: features.batch.stream(schema),
-            nodes,
-            ..of_past.add_to(beside(&planned, rows, features.statuses))
-        })
+        let mut reply = of_past.add_to(beside(&planned, rows, features.statuses));
+        reply.notices.extend(of_request);
+        Ok(GetFeaturesReply { features: features.batch.stream(schema), nodes, ..reply })
     };
     app.node().look_up(&plan, keys, time, reply).await?
 }
@@ -222,13 +227,24 @@ fn with_own_names(plan: &LookupPlan, mut sent: EntityColumns) -> EntityColumns {
     sent
 }
 
-/// Converts columns of values to a batch. The node converts them to the types that the service needs. `needed` has the columns that it
-/// needs, and what is wrong if one is missing.
-fn from_columns(columns: EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result<RecordBatch> {
+/// The columns that a service needs, and what is wrong if one is missing.
+fn needed(plan: &LookupPlan) -> Result<Vec<(&Name, ErrorCode)>> {
+    let keys = plan.key_columns()?.iter().map(|(name, _)| (name, ErrorCode::MissingKey));
+    Ok(keys.chain(plan.columns_beside_keys().map(|name| (name, ErrorCode::MissingRequestData))).collect())
+}
+
+/// Refuses a column that is not [`needed`].
+fn check_needed(columns: &EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result<()> {
     let is_needed = |column: &&EntityColumn| needed.iter().any(|(name, _)| name.as_str() == column.name);
-    if let Some(other) = columns.columns.iter().find(|column| !is_needed(column)) {
-        return Err(not_a_key(&other.name, &columns, needed));
+    match columns.columns.iter().find(|column| !is_needed(column)) {
+        Some(other) => Err(not_a_key(&other.name, columns, needed)),
+        None => Ok(()),
     }
+}
+
+/// Converts columns of values to a batch. The node converts them to the types that are [`needed`].
+fn from_columns(columns: EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result<RecordBatch> {
+    check_needed(&columns, needed)?;
     let mut named: Vec<(String, ArrayRef)> = Vec::with_capacity(columns.columns.len());
     for EntityColumn { name, values } in columns.columns {
         let array: ArrayRef = match values {

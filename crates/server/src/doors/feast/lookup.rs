@@ -23,7 +23,10 @@ use lineate_types::{Name, TimestampUs, VersionedName, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{check_distinct, features, name, project, read};
+use super::{
+    check_distinct, features, name, project, read,
+    values::{Encoding, Raw, decoded},
+};
 use crate::{Error, Result, app::App, gate::Refused, grpc::blocking, metrics::StatusCounts, trace};
 
 /// The key that the plug-ins add to feature views without an entity. It has one value, the empty text.
@@ -35,7 +38,7 @@ const NO_TIME: &str = "1970-01-01T00:00:00Z";
 #[derive(Deserialize)]
 struct Question {
     /// The values of the keys, and of what on-demand features need.
-    entities: BTreeMap<String, Vec<Value>>,
+    entities: BTreeMap<String, Vec<Raw>>,
     feature_service: Option<String>,
     #[serde(default)]
     features: Vec<String>,
@@ -57,9 +60,17 @@ struct Metadata<'a> {
 
 #[derive(Serialize)]
 struct Column<'a> {
-    values: Vec<Value>,
+    values: Values<'a>,
     statuses: Vec<&'static str>,
     event_timestamps: &'a [String],
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Values<'a> {
+    /// Keys, as the client wrote them.
+    Sent(&'a [Raw]),
+    Features(Vec<Value>),
 }
 
 /// What a lookup found.
@@ -140,12 +151,19 @@ impl Question {
     /// # Errors
     /// They have different lengths.
     fn columns(&self, plan: &LookupPlan) -> Result<RecordBatch> {
-        let keys = plan.key_columns()?.iter().map(|(key, _)| key);
+        let keys = plan.key_columns()?.iter().map(|(key, key_type)| (key, Some(key_type.data_type())));
+        let others = plan.columns_beside_keys().map(|column| {
+            let of_request = plan.request_columns().iter().find(|(name, _)| name == column);
+            (column, of_request.map(|(_, data_type)| data_type.clone()))
+        });
         let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
-        for needed in keys.chain(plan.columns_beside_keys()) {
+        for (needed, data_type) in keys.chain(others) {
             let sent = self.entities.iter().find(|(sent, _)| name(sent) == *needed);
             let texts: StringArray = match sent {
-                Some((_, values)) => values.iter().map(text).collect(),
+                Some((_, values)) => {
+                    let values = decoded(values, data_type.as_ref(), Encoding::Json);
+                    values.into_iter().map(text).collect::<Result<_>>()?
+                }
                 None if needed.as_str() == NO_ENTITY => {
                     let rows = self.entities.values().next().map_or(1, Vec::len);
                     repeat_n(Some(""), rows).collect()
@@ -172,7 +190,7 @@ impl Found {
         let times: Vec<Vec<String>> =
             self.times.iter().map(|of_view| of_view.iter().map(to_text).collect()).collect();
         let no_times = vec![NO_TIME.to_owned(); entities];
-        let keys: Vec<(String, Vec<Value>)> = plan
+        let keys: Vec<(String, Vec<Raw>)> = plan
             .key_columns()?
             .iter()
             .filter_map(|(key, _)| {
@@ -185,7 +203,7 @@ impl Found {
         for (key, values) in &keys {
             feature_names.push(key);
             let statuses = vec![status(Status::Present as u8); entities];
-            results.push(Column { values: values.clone(), statuses, event_timestamps: &no_times });
+            results.push(Column { values: Values::Sent(values), statuses, event_timestamps: &no_times });
         }
         let features =
             batches.iter().flat_map(|batch| batch.schema_ref().fields().iter().zip(batch.columns()));
@@ -194,7 +212,7 @@ impl Found {
             let statuses = self.features.statuses.iter().skip(position * entities).take(entities);
             let of_view = plan.view_of(position).and_then(|view| times.get(view));
             results.push(Column {
-                values: (0..entities).map(|entity| value(field, column, entity)).collect(),
+                values: Values::Features((0..entities).map(|entity| value(field, column, entity)).collect()),
                 statuses: statuses.map(|number| status(*number)).collect(),
                 event_timestamps: of_view.unwrap_or(&no_times),
             });
@@ -205,12 +223,13 @@ impl Found {
     }
 }
 
-/// A value of a key as text.
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::Null => None,
-        Value::String(text) => Some(text.clone()),
-        other => Some(other.to_string()),
+/// The JSON of a value as text. A number keeps its digits.
+fn text(json: String) -> Result<Option<String>> {
+    match json.as_str() {
+        "null" => Ok(None),
+        string if string.starts_with('"') => serde_json::from_str(string)
+            .map_err(|cause| Error::Invalid(format!("a value of an entity is not text: {cause}"))),
+        _ => Ok(Some(json)),
     }
 }
 

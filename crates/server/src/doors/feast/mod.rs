@@ -8,6 +8,7 @@
 
 mod lookup;
 mod rows;
+mod values;
 
 use std::collections::BTreeSet;
 

@@ -8,16 +8,19 @@ use axum::{
     extract::Path,
     http::{HeaderMap, StatusCode},
 };
+use lineate_intake::{Intake, TYPED_LINE};
 use lineate_node::{InputRows, api::Reading};
 use lineate_types::{Name, VersionedName, ViewDefinition};
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{name, project, read};
+use super::{
+    name, project, read,
+    values::{self, Encoding, Raw},
+};
 use crate::{Error, Result, app::App, gate::Refused, grpc::blocking, trace};
 
 /// Columns of values.
-type Columns = BTreeMap<String, Vec<Value>>;
+type Columns = BTreeMap<String, Vec<Raw>>;
 
 /// The rows that a client writes.
 #[derive(Deserialize)]
@@ -44,14 +47,27 @@ pub(super) async fn write(
 async fn push(app: &App, project: Option<Name>, Sent { view, df }: Sent) -> Result<()> {
     trace::about("view", &view);
     let (project, view) = (app.project(project)?, VersionedName { name: name(&view), version: None });
-    let columns = {
+    let (columns, intake) = {
         let meta = app.node().meta().read();
         let catalog = meta.catalog();
-        time_columns(catalog.view(&catalog.project(project.as_ref())?, &view)?, &df)
+        let definition = catalog.view(&catalog.project(project.as_ref())?, &view)?;
+        (time_columns(definition, &df), Intake::new(definition))
     };
     let reading = Reading { columns: columns.clone(), is_strict: false };
     let pusher = app.node().pusher_named(app.principal(), project.as_ref(), &view, &reading)?;
-    let rows = blocking(move || lines(df, columns.values())).await?;
+    let rows = blocking(move || {
+        let names: Vec<&str> = df.keys().map(String::as_str).collect();
+        let types = intake.with_reading(reading).types_of(&names)?;
+        let decoded = df.iter().zip(types).map(|((column, values), data_type)| {
+            let decoded = match columns.values().any(|time| time == column) {
+                true => values.iter().map(|time| with_zone(time.get())).collect(),
+                false => values::decoded(values, data_type.as_ref(), Encoding::TypedJson),
+            };
+            (column.as_str(), decoded)
+        });
+        lines(&decoded.collect::<Vec<_>>())
+    });
+    let rows = rows.await?;
     let push = pusher.prepare(InputRows::Ndjson(rows.into()), 0, None).await?;
     let written = pusher.write(push).await?.await?;
     app.metrics().rows_written(written.rows);
@@ -71,62 +87,56 @@ fn time_columns(view: &ViewDefinition, df: &Columns) -> BTreeMap<String, String>
     sent.collect()
 }
 
-/// The rows as lines of JSON.
+/// The rows as lines of typed JSON, given the JSON of each value.
 ///
 /// # Errors
 /// The columns have different lengths.
-fn lines<'t>(mut df: Columns, times: impl Iterator<Item = &'t String>) -> Result<Vec<u8>> {
-    for column in times {
-        df.get_mut(column).into_iter().flatten().for_each(add_zone);
-    }
-    let rows = df.values().next().map_or(0, Vec::len);
-    if let Some((column, values)) = df.iter().find(|(_, values)| values.len() != rows) {
+fn lines(columns: &[(&str, Vec<String>)]) -> Result<Vec<u8>> {
+    let rows = columns.first().map_or(0, |(_, values)| values.len());
+    if let Some((column, values)) = columns.iter().find(|(_, values)| values.len() != rows) {
         let found = values.len();
         return Err(Error::Invalid(format!("column `{column}` has {found} values, and others have {rows}")));
     }
-    let mut lines = Vec::new();
+    let mut lines = String::new();
     for row in 0..rows {
-        let line: BTreeMap<&String, Option<&Value>> =
-            df.iter().map(|(column, values)| (column, values.get(row))).collect();
-        serde_json::to_writer(&mut lines, &line)
-            .map_err(|cause| Error::Invalid(format!("a row is not JSON: {cause}")))?;
-        lines.push(b'\n');
+        let fields = columns.iter().filter_map(|(column, values)| Some((*column, values.get(row)?.as_str())));
+        lines.push(TYPED_LINE);
+        // In JSON, a line break can only be space between values.
+        lines.push_str(&values::object(fields).replace('\n', " "));
+        lines.push('\n');
     }
-    Ok(lines)
+    Ok(lines.into_bytes())
 }
 
-/// Times without a zone are UTC in Feast.
-fn add_zone(time: &mut Value) {
+/// The JSON of a time, with a zone if it is text. Times without a zone are UTC in Feast.
+fn with_zone(time: &str) -> String {
     const DATE: usize = "2026-01-01".len();
-    if let Value::String(text) = time
-        && text.get(DATE..).is_some_and(|rest| !rest.is_empty() && !rest.contains(['Z', 'z', '+', '-']))
-    {
-        text.push('Z');
+    let lacks_zone = |text: &String| {
+        text.get(DATE..).is_some_and(|rest| !rest.is_empty() && !rest.contains(['Z', 'z', '+', '-']))
+    };
+    match serde_json::from_str::<String>(time).ok().filter(lacks_zone) {
+        Some(text) => values::string(&format!("{text}Z")),
+        None => time.to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
-    fn columns_become_rows_whose_times_have_a_zone() {
-        let read = |df: Value| serde_json::from_value::<Columns>(df).expect("columns");
-        let sent = read(json!({
-            "at": ["2026-01-01T10:00:00", "2026-01-01 10:00:00+02:00", "2026-01-01", 7, null],
-            "note": ["2026-01-01T10:00:00", null, 1, 0.5, {"a": []}],
-        }));
-        let lines = lines(sent, [&"at".to_owned()].into_iter()).expect("rows");
-        let expected = r#"{"at":"2026-01-01T10:00:00Z","note":"2026-01-01T10:00:00"}
-{"at":"2026-01-01 10:00:00+02:00","note":null}
-{"at":"2026-01-01","note":1}
-{"at":7,"note":0.5}
-{"at":null,"note":{"a":[]}}
-"#;
-        assert_eq!(String::from_utf8(lines).expect("text"), expected);
-        let uneven = read(json!({"a": [1], "b": []}));
-        assert!(super::lines(uneven, [].into_iter()).is_err());
+    fn times_of_rows_have_a_zone() {
+        assert_eq!(with_zone(r#""2026-01-01T10:00:00""#), r#""2026-01-01T10:00:00Z""#);
+        for same in [r#""2026-01-01 10:00:00+02:00""#, r#""2026-01-01""#, "7", "null"] {
+            assert_eq!(with_zone(same), same);
+        }
+    }
+
+    #[test]
+    fn columns_of_equal_length_become_lines() {
+        let column = |name, values: &[&str]| (name, values.iter().map(|value| (*value).to_owned()).collect());
+        let found = lines(&[column("a\"", &["1", "-0"]), column("b", &["[\n1]", "null"])]).expect("rows");
+        assert_eq!(found, b"\x0c{\"a\\\"\":1,\"b\":[ 1]}\n\x0c{\"a\\\"\":-0,\"b\":null}\n");
+        assert!(lines(&[column("a", &["1"]), column("b", &[])]).is_err());
     }
 }

@@ -1,0 +1,89 @@
+"""The files of sources, and the values that Feast's clients write."""
+
+import datetime
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import lineate
+import pandas as pd
+import pytest
+from feast import Entity, FeatureStore, FeatureView, Field, FileSource, PushSource, ValueType
+from feast.repo_config import RepoConfig
+from feast.types import Float64, Int64, Json, Map, Struct, UnixTimestamp
+from lineate.feast import views
+from program import serving
+
+NOW = pd.Timestamp.now("UTC").floor("s")
+HOUR = pd.Timedelta("1h")
+shop = Entity(name="shop", join_keys=["shop_id"], value_type=ValueType.INT64)
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory) -> Iterator[str]:
+    with serving(tmp_path_factory.mktemp("server")) as server:
+        yield server.address
+        for opened in views._stores.values():
+            opened.close()
+
+
+def repository(root: Path, address: str, online_store: dict | None = None) -> FeatureStore:
+    config = RepoConfig(
+        project="shops",
+        provider="local",
+        registry=str(root / "registry.db"),
+        entity_key_serialization_version=3,
+        offline_store={"type": "lineate.feast.OfflineStore", "store": address},
+        online_store=online_store or {"type": "lineate.feast.OnlineStore", "store": address},
+        batch_engine={"type": "lineate.feast.ComputeEngine"},
+    )
+    return FeatureStore(config=config)
+
+
+def sales(name: str, path: Path, *, is_pushed: bool = False, **features) -> FeatureView:
+    source = FileSource(name=name, path=str(path), timestamp_field="ts")
+    source = PushSource(name=f"{name}_pushed", batch_source=source) if is_pushed else source
+    schema = [Field(name=feature, dtype=dtype) for feature, dtype in (features or {"x": Float64}).items()]
+    return FeatureView(name=name, entities=[shop], schema=schema, source=source)
+
+
+@pytest.mark.parametrize(("name", "path"), [("endings", "data"), ("pattern", "data/day*"), ("all", "data/*")])
+def test_a_source_has_all_files_that_feast_reads(tmp_path, address, name, path):
+    (tmp_path / "data/day3.parquet").mkdir(parents=True)
+    (tmp_path / "data/_SUCCESS").touch()
+    for key, file in enumerate(["day1.parq", "day2.pq", "day3.parquet/part-0.parquet"]):
+        pd.DataFrame({"shop_id": [key], "ts": NOW - HOUR, "x": key + 0.5}).to_parquet(tmp_path / "data" / file)
+    store = repository(tmp_path, address)
+    store.apply([shop, sales(name, tmp_path / path)])
+    store.materialize(NOW - 2 * HOUR, NOW)
+    assert store.get_online_features([f"{name}:x"], {"shop_id": [0, 1, 2]}).to_dict()["x"] == [0.5, 1.5, 2.5]
+
+
+def test_only_a_push_source_may_have_no_file(tmp_path, address):
+    store = repository(tmp_path, address)
+    store.apply([shop, sales("lost", tmp_path / "*.parquet"), sales("live", tmp_path / "none", is_pushed=True)])
+    asked = pd.DataFrame({"shop_id": [1], "event_timestamp": NOW})
+    with pytest.raises(lineate.NotFoundError, match="the source `lost` has no Parquet file"):
+        store.materialize(NOW - HOUR, NOW, ["lost"])
+    with pytest.raises(lineate.NotFoundError, match="the source `lost` has no Parquet file"):
+        store.get_historical_features(asked, ["lost:x"]).to_df()
+    store.materialize(NOW - HOUR, NOW, ["live"])
+    store.push("live_pushed", pd.DataFrame({"shop_id": [1], "ts": NOW - HOUR, "x": 1.5}))
+    assert store.get_historical_features(asked, ["live:x"]).to_df()["x"].tolist() == [1.5]
+
+
+@pytest.mark.parametrize("client", ["plug_in", "remote"])
+def test_documents_maps_structs_and_early_times_are_written_as_they_are(tmp_path, address, client):
+    types = {"born": UnixTimestamp, "doc": Json, "tags": Map, "place": Struct({"floor": Int64})}
+    store = repository(tmp_path, address)
+    store.apply([shop, sales(client, tmp_path / "none", is_pushed=True, **types)])
+    if client == "remote":
+        store = repository(tmp_path, address, {"type": "remote", "path": f"http://{address}"})
+    born = [datetime.datetime(year, 5, 1, tzinfo=datetime.timezone.utc) for year in (1965, 1971)]
+    documents = [{"a": [1, None]}, "text"]
+    rows = {"shop_id": [1, 2], "ts": NOW, "born": born, "doc": [json.dumps(one) for one in documents]}
+    store.write_to_online_store(client, pd.DataFrame(rows | {"tags": [{"a": "b"}] * 2, "place": [{"floor": 3}] * 2}))
+    with lineate.connect(address, project="shops") as lineage:
+        found = lineage.get(client, {"shop_id": [1, 2]}).to_dict()
+    assert found["feast__born"] == born and list(map(json.loads, found["feast__doc"])) == documents
+    assert found["feast__tags"] == [[("a", "b")]] * 2 and found["feast__place"] == [{"floor": 3}] * 2
