@@ -24,9 +24,10 @@ from typing import TYPE_CHECKING, Any, SupportsFloat
 
 import pyarrow as pa
 
-from . import _fork, _types, _wire
+from . import _columns, _fork, _types, _wire
 from ._names import name, names
 from ._push import Push
+from ._values import plain
 from ._yaml import definitions_yaml
 from .definitions import Duration, Entity, Feature, View
 from .errors import (
@@ -281,7 +282,7 @@ class _Table:
             "service": pa.array([logged.service] * len(logged), pa.string()),
             self._output_column(logged.outputs): logged.outputs.take(rows),
         }
-        for table in (features.entities, without_extensions(features.to_arrow())):
+        for table in (features._sent(), without_extensions(features.to_arrow())):
             sent = set(table.column_names)
             # A key comes before its other names.
             for one, (column, data_type) in columns.items():
@@ -386,15 +387,20 @@ class _Writer:
 
 def _values(outputs: Any, data_type: str | None) -> pa.Array:
     """Predictions as a column."""
-    # Of numpy, pandas and PyTorch; of Polars; of PyArrow.
-    for method in ("tolist", "to_list", "to_pylist"):
+    nan_is_null = type(outputs).__module__.startswith("pandas")
+    # Of Polars and of PyArrow. `plain` knows numpy, pandas and PyTorch.
+    for method in ("to_list", "to_pylist"):
         if hasattr(outputs, method):
             outputs = getattr(outputs, method)()
+    outputs = plain(outputs)
     values = outputs if isinstance(outputs, list | tuple) else [outputs]
     is_list = data_type is None or data_type.startswith(("list<", "vector<"))
     if not is_list and all(isinstance(value, list) and len(value) == 1 for value in values):
         values = [value for (value,) in values]  # A matrix with one column, as many models return it.
     try:
-        return pa.array(values)
-    except (pa.ArrowException, TypeError, ValueError) as error:
+        column = _columns.to_keep(values, nan_is_null=nan_is_null)
+        # Only the server can tell what a dictionary or a NaN means for the type.
+        is_for_server = data_type and (pa.types.is_struct(column.type) or _columns.has_nan(column))
+        return _columns.to_convert(values, nan_is_null=nan_is_null) if is_for_server else column
+    except _columns.CONVERSION_ERRORS as error:
         raise WrongTypeError(f"the predictions cannot be read: {error}") from error

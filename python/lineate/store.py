@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import itertools
 import json
 import os
@@ -17,12 +18,12 @@ from . import _wire, flight, lineage, runs
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
 from ._frames import advising
-from ._needs import explained
+from ._needs import converted_labels, explained
 from ._one_row import OneRowReader
 from ._program import Server
 from ._progress import Progress
 from ._push import Push, Pushed
-from ._rows import Data, RowsLike, source
+from ._rows import Data, RowsLike, labels_source, source
 from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
@@ -38,7 +39,7 @@ from .definitions import (
     duration_us,
 )
 from .errors import ConflictError, InvalidError, MissingColumnError, WrongTypeError, check_texts, unexpected
-from .features import Features, column_names, read_schema
+from .features import Features, column_names, read_schema, typed_columns
 from .features import request as features_request
 from .models import Model
 from .plan import Plan, is_confirmed
@@ -77,6 +78,7 @@ class Store:
         self._server = server
         self._is_open = True
         self._schemas: dict[str, tuple[int, pa.Schema, OneRowReader]] = {}
+        self._typed: set[tuple[str, str]] = set()
         self._prediction_logs: weakref.WeakSet[PredictionLog] = weakref.WeakSet()
         _opened[next(_numbers)] = self
 
@@ -309,7 +311,7 @@ class Store:
         at_us = to_us(at)
         max_staleness_us = 0 if stale is None else min(duration_us(stale), _LONGEST_STALENESS_US)
         name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
-        request, looked_up = features_request(name, entities, at_us, mode)
+        request, looked_up = features_request(name, entities, at_us, mode, self._typed)
         request.known_schema, schema, reader = self._schemas.get(name, (0, None, None))
         try:
             reply = self._client.connection.look_up(request, max_staleness_us)
@@ -321,6 +323,7 @@ class Store:
             schema = read_schema(reply)
             reader = OneRowReader(schema)
             self._schemas[name] = (reply.schema_id, schema, reader)
+        self._typed.update(typed_columns(request, looked_up))
         warn(reply.notices)
         return Features(reply, schema, looked_up, name.rpartition("/")[0], reader)
 
@@ -343,10 +346,11 @@ class Store:
         all columns of the labels stay. Without a name, the set is called like the service.
         """
         check_texts(time=time, mode=mode)
-        labels_source, *others = _sources(labels, "labels", are_labels=True)
+        is_converted = converted_labels(lambda: self._describe("service", _name(service)).service, time)
+        spine, *others = _sources(labels, "labels", functools.partial(labels_source, is_converted=is_converted))
         if others:
             raise InvalidError(f"the labels are in {len(others) + 1} files; read them into one table")
-        uploads = [self._client.upload(labels_source, on_progress)]
+        uploads = [self._client.upload(spine, on_progress)]
         service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
             name=self._client.reference(name or service_name.partition("@")[0]),
@@ -355,7 +359,7 @@ class Store:
             time_column=time or "",
             mode=mode or "",
             snapshot_us=to_us(snapshot),
-            spine_name=labels_source.name,
+            spine_name=spine.name,
             run=self._run_id(),
         )
 
@@ -615,13 +619,13 @@ def _definition_file(definition: str | os.PathLike[str]) -> Any:
     return _wire.DefinitionFile(name=text, yaml=file_source(text).path.read_text(encoding="utf-8"))
 
 
-def _sources(data: Data, name: str | None, *, are_labels: bool = False) -> list[Source]:
+def _sources(data: Data, name: str | None, in_memory: Callable[..., Source] = source) -> list[Source]:
     """Files, or rows in memory."""
     if isinstance(data, str | os.PathLike):
         return [file_source(data)]
     if isinstance(data, list | tuple) and data and all(isinstance(one, str | os.PathLike) for one in data):
         return [file_source(one) for one in data]
-    return [source(data, name, are_labels=are_labels)]
+    return [in_memory(data, name)]
 
 
 def _check_columns(columns: object) -> None:

@@ -10,11 +10,11 @@ use lineate_segment::schema::arrow_field;
 use lineate_types::{DataType, ErrorCode, KeyType, Name};
 
 use crate::{
-    Error, Notices, Result,
+    Error, Notice, Notices, Result,
     arrow_columns::{ConversionOptions, convert, unpack},
     conversion_error::{ConversionError, RowNumbers, hint},
     pandas_types,
-    text::Builder,
+    text::{Builder, NAN_IS_KEPT},
 };
 
 /// Converts the key columns of a batch to their canonical types. Nulls are kept. A text column can contain keys of any
@@ -29,7 +29,7 @@ pub fn convert_keys(
     naive_times_are_utc: bool,
 ) -> Result<RecordBatch> {
     let columns = keys.iter().map(|(name, key_type)| (name, key_type.data_type()));
-    converted(entities, columns, naive_times_are_utc, ErrorCode::MissingKey)
+    converted(entities, columns, naive_times_are_utc, ErrorCode::MissingKey, &Notices::default())
 }
 
 /// Like [`convert_keys`], for the columns that a request has beside its keys. They can have any type.
@@ -41,7 +41,24 @@ pub fn convert_columns<'n>(
     wanted: impl ExactSizeIterator<Item = (&'n Name, DataType)>,
     naive_times_are_utc: bool,
 ) -> Result<RecordBatch> {
-    converted(entities, wanted, naive_times_are_utc, ErrorCode::MissingRequestData)
+    convert_request(entities, wanted, naive_times_are_utc).map(|(columns, _)| columns)
+}
+
+/// Like [`convert_columns`], with the notices about values that a data frame of labels would not have.
+///
+/// # Errors
+/// A column is missing, or a value cannot be converted without loss.
+pub fn convert_request<'n>(
+    entities: &RecordBatch,
+    wanted: impl ExactSizeIterator<Item = (&'n Name, DataType)>,
+    naive_times_are_utc: bool,
+) -> Result<(RecordBatch, Vec<Notice>)> {
+    let notices = Notices::default();
+    let columns = converted(entities, wanted, naive_times_are_utc, ErrorCode::MissingRequestData, &notices)?;
+    let mut notices = notices.of_file("");
+    // Other notices would be repeated with every lookup.
+    notices.retain(|notice| notice.message == NAN_IS_KEPT);
+    Ok((columns, notices))
 }
 
 /// `missing` is the code of the error about a missing column.
@@ -50,9 +67,8 @@ fn converted<'n>(
     wanted: impl ExactSizeIterator<Item = (&'n Name, DataType)>,
     naive_times_are_utc: bool,
     missing: ErrorCode,
+    notices: &Notices,
 ) -> Result<RecordBatch> {
-    // Notices about lookups are discarded.
-    let notices = Notices::default();
     let mut fields: Vec<Arc<Field>> = Vec::with_capacity(wanted.len());
     let mut columns: Vec<ArrayRef> = Vec::with_capacity(wanted.len());
     for (name, data_type) in wanted {
@@ -70,10 +86,11 @@ fn converted<'n>(
         let options = ConversionOptions {
             naive_times_are_utc,
             reports_naive_times: false,
+            may_round: true,
             column: name.as_str(),
-            notices: &notices,
+            notices,
         };
-        let values = pandas_types::check_converted(field, name.as_str(), &notices)
+        let values = pandas_types::check_converted(field, name.as_str(), notices)
             .and_then(|()| convert_column(entities.column(position), &data_type, options));
         columns.push(values.map_err(|error| error.of_column(name.as_str(), RowNumbers::From(0)))?);
         fields.push(Arc::new(arrow_field(name.as_str(), &data_type, true)));
@@ -83,7 +100,8 @@ fn converted<'n>(
     Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &row_count)?)
 }
 
-fn convert_column(
+/// Converts a column of a lookup, in which text can stand for every type.
+pub(crate) fn convert_column(
     column: &ArrayRef,
     data_type: &DataType,
     options: ConversionOptions<'_>,

@@ -45,10 +45,11 @@ pub mod values;
 
 pub use file_schema::FileSchema;
 pub use files::{FileFormat, ForeignFile, IntakeBatches};
-pub use keys::{convert_columns, convert_keys};
+pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::Reading;
 pub use notices::{Notice, NoticeKind, Notices};
 pub use rows::Intake;
 pub use spine::{SpineIntake, columns_among};
+pub use text::{TYPED_LINE, typed_bytes};
 pub use unpacked::unpacked_bytes;

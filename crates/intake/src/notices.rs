@@ -193,6 +193,10 @@ pub(crate) enum Conversion {
     Integers,
     /// Floats for integers.
     WholeFloats,
+    /// Floats for decimals.
+    Floats,
+    /// Numbers and booleans for JSON.
+    Scalars,
     /// Decimals for integers or floats.
     Decimals,
     /// Dates for times.
@@ -201,7 +205,7 @@ pub(crate) enum Conversion {
     NaiveTimes,
     /// Times for dates.
     Midnights,
-    /// Text for times or dates.
+    /// Text for times, dates or decimals.
     Text,
     /// Whole numbers in text for the nearest floats.
     Rounded,
@@ -212,6 +216,8 @@ impl fmt::Display for Conversion {
         match self {
             Self::Integers => f.write_str("whole numbers"),
             Self::WholeFloats => f.write_str("floats without a fraction"),
+            Self::Floats => f.write_str("floats"),
+            Self::Scalars => f.write_str("numbers or booleans"),
             Self::Decimals => f.write_str("decimals"),
             Self::Dates => f.write_str("dates at 00:00 UTC"),
             Self::NaiveTimes => f.write_str("times without a zone"),

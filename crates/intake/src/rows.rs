@@ -35,6 +35,7 @@ pub struct Intake {
     owner: Arc<str>,
     reading: Arc<Reading>,
     naive_times_are_utc: bool,
+    may_round: bool,
     /// How long after its event time a row is known that has no created time.
     known_after: Option<KnownAfter>,
     notices: Notices,
@@ -78,6 +79,7 @@ impl Intake {
             owner: format!("view `{view}`").into(),
             reading: Arc::default(),
             naive_times_are_utc: view.naive_times_are_utc,
+            may_round: true,
             known_after,
             notices: Notices::default(),
         }
@@ -87,6 +89,13 @@ impl Intake {
     #[must_use]
     pub fn with_reading(self, reading: Reading) -> Self {
         Self { reading: Arc::new(reading), ..self }
+    }
+
+    /// Returns the same intake, which only rounds numbers of Arrow columns to the nearest float if `may_round` is true. It is false if the
+    /// rows were not meant for this version of the view.
+    #[must_use]
+    pub fn with_rounding(self, may_round: bool) -> Self {
+        Self { may_round, ..self }
     }
 
     /// Returns the same intake for other data, with its own notices.
@@ -210,6 +219,7 @@ impl Intake {
         ConversionOptions {
             naive_times_are_utc: self.naive_times_are_utc,
             reports_naive_times: false,
+            may_round: self.may_round,
             column,
             notices: &self.notices,
         }

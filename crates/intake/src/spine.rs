@@ -243,6 +243,7 @@ impl SpineIntake {
         ConversionOptions {
             naive_times_are_utc: self.naive_times_are_utc,
             reports_naive_times: true,
+            may_round: true,
             column,
             notices: &self.notices,
         }

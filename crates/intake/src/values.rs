@@ -81,12 +81,11 @@ fn float64(value: f64) -> Value {
     Number::from_f64(value).map_or_else(|| odd_float(value).into(), Value::Number)
 }
 
-/// The shortest digits that read back as the same 32-bit number.
+/// The shortest digits that read back as the same 32-bit number. Most readers of JSON round them to 64 bits first. For the few numbers
+/// that this would change, there are all digits of the 64 bits.
 fn float32(value: f32) -> Value {
-    match value.to_string().parse().ok().and_then(Number::from_f64) {
-        Some(number) if value.is_finite() => Value::Number(number),
-        _ => odd_float(f64::from(value)).into(),
-    }
+    let short = value.to_string().parse::<f64>().ok();
+    float64(short.filter(|short| (*short as f32).to_bits() == value.to_bits()).unwrap_or(value.into()))
 }
 
 /// Returns the name of NaN or an infinity.

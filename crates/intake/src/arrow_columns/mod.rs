@@ -1,14 +1,17 @@
 //! Converts Arrow columns of any type to canonical columns without loss, or returns an error.
 //!
-//! *Exactly* means that a value casts back to what it was, bit for bit ([`casts`]). Fewer types are accepted than
-//! Arrow could cast: a number never becomes text, nor text a number. [`convert`] lists them all. If a value gets
+//! *Exactly* means that a value casts back to what it was, bit for bit ([`casts`]). If no cast is exact, a number
+//! is read by its [`digits`], as in text. Fewer types are accepted than Arrow could cast: a number never becomes a string, nor
+//! text an integer or a float. [`convert`] lists them all. If a value gets
 //! another kind of type, such as an integer that becomes a float, there is a notice.
 
 mod casts;
+mod digits;
 mod layouts;
 mod nested;
 mod text_and_bytes;
 mod times;
+mod wrapped;
 
 use arrow::{
     array::{Array, ArrayRef, new_null_array},
@@ -31,6 +34,8 @@ pub(crate) struct ConversionOptions<'a> {
     pub(crate) naive_times_are_utc: bool,
     /// Whether reading them as UTC causes a notice. A view declares that its own rows are UTC, but says nothing about labels.
     pub(crate) reports_naive_times: bool,
+    /// Whether a number in an Arrow column can become the nearest float, with a notice. Otherwise it is rejected.
+    pub(crate) may_round: bool,
     /// The column, for notices.
     pub(crate) column: &'a str,
     /// Where conversions are noted.
@@ -58,7 +63,11 @@ pub(crate) fn convert(
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
     let array = &unpack(array)?;
+    if let Some(converted) = wrapped::converted(array, wanted, options) {
+        return converted;
+    }
     let canonical = &arrow_type(wanted);
+    let by_digits = || digits::converted(array, wanted, options);
     match (wanted, array.data_type()) {
         (_, ArrowType::Null) => Ok(new_null_array(canonical, array.len())),
         (DataType::Bool, ArrowType::Boolean) => Ok(array.clone()),
@@ -70,16 +79,31 @@ pub(crate) fn convert(
             casts::whole_floats(array, canonical, wanted)
         }
         (DataType::Float32 | DataType::Float64, found) if found.is_floating() => {
-            casts::floats(array, canonical, wanted)
+            casts::floats(array, canonical, wanted).or_else(|_| by_digits())
         }
-        (DataType::Float32 | DataType::Float64 | DataType::Decimal { .. }, found) if found.is_integer() => {
+        (DataType::Float32 | DataType::Float64, found) if found.is_integer() => {
+            options.converted(Conversion::Integers, wanted);
+            casts::cast_exactly(array, canonical, wanted).or_else(|_| by_digits())
+        }
+        (DataType::Float32 | DataType::Float64, found) if found.is_decimal() => {
+            options.converted(Conversion::Decimals, wanted);
+            by_digits()
+        }
+        (DataType::Decimal { .. }, found) if found.is_floating() || found.is_string() => {
+            options.converted(if found.is_string() { Conversion::Text } else { Conversion::Floats }, wanted);
+            by_digits()
+        }
+        (DataType::Json, found) if found.is_numeric() || *found == ArrowType::Boolean => {
+            options.converted(Conversion::Scalars, wanted);
+            by_digits()
+        }
+        (DataType::Timestamp, _) if digits::has_fractions(array) => by_digits(),
+        (DataType::Decimal { .. }, found) if found.is_integer() => {
             options.converted(Conversion::Integers, wanted);
             casts::cast_exactly(array, canonical, wanted)
         }
         (DataType::Decimal { .. }, found) if found.is_decimal() => casts::decimals(array, canonical, wanted),
-        (DataType::Int32 | DataType::Int64 | DataType::Float32 | DataType::Float64, found)
-            if found.is_decimal() =>
-        {
+        (DataType::Int32 | DataType::Int64, found) if found.is_decimal() => {
             options.converted(Conversion::Decimals, wanted);
             casts::decimals(array, canonical, wanted)
         }

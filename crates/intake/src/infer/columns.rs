@@ -289,6 +289,7 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         found if found.is_integer() => DataType::Int64,
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
+        found if found.is_string() && field.extension_type_name() == Some("arrow.json") => DataType::Json,
         found if found.is_string() => DataType::String,
         found if found.is_binary() => DataType::Bytes,
         ArrowType::Timestamp(..) => DataType::Timestamp,

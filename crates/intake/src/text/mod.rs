@@ -16,6 +16,7 @@ mod options;
 mod records;
 mod spine;
 mod thousands;
+mod typed;
 pub(crate) mod value;
 
 pub(super) use builder::Builder;
@@ -23,6 +24,8 @@ pub(super) use guess::{TextGuess, each_csv_row, each_object};
 use lines::Lines;
 use records::Records;
 pub(super) use thousands::{Context, Doubt, Points};
+pub(super) use typed::{Json, NAN_IS_KEPT};
+pub use typed::{TYPED_LINE, typed_bytes};
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use bytes::Bytes;

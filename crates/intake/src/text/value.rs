@@ -100,7 +100,7 @@ pub(crate) fn is_rounded_whole<T: Into<f64> + Copy>(text: &str, float: T) -> boo
 /// Whether these are the shortest digits that read back as the float, without its sign.
 fn is_printed_as<T: Into<f64> + Copy>(float: T, digits: &str) -> bool {
     let size = float.into().abs();
-    digits == if is_single::<T>() { (size as f32).to_string() } else { size.to_string() }
+    digits == size.to_string() || is_single::<T>() && digits == (size as f32).to_string()
 }
 
 const fn is_single<T>() -> bool {
@@ -183,13 +183,18 @@ fn has_no_zone(text: &str) -> bool {
     with_zone.parse::<TimestampUs>().is_ok()
 }
 
-/// Parses a date such as `2013-06-01`, or days since the epoch such as `123d`.
+/// Parses a date such as `2013-06-01`, or days since the epoch such as `123d`. As in an Arrow column, a time at 00:00 is its date if it has
+/// no zone or is in UTC.
 pub(crate) fn date(text: &str) -> Parsed<i32> {
     let wrong = || format!("expected a date such as 2013-06-01, found {}", excerpt(text));
     if let Some(days) = text.strip_suffix('d') {
         return integer(days, "date").map_err(|_| wrong());
     }
-    let midnight = day(text).ok_or_else(wrong)?.map_err(|_| wrong())?;
+    let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    let midnight = day(date).ok_or_else(wrong)?.map_err(|_| wrong())?;
+    if time != "00:00" && timestamp(text, true) != Ok(midnight) {
+        return Err(wrong());
+    }
     i32::try_from(midnight.div_euclid(DAY_US)).map_err(|_| wrong())
 }
 
@@ -349,7 +354,9 @@ mod tests {
         assert_eq!(date("1969-12-31"), Ok(-1));
         assert_eq!(date("9999-12-31"), Ok(2_932_896));
         assert_eq!(date("-4d"), Ok(-4));
-        for text in ["2013-6-1", "2013-02-30", "20130601", "2013-06-01T00:00:00Z", ""] {
+        assert_eq!(date("2013-06-01 00:00:00"), date("2013-06-01T00:00:00Z"));
+        assert_eq!(date("2013-06-01T00:00:00Z"), Ok(15_857));
+        for text in ["2013-6-1", "2013-02-30", "20130601", "2013-06-01T00:00:00+02:00", ""] {
             assert!(date(text).is_err(), "{text}");
         }
         assert!(uuid("123e4567-e89b-12d3-a456-426614174000").is_ok());

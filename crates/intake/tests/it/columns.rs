@@ -56,8 +56,10 @@ fn whole_numbers_are_the_same_as_integers_floats_and_decimals() {
         .assert_eq(&rejected(Float64Array::from(vec![1.0, 1.5]), "int64"));
     expect!["row 1, column `temp`: NaN does not fit int64"]
         .assert_eq(&rejected(Float64Array::from(vec![f64::NAN]), "int64"));
-    expect!["row 1, column `temp`: 9007199254740993 does not fit float64"]
-        .assert_eq(&rejected(Int64Array::from(vec![9_007_199_254_740_993]), "float64"));
+    expect![
+        "row 1, column `temp`: `9007199254740993` does not fit float64: it would become 9007199254740992"
+    ]
+    .assert_eq(&rejected(Int64Array::from(vec![9_007_199_254_740_993]), "float64"));
     expect!["row 1, column `temp`: 9007199254740994 may have been rounded: a float does not tell whole numbers beyond 2^53 apart; write the column as int64"]
         .assert_eq(&rejected(Float64Array::from(vec![9_007_199_254_740_994.0]), "int64"));
     expect!["row 1, column `temp`: 16777218 may have been rounded: a float does not tell whole numbers beyond 2^24 apart; write the column as int64"]
@@ -73,14 +75,15 @@ fn whole_numbers_are_the_same_as_integers_floats_and_decimals() {
 }
 
 #[test]
-fn a_float64_becomes_a_float32_only_if_it_casts_back() {
+fn a_float64_becomes_a_float32_unless_it_is_too_large() {
     same(
         Float64Array::from(vec![Some(0.5), None, Some(-0.0)]),
         "float32",
         Float32Array::from(vec![Some(0.5), None, Some(-0.0)]),
     );
-    expect!["row 2, column `temp`: 0.1 does not fit float32"]
-        .assert_eq(&rejected(Float64Array::from(vec![0.5, 0.1]), "float32"));
+    same(Float64Array::from(vec![0.1]), "float32", Float32Array::from(vec![0.1]));
+    expect!["row 2, column `temp`: `1e39` does not fit float32"]
+        .assert_eq(&rejected(Float64Array::from(vec![0.5, 1e39]), "float32"));
 }
 
 #[test]

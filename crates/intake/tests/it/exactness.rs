@@ -220,21 +220,25 @@ proptest! {
     }
 
     #[test]
-    fn a_float64_becomes_a_float32_only_without_loss(
+    fn a_float64_only_loses_digits_as_a_float32_with_a_notice(
         any in any::<u64>(),
         single in any::<u32>(),
         beside in -1..=1_i64,
     ) {
         let near = f64::from(f32::from_bits(single)).to_bits().wrapping_add_signed(beside);
         for double in [any, near].map(f64::from_bits).into_iter().filter(|double| !double.is_nan()) {
-            let found = convert(Arc::new(Float64Array::from(vec![double])), "float32");
-            match is_float32(double) {
-                true => {
-                    let found = found.expect("a float32").as_primitive::<Float32Type>().value(0);
-                    prop_assert_eq!(f64::from(found).to_bits(), double.to_bits());
-                }
-                false => prop_assert!(found.is_err(), "{double:e}"),
-            }
+            let rows = foreign(vec![("temp", Arc::new(Float64Array::from(vec![double])))]);
+            let intake = Intake::new(&weather(&[("temp", "float32")]));
+            let Ok(found) = intake.convert(&rows, 0) else {
+                prop_assert!(double.abs() > f32::MAX.into() && double.is_finite(), "{double:e}");
+                continue;
+            };
+            let found = found.column_by_name("temp").expect("there").as_primitive::<Float32Type>().value(0);
+            let is_exact = f64::from(found).to_bits() == double.to_bits();
+            prop_assert_eq!(is_exact, is_float32(double));
+            let is_kept = is_exact || format!("{found:e}") == format!("{double:e}");
+            prop_assert_eq!(intake.notices().of_file("").is_empty(), is_kept, "{:e}", double);
+            prop_assert_eq!(intake.with_rounding(false).convert(&rows, 0).is_ok(), is_kept);
         }
     }
 

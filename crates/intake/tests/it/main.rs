@@ -15,6 +15,7 @@ mod parquet_types;
 mod spines;
 mod stored_rows;
 mod text;
+mod typed;
 
 use std::sync::Arc;
 

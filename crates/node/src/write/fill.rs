@@ -183,7 +183,8 @@ impl Reader {
             let meta = replica.meta();
             (Copies::of(&meta, versions.from.history), Copies::of(&meta, versions.to.history))
         };
-        let intake = Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() });
+        let intake =
+            Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
         let created_times =
             CreatedTimes { before: versions.from.known_after(), now: versions.to.known_after() };
         let erased = erased.of_view(replica, &versions.from);

@@ -301,7 +301,7 @@ impl Loading<'_> {
             sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
         let writing = tokio::task::spawn_blocking(move || {
             let schema = ViewSchema::of(&view);
-            let intake = Intake::new(&view).with_reading(reading);
+            let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none());
             let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
             SegmentPool::run(&target, SegmentPool::threads(), |pool| {
                 let writer = RangeWriter::new(pool, &schema);

@@ -235,7 +235,7 @@ impl Target {
     fn of(receiver: Receiver, reading: &Reading) -> Self {
         let Receiver { view, earlier } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
-        let intake = Intake::new(&view).with_reading(reading);
+        let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none());
         Self { view, intake, earlier }
     }
 
