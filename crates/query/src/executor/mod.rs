@@ -14,6 +14,7 @@ mod result;
 mod session;
 mod settings;
 mod table;
+mod wildcard;
 
 use std::{
     env, fs,

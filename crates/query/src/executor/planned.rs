@@ -11,7 +11,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use super::{catalog::Schemas, functions, session::Session, table::Table};
+use super::{catalog::Schemas, functions, session::Session, table::Table, wildcard};
 use crate::{
     Error, Result, plan_checks,
     statement::{self, Parsed},
@@ -41,7 +41,7 @@ impl Planned {
         if let Some(now) = &mut state.execution_props_mut().query_execution_start_time {
             *now -= Duration::from_nanos(u64::from(now.timestamp_subsec_nanos() % 1_000));
         }
-        let plan = state.statement_to_plan(statement).await?;
+        let plan = wildcard::plan(&state, statement).await?;
         plan_checks::check(&plan)?;
         Ok(Self { session, state, plan, parameters })
     }
