@@ -8,6 +8,7 @@ use clap::{
     error::ErrorKind,
 };
 
+use lineate_ledger::render::{is_display_control, on_one_line};
 use lineate_types::{DurationUs, Name, TimestampUs};
 
 use crate::{
@@ -96,8 +97,14 @@ pub(crate) fn refuse(refusal: &clap::Error) -> ExitCode {
             | ErrorKind::DisplayVersion
             | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
     );
-    if !wanted && asks_for_json(env::args()) {
+    let arguments = || env::args_os().map(|argument| argument.to_string_lossy().into_owned());
+    if !wanted && asks_for_json(arguments()) {
         failure::print_usage_json(refusal);
+    } else if !wanted && arguments().any(|argument| argument.contains(is_display_control)) {
+        // The error quotes arguments as they are.
+        let escaped = Cli::try_parse_from(arguments().map(|argument| on_one_line(&argument))).err();
+        let text = escaped.as_ref().unwrap_or(refusal).render().to_string();
+        let _ = text.lines().try_for_each(|line| writeln!(std::io::stderr(), "{}", on_one_line(line)));
     } else {
         // Nothing can be reported if standard error is closed.
         let _ = refusal.print();

@@ -114,14 +114,19 @@ impl From<DataFusionError> for Error {
 /// Describes an error about columns. An unknown name that needs its double quotes was probably meant as text.
 fn of_schema(cause: &SchemaError) -> String {
     let SchemaError::FieldNotFound { field, valid_fields } = cause else { return cause.to_string() };
+    // The command line only keeps the line breaks of a message that are followed by an indentation.
+    let cause = cause
+        .to_string()
+        .replace("\nValid fields", "\n  Valid fields")
+        .replace("\nColumn names", "\n  Column names");
     let is_plain = field.name.starts_with(|c: char| !c.is_ascii_digit())
         && field.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     let is_column = valid_fields.iter().any(|valid| valid.name.eq_ignore_ascii_case(&field.name));
     if is_plain || is_column || field.relation.is_some() {
-        return cause.to_string();
+        return cause;
     }
     format!(
-        "{cause}\nText takes single quotes: '{}'. Double quotes are for names.",
+        "{cause}\n  Text takes single quotes: '{}'. Double quotes are for names.",
         field.name.replace('\'', "''")
     )
 }

@@ -34,7 +34,7 @@ fn hex(bytes: &[u8]) -> String {
 pub fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() || is_direction_override(character) {
+        if is_display_control(character) {
             // Writing to a `String` cannot fail.
             let _ = write!(line, "\\u{{{:x}}}", u32::from(character));
         } else {
@@ -44,7 +44,12 @@ pub fn on_one_line(text: &str) -> String {
     line
 }
 
+/// Whether a terminal or an editor interprets a character: a control character, a line separator, or a change of direction.
+pub fn is_display_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') || is_direction_override(character)
+}
+
 /// Returns true for characters that change the direction of the surrounding text.
 const fn is_direction_override(character: char) -> bool {
-    matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

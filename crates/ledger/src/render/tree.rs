@@ -100,10 +100,10 @@ pub fn tree(walk: &WalkPage, context: RenderContext<'_>) -> String {
 }
 
 fn label(node: &WalkNode, context: RenderContext<'_>) -> String {
-    match (context.note)(node.node.id) {
-        Some(note) => format!("{}  {}", node.node, on_one_line(&note)),
+    on_one_line(&match (context.note)(node.node.id) {
+        Some(note) => format!("{}  {note}", node.node),
         None => node.node.to_string(),
-    }
+    })
 }
 
 /// The children of each node, with the certainty of edges that come from a link.

@@ -18,7 +18,7 @@ use super::Outcome;
 use crate::{
     cli,
     error::Error,
-    output::{Format, Output, checkpoint, progress},
+    output::{Format, Output, checkpoint, escaped_json, progress},
 };
 
 const EXAMPLES: &str = "\
@@ -116,7 +116,8 @@ pub(crate) async fn run(
             output.text(&reply.drawing.lines().map(|line| quiet_tail(line) + "\n").collect::<String>())?;
             output.text(&format!("{}\n", style(ending(&reply, depth)).dim()))?;
         }
-        _ => output.text(&ended(reply.drawing))?,
+        Drawing::Dot => output.text(&ended(reply.drawing))?,
+        _ => output.text(&ended(escaped_json(reply.drawing)))?,
     }
     Ok(Outcome::Done)
 }

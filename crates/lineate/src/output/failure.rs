@@ -66,14 +66,50 @@ fn page(detail: &ErrorDetail, hint: Option<&str>) -> String {
     text
 }
 
-/// Escapes terminal control characters in a message, and keeps its line breaks.
+/// Escapes terminal control characters in a message. The line breaks of its layout stay, and those in names and values are escaped.
+///
+/// A message arrives as one text, so they are told apart by their place: a message continues on an indented line, or with an excerpt of a
+/// file, and names stand between backticks. So no line that a name begins can look like a message of its own.
 fn lines(message: &str) -> String {
-    message.split('\n').map(on_one_line).collect::<Vec<_>>().join("\n")
+    let mut lines = message.trim_end_matches('\n').split('\n');
+    let first = lines.next().unwrap_or_default();
+    let (mut text, mut backticks) = (on_one_line(first), first.matches('`').count());
+    for line in lines {
+        let indented = line.strip_prefix('\t').map(|rest| format!("  {rest}"));
+        let line = indented.as_deref().unwrap_or(line);
+        if is_excerpt(line) || (line.starts_with("  ") && backticks.is_multiple_of(2)) {
+            text.push('\n');
+            backticks = 0;
+        } else {
+            text += &on_one_line("\n");
+        }
+        text += &on_one_line(line);
+        backticks += line.matches('`').count();
+    }
+    text
+}
+
+/// Whether a line belongs to the excerpt that an error in YAML shows: ` --> FILE:3:5`, `3 | text` or `  | ^`.
+fn is_excerpt(line: &str) -> bool {
+    let behind_number = line.trim_start().trim_start_matches(|digit: char| digit.is_ascii_digit());
+    line.starts_with(|first: char| first == ' ' || first.is_ascii_digit())
+        && (behind_number.trim_start().starts_with('|') || behind_number.starts_with("--> "))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_line_breaks_of_the_layout_stay() {
+        for layout in
+            ["possible are:\n  `a`\n  b", "unknown field `x`\n --> <input>:1:1\n  |\n1 | x: `\n  | ^"]
+        {
+            assert_eq!(lines(layout), layout);
+        }
+        assert_eq!(lines("cannot read a\nerror: b"), "cannot read a\\u{a}error: b");
+        assert_eq!(lines("`a\n  b\r` is missing:\n\tc"), "`a\\u{a}  b\\u{d}` is missing:\n  c");
+    }
 
     #[test]
     fn errors_have_one_form_for_programs_and_one_for_people() {

@@ -5,6 +5,7 @@
 pub(crate) mod checkpoint;
 pub(crate) mod failure;
 pub(crate) mod file;
+pub(crate) mod formulas;
 pub(crate) mod notices;
 pub(crate) mod number;
 pub(crate) mod page;
@@ -19,7 +20,7 @@ use std::{
     str::FromStr,
 };
 
-use lineate_ledger::render::on_one_line;
+use lineate_ledger::render::{is_display_control, on_one_line};
 use serde_json::Value;
 
 pub(crate) use page::Page;
@@ -50,10 +51,14 @@ pub(crate) fn plain(text: &str) -> String {
     on_one_line(&text.trim_end().replace(['\n', '\r', '\t'], " "))
 }
 
-/// A JSON document for any terminal: the control characters that JSON allows in strings are escaped, too. They only occur in strings, so
-/// the meaning does not change.
+/// A JSON document for any terminal.
 pub(crate) fn json_text(document: &Value, is_pretty: bool) -> String {
-    let text = if is_pretty { format!("{document:#}") } else { document.to_string() };
+    escaped_json(if is_pretty { format!("{document:#}") } else { document.to_string() })
+}
+
+/// Escapes the characters in a text of JSON that JSON allows and a terminal interprets. They only occur in strings, so the meaning does not
+/// change.
+pub(crate) fn escaped_json(text: String) -> String {
     if !text.contains(is_late_control) {
         return text;
     }
@@ -67,9 +72,9 @@ pub(crate) fn json_text(document: &Value, is_pretty: bool) -> String {
     escaped
 }
 
-/// Whether a character is a control character that JSON does not escape.
+/// Whether a character is interpreted by terminals, and not escaped by JSON. Four hexadecimal digits suffice for each.
 fn is_late_control(character: char) -> bool {
-    ('\u{7f}'..='\u{9f}').contains(&character)
+    character >= '\u{7f}' && is_display_control(character)
 }
 
 /// Something to print.
@@ -176,10 +181,13 @@ mod tests {
 
     #[test]
     fn json_says_the_same_without_a_control_character() {
-        let document = serde_json::json!({"a\u{9b}": "\u{7f}é\u{1b}[2J\u{9b}2J", "b": 1});
+        let document = serde_json::json!({"a\u{9b}": "\u{7f}é\u{1b}[2J\u{9b}2J\u{202e}\u{2028}", "b": 1});
         for is_pretty in [true, false] {
             let text = json_text(&document, is_pretty);
-            assert!(text.chars().all(|character| character == '\n' || !character.is_control()), "{text:?}");
+            assert!(
+                text.chars().all(|character| character == '\n' || !is_display_control(character)),
+                "{text:?}"
+            );
             assert!(text.contains('é'), "{text:?}");
             assert_eq!(serde_json::from_str::<Value>(&text).expect("reads"), document);
         }

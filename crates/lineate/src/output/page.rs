@@ -35,12 +35,13 @@ impl Page {
         &mut self,
         facts: impl IntoIterator<Item = (Name, Value)>,
     ) {
-        let facts: Vec<_> = facts.into_iter().filter(|(_, value)| !value.as_ref().is_empty()).collect();
-        let width = facts.iter().map(|(name, _)| measure_text_width(name.as_ref())).max().unwrap_or(0);
+        let facts = facts.into_iter().filter(|(_, value)| !value.as_ref().is_empty());
+        let facts: Vec<_> =
+            facts.map(|(name, value)| (plain(name.as_ref()), plain(value.as_ref()))).collect();
+        let width = facts.iter().map(|(name, _)| measure_text_width(name)).max().unwrap_or(0);
         for (name, value) in facts {
-            let (name, value) = (name.as_ref(), value.as_ref());
-            let padding = " ".repeat(width - measure_text_width(name));
-            self.styled(&format!("  {}{padding}  {}", style(name).dim(), plain(value)));
+            let padding = " ".repeat(width - measure_text_width(&name));
+            self.styled(&format!("  {}{padding}  {value}", style(name).dim()));
         }
     }
 

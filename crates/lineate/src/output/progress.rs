@@ -60,7 +60,7 @@ pub(crate) fn advance(progress: Progress) {
 pub(super) fn draw(progress: &Progress, elapsed: Duration) -> ProgressBar {
     let bar = ProgressBar::with_draw_target(progress.total, ProgressDrawTarget::hidden())
         .with_style(bar_style(progress.unit(), progress.total.is_some()))
-        .with_message(progress.phase.clone())
+        .with_message(super::plain(&progress.phase))
         .with_elapsed(elapsed)
         .with_position(progress.done);
     // What was done before the line appeared must not count for the rate, as if it had taken no time.
@@ -126,7 +126,7 @@ impl Bar {
         if progress.rows > 0 {
             let rate = progress.rows as f64 / self.since.elapsed().as_secs_f64().max(1e-3);
             let (rows, rate) = (number::counted(progress.rows, "row"), number::count(rate as u64));
-            self.bar.set_message(format!("{} {rows} {rate}/s", progress.phase));
+            self.bar.set_message(format!("{} {rows} {rate}/s", super::plain(&progress.phase)));
         }
         if let Some(total) = progress.total.filter(|total| self.bar.length() != Some(*total)) {
             self.bar.set_length(total);

@@ -26,7 +26,7 @@ pub(crate) struct Table {
 impl Table {
     /// A table with these columns.
     pub(crate) fn new<Title: Into<String>>(columns: impl IntoIterator<Item = (Title, Side)>) -> Self {
-        let columns = columns.into_iter().map(|(title, side)| (title.into(), side));
+        let columns = columns.into_iter().map(|(title, side)| (plain(&title.into()), side));
         Self { columns: columns.collect(), rows: Vec::new() }
     }
 

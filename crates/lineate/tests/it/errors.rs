@@ -1,5 +1,7 @@
 //! Bad input gets a clear error, the right exit code, and loses nothing.
 
+mod text;
+
 use crate::program::{Place, run_in};
 
 /// Runs a line on a prepared store and returns exit code, kind and message.

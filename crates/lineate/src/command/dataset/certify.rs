@@ -16,7 +16,7 @@ use super::{Outcome, pull, save};
 use crate::{
     command::evidence,
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, number, receiving::Receiving},
+    output::{Output, Page, Report, file::OutputFile, formulas::Formulas, number, receiving::Receiving},
 };
 
 const EXAMPLES: &str = "\
@@ -53,11 +53,17 @@ pub(crate) async fn run(
     let Dataset { project, name, version, rows, views, .. } = client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     write_evidence(client, &dataset, part.path()).await?;
-    pull::into_file(client, &dataset, OutputFile::new(part.path().join("rows.parquet"), false)).await?;
+    pull::into_file(
+        client,
+        &dataset,
+        OutputFile::new(part.path().join("rows.parquet"), false),
+        &mut Formulas::default(),
+    )
+    .await?;
     for view in &views {
         let file = part.path().join("views").join(format!("{view}.parquet"));
         let rows = client.pull_recorded_view(&format!("{project}/{view}")).await?;
-        save(Receiving::new(rows), OutputFile::new(file, false)).await?;
+        save(Receiving::new(rows), OutputFile::new(file, false), &mut Formulas::default()).await?;
     }
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
     output.report(&Certified { dataset, directory, rows, views, elapsed: started.elapsed() })?;

@@ -15,7 +15,9 @@ use crate::{
     cli,
     error::Error,
     output::{
-        Format, Output, Page, Report, failure, file, notices, number,
+        Format, Output, Page, Report, failure, file,
+        formulas::FormulaOption,
+        notices, number,
         progress::Bar,
         table::{Side, Table},
     },
@@ -63,6 +65,8 @@ pub(crate) struct Arguments {
     explain: bool,
     #[command(flatten)]
     output: file::Destination,
+    #[command(flatten)]
+    formulas: FormulaOption,
 }
 
 /// Which rows count as known at a label's time.
@@ -90,6 +94,7 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let written = arguments.output.file();
+    let mut formulas = arguments.formulas.for_file(written.as_ref().map(file::OutputFile::path))?;
     if let Some(file) = &written {
         file.check(arguments.labels.file())?;
     }
@@ -115,11 +120,12 @@ pub(crate) async fn run(
     let pulled = match written {
         Some(file) => {
             let name = format!("{}/{}@v{}", dataset.project, dataset.name, dataset.version);
-            Some(pull::into_file(client, &name, file).await?)
+            Some(pull::into_file(client, &name, file, &mut formulas).await?)
         }
         None => None,
     };
     output.report(&Created { dataset, pulled, elapsed, is_explained: arguments.explain })?;
+    formulas.warn(output.format());
     Ok(Outcome::Done)
 }
 

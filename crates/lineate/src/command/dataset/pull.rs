@@ -15,6 +15,7 @@ use crate::{
     output::{
         Output, Page, Report,
         file::{self, FileFormat, OutputFile, ReceivedFile, RowFile},
+        formulas::{FormulaOption, Formulas},
         number,
         progress::Bar,
         receiving::Receiving,
@@ -38,6 +39,8 @@ pub(crate) struct Arguments {
     name: String,
     #[command(flatten)]
     output: file::Destination,
+    #[command(flatten)]
+    formulas: FormulaOption,
 }
 
 pub(crate) async fn run(
@@ -45,8 +48,13 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    match arguments.output.file() {
-        Some(file) => output.report(&into_file(client, &arguments.name, file).await?)?,
+    let file = arguments.output.file();
+    let mut formulas = arguments.formulas.for_file(file.as_ref().map(OutputFile::path))?;
+    match file {
+        Some(file) => {
+            output.report(&into_file(client, &arguments.name, file, &mut formulas).await?)?;
+            formulas.warn(output.format());
+        }
         None => {
             let mut rows = Receiving::new(client.pull_dataset(&arguments.name).await?);
             while let Some(batch) = rows.next_batch().await {
@@ -68,12 +76,17 @@ pub(crate) struct Pulled {
 }
 
 /// Writes a training set to a file, with a bar.
-pub(crate) async fn into_file(client: &Client, name: &str, output: OutputFile) -> Result<Pulled, Error> {
+pub(crate) async fn into_file(
+    client: &Client,
+    name: &str,
+    output: OutputFile,
+    formulas: &mut Formulas,
+) -> Result<Pulled, Error> {
     output.check(None)?;
     let (started, path) = (Instant::now(), output.path().to_owned());
     let Saved { rows, bytes } = match output.format()? {
         FileFormat::Parquet => download(client, name, output).await?,
-        _ => save(Receiving::new(client.pull_dataset(name).await?), output).await?,
+        _ => save(Receiving::new(client.pull_dataset(name).await?), output, formulas).await?,
     };
     Ok(Pulled { name: name.to_owned(), path, rows, bytes, elapsed: started.elapsed() })
 }
@@ -100,11 +113,15 @@ async fn download(client: &Client, name: &str, output: OutputFile) -> Result<Sav
 }
 
 /// Writes rows to a file, with a bar.
-pub(crate) async fn save(rows: Receiving, output: OutputFile) -> Result<Saved, Error> {
+pub(crate) async fn save(
+    rows: Receiving,
+    output: OutputFile,
+    formulas: &mut Formulas,
+) -> Result<Saved, Error> {
     let mut rows = rows.for_file();
-    let mut file = RowFile::create(output, &rows.schema())?;
+    let mut file = RowFile::create(output, &formulas.header(rows.schema()))?;
     while let Some(batch) = rows.next_batch().await {
-        file.write(&batch?)?;
+        file.write(&formulas.rows(batch?))?;
     }
     let received = rows.received();
     // Releases the terminal, because finishing a large file can take long.

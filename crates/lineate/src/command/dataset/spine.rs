@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::save;
 use crate::{
     error::Error,
-    output::{file::OutputFile, receiving::Receiving},
+    output::{file::OutputFile, formulas::Formulas, receiving::Receiving},
 };
 
 /// Where the labels come from.
@@ -49,7 +49,7 @@ impl Labels {
         let directory = tempfile::Builder::new().prefix("lineate-spine-").tempdir()?;
         let path = directory.path().join("spine.parquet");
         let rows = Receiving::query(client, &statement).await?;
-        save(rows, OutputFile::new(path.clone(), false)).await?;
+        save(rows, OutputFile::new(path.clone(), false), &mut Formulas::default()).await?;
         Ok(Spine { source: UploadSource::NamedFile { path, name: statement }, _directory: Some(directory) })
     }
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, number, receiving::Receiving},
+    output::{Output, Page, Report, file::OutputFile, formulas::FormulaOption, number, receiving::Receiving},
 };
 
 const EXAMPLES: &str = "\
@@ -66,6 +66,8 @@ pub(crate) struct Arguments {
     /// Delete the tables that --in-place made, of all versions unless one is named; the rows stay in the store
     #[arg(long, conflicts_with_all = ["output", "force", "vacuum"])]
     stop: bool,
+    #[command(flatten)]
+    formulas: FormulaOption,
 }
 
 impl Arguments {
@@ -89,7 +91,8 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { view, output: path, table, force, vacuum, in_place, stop } = arguments;
+    let Arguments { view, output: path, table, force, vacuum, in_place, stop, formulas } = arguments;
+    let mut formulas = formulas.for_file(path.as_deref().filter(|_| table.is_none()))?;
     let Some(path) = path.filter(|_| !in_place) else {
         return in_place::run(client, LinkDeltaTableRequest { view, stop }, output).await;
     };
@@ -98,8 +101,9 @@ pub(crate) async fn run(
     }
     let (started, file) = (Instant::now(), OutputFile::new(path.clone(), force));
     file.check(None)?;
-    let saved = save(Receiving::new(client.pull_view(&view).await?), file).await?;
+    let saved = save(Receiving::new(client.pull_view(&view).await?), file, &mut formulas).await?;
     output.report(&Exported { view, path, saved, elapsed: started.elapsed() })?;
+    formulas.warn(output.format());
     Ok(Outcome::Done)
 }
 

@@ -27,7 +27,9 @@ use super::{
 use crate::{
     error::Error,
     output::{
-        Format, Output, Page, Report, file, number, plain,
+        Format, Output, Page, Report, file,
+        formulas::FormulaOption,
+        number, plain,
         receiving::Receiving,
         silence::Claim,
         table::{Side, Table},
@@ -65,12 +67,14 @@ pub(crate) struct Arguments {
     csv: bool,
     #[command(flatten)]
     output: file::Destination,
+    #[command(flatten)]
+    formulas: FormulaOption,
 }
 
 impl Arguments {
     /// Whether statements come from a terminal, one after the other.
     pub(crate) fn has_prompt(&self) -> bool {
-        let Self { statement, file, csv, output } = self;
+        let Self { statement, file, csv, output, .. } = self;
         let is_open = statement.is_none() && file.is_none() && !csv && output.clone().file().is_none();
         is_open && io::stdin().is_terminal() && io::stdout().is_terminal()
     }
@@ -81,8 +85,12 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { statement, file, csv, output: destination } = arguments;
+    let Arguments { statement, file, csv, output: destination, formulas } = arguments;
     let destination = destination.file();
+    let mut formulas = match csv {
+        true => formulas.for_csv(),
+        false => formulas.for_file(destination.as_ref().map(file::OutputFile::path))?,
+    };
     if let Some(destination) = &destination {
         destination.check(file.as_deref())?;
     }
@@ -97,21 +105,22 @@ pub(crate) async fn run(
     if let Some(destination) = destination {
         let rows = Receiving::query(client, &statement).await?;
         let path = destination.path().to_owned();
-        let saved = save(rows, destination).await?;
+        let saved = save(rows, destination, &mut formulas).await?;
         output.report(&Written { path, saved })?;
     } else if csv {
         let (mut rows, mut text) = (Receiving::query(client, &statement).await?, Vec::new());
-        file::csv_header(&rows.schema(), &mut text)?;
+        file::csv_header(&formulas.header(rows.schema()), &mut text)?;
         print_csv(&text, output)?;
         while let Some(batch) = rows.next_batch().await {
             text.clear();
-            file::csv(&batch?, &mut text)?;
+            file::csv(&formulas.rows(batch?), &mut text)?;
             print_csv(&text, output)?;
         }
         output.stream().flush()?;
     } else {
         answer(&statement, client, output).await?;
     }
+    formulas.warn(output.format());
     Ok(Outcome::Done)
 }
 
@@ -214,7 +223,7 @@ fn cell(field: &Field, column: &ArrayRef, row: usize) -> String {
 fn table(schema: &Schema) -> Table {
     Table::new(schema.fields().iter().map(|field| {
         let side = if field.data_type().is_numeric() { Side::Right } else { Side::Left };
-        (plain(field.name()), side)
+        (field.name(), side)
     }))
 }
 
