@@ -10,8 +10,8 @@ LOADED = {"view", "load_id", "already_loaded", "rows", "tombstones", "commit_tim
 SET = {"project", "name", "version", "record", "service", "mode", "rows", "snapshot", "commit_time"}
 WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}
-MODEL |= {"aliases", "commit_time"}
-STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments"}
+MODEL |= {"aliases", "commit_time", "artifact"}
+STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards"}
 
 DIFF = {"left", "right", "changed", "only_left", "only_right", "shared", "size", "root"}
 SERVICE = {"kind", "project", "name", "version", "keys", "request", "features", "record", "owner", "description", "tags"}
@@ -21,7 +21,7 @@ NODE |= {"aliases", "promotions", "promotions_left_out", "record", "size", "root
 VERDICT = {"subject", "size", "root", "head", "verified", "checks", "findings", "erasures", "erasures_left_out"}
 
 PLAN = {"applied", "repeated", "changes", "changed_answers", "old_rows"}
-PUSHED = {"view", "rows", "batches", "repeated_batches", "last_commit_time", "session", "notices"}
+PUSHED = {"view", "rows", "batches", "repeated_batches", "last_commit_time", "session", "writer", "notices"}
 
 SHAPES = [
     ("apply stock.yaml", PLAN),
@@ -39,9 +39,9 @@ SHAPES = [
     ("model list", {"models"}),
     ("show model:late", NODE),
     ("erase model:late --plan", {"node", "texts", "records", "size", "root"}),
-    ("init", {"store_id", "data_dir", "created"}),
+    ("init", {"store_id", "data_dir", "created", "shards"}),
     ("model promote late@v1 production", {"model", "alias", "previous", "model_record", "changed"}),
-    ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cursor", "nodes", "edges"}),
+    ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cut", "cursor", "nodes", "edges"}),
     ("diff dataset:labels@v1 model:late@v1", DIFF),
     ("show", {"definitions", "default_project"}),
     ("show service:shelf", SERVICE),

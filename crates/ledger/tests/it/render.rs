@@ -180,6 +180,7 @@ fn json_contains_all_information() {
           "root": null,
           "complete": true,
           "depth_limited": false,
+          "cut": false,
           "cursor": null,
           "nodes": [
             {
@@ -192,7 +193,8 @@ fn json_contains_all_information() {
               "name": "l17",
               "rows": 100,
               "depth": 0,
-              "depth_limited": false
+              "depth_limited": false,
+              "cut": false
             },
             {
               "id": "b3:b14e19e77d1ce54a8bb3e0e15c1fe965f4016caf0821cb1cf840d882af35e716",
@@ -204,7 +206,8 @@ fn json_contains_all_information() {
               "name": "weather",
               "version": 1,
               "depth": 1,
-              "depth_limited": false
+              "depth_limited": false,
+              "cut": false
             },
             {
               "id": "b3:ee647bd32b43e8346a79be2c4e4f4e65055eac35f1d1eba38d3a96dfe3830575",
@@ -215,7 +218,8 @@ fn json_contains_all_information() {
               "project": "flights",
               "rows": 100,
               "depth": 1,
-              "depth_limited": false
+              "depth_limited": false,
+              "cut": false
             },
             {
               "id": "b3:0758a4e1b1de075181b6a9e9756995827a6d8982435b723a892b1a4002f4d49e",
@@ -224,7 +228,8 @@ fn json_contains_all_information() {
               "seq": 4,
               "commit_time": "1970-01-01T00:00:00.001004Z",
               "depth": 1,
-              "depth_limited": false
+              "depth_limited": false,
+              "cut": false
             }
           ],
           "edges": [

@@ -185,13 +185,16 @@ impl Report for Pushed {
 
     fn json(&self) -> Value {
         let summary = &self.summary;
+        let session = json!({"id": summary.session.session_id, "epoch": summary.session.epoch});
         json!({
             "view": self.view,
             "rows": summary.rows,
             "batches": summary.batches,
             "repeated_batches": summary.duplicates,
             "last_commit_time": summary.last_commit_us.map(number::time),
-            "session": {"id": summary.session.session_id, "epoch": summary.session.epoch},
+            "session": session,
+            // Its name in format 2.
+            "writer": session,
             "notices": notices::documents(&summary.notices),
         })
     }

@@ -61,6 +61,8 @@ impl Report for StatusReply {
             "moved_bytes": self.moved_bytes,
             "ledger_entries": self.ledger_entries,
             "level": self.level,
+            // For scripts of format 2, as in `init`.
+            "shards": 1,
             "disk": self.disk.as_ref().map(|disk| json!({
                 "available_bytes": disk.available_bytes,
                 "log_bytes": disk.log_bytes,
