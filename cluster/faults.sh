@@ -77,7 +77,7 @@ end_node() {
 # Prints a page of a node; nothing if it does not answer.
 page() {
   timeout 2 bash -c 'exec 3<>"/dev/tcp/127.0.0.1/$0"
-    printf "GET %s HTTP/1.1\r\nhost: lineate\r\nconnection: close\r\n\r\n" "$1" >&3
+    printf "GET %s HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n" "$1" >&3
     cat <&3' "$((port + 10 * ($1 - 1)))" "$2" 2>/dev/null || true
 }
 

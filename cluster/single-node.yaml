@@ -5,6 +5,7 @@ data_dir: /var/lib/lineate
 listen: 127.0.0.1:7401        # an address that other machines can reach also needs `tls`
 # resp: 127.0.0.1:7403        # lookups with Redis clients
 insecure: false
+allowed_hosts: []             # names by which clients reach it before the first grant, besides addresses and localhost
 # tls: {certificate: server.pem, key: server.key}   # files in PEM; with them, the port takes only TLS
 cache_bytes: 256MiB           # memory from which lookups are answered
 log_bytes: 256MiB             # size of the Raft log at which it is truncated

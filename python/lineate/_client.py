@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import warnings
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from . import _wire
 from ._change import Change, Sessions
 from ._connection import Access, Connection, Retry
 from ._progress import Progress
-from ._upload import Source, Uploaded, upload_patiently
+from ._upload import Source, Uploaded, holding_uploads, upload_patiently
 from .errors import LineateError, in_python, unexpected
 
 
@@ -36,6 +37,16 @@ class Client:
     def upload(self, source: Source, on_progress: Progress | None = None) -> Uploaded:
         """Uploads a file or rows for a later change."""
         return upload_patiently(self.connection, source, on_progress)
+
+    @contextlib.contextmanager
+    def uploads(self, sources: Sequence[Source], on_progress: Progress | None = None) -> Iterator[list[Uploaded]]:
+        """Uploads the files of a load. If it fails or is interrupted, the server removes them."""
+        if len(sources) == 1:
+            # A single file is used as soon as it has arrived.
+            yield [self.upload(sources[0], on_progress)]
+            return
+        with holding_uploads(self.connection, len(sources)) as hold:
+            yield [upload_patiently(self.connection, source, on_progress, hold=hold) for source in sources]
 
     def change(
         self,

@@ -15,7 +15,7 @@ import random
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -330,7 +330,13 @@ class Connection:
             lookups.close()
 
     def call(
-        self, method: str, request: Any, *, timeout_s: float | None = None, node: int | None = None
+        self,
+        method: str,
+        request: Any,
+        *,
+        timeout_s: float | None = None,
+        node: int | None = None,
+        headers: tuple[tuple[str, str], ...] = (),
     ) -> Any:
         """Sends a request once, to the node in use or another one, and returns the reply.
 
@@ -344,7 +350,7 @@ class Connection:
                 return reply
             timeout_s = max(deadline_s - time.monotonic(), 0.0)
         try:
-            return self._method(method, node)(request, timeout=timeout_s, metadata=self._headers)
+            return self._method(method, node)(request, timeout=timeout_s, metadata=[*self._headers, *headers])
         except grpc.RpcError as error:
             raise self._failure(error, method) from None
 
@@ -353,7 +359,7 @@ class Connection:
         self._is_lost |= found._is_lost_connection
         return found
 
-    def stream(self, method: str, request: Any, *, encoded: bool = False) -> Iterator[Any]:
+    def stream(self, method: str, request: Any, *, encoded: bool = False) -> Generator[Any, None, None]:
         """Sends a request once and returns the stream of replies. With `encoded`, they are bytes."""
         call = self._method(method, encoded=encoded)(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])
         watch = SilenceWatch(call)

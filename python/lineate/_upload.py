@@ -12,9 +12,12 @@ from typing import Any, Protocol
 from . import _wire
 from ._connection import Connection, Retry
 from ._progress import Progress, shown
-from .errors import ConflictError, InvalidError, LineateError, NotFoundError, unexpected
+from .errors import ConflictError, InvalidError, LineateError, NotFoundError, ResourceExhaustedError, unexpected
 
 CHUNK_BYTES = 1024 * 1024
+LOAD_FILES = 4096
+"""The most files of one load that a server takes."""
+_UPLOAD_HOLD = "lineate-upload-hold"
 
 
 class Source(Protocol):
@@ -99,11 +102,30 @@ def file_source(path: str | os.PathLike[str]) -> FileSource:
     return FileSource(found)
 
 
-def upload(connection: Connection, source: Source, report: Progress) -> Uploaded:
+@contextlib.contextmanager
+def holding_uploads(connection: Connection, files: int) -> Iterator[str]:
+    """Begins a load of so many files, and yields the id of a hold for their uploads, which can be empty.
+
+    When the block or the process ends, the server removes the held uploads that were not used.
+    """
+    if files > LOAD_FILES:
+        raise ResourceExhaustedError(
+            f"too many files: {files}, but the limit for one load is {LOAD_FILES}; load them in parts"
+        )
+    hold = ""
+    with contextlib.closing(connection.stream("Store.HoldUploads", _wire.HoldUploadsRequest())) as holds:
+        # If the server is older or unavailable, uploads work without a hold.
+        with contextlib.suppress(LineateError, StopIteration):
+            hold = next(holds).hold_id
+        yield hold
+
+
+def upload(connection: Connection, source: Source, report: Progress, hold: str = "") -> Uploaded:
     """Uploads once."""
     failures: list[BaseException] = []
+    headers = ((_UPLOAD_HOLD, hold),) if hold else ()
     try:
-        reply = connection.call("Store.Upload", _requests(source, failures, report))
+        reply = connection.call("Store.Upload", _requests(source, failures, report), headers=headers)
     except LineateError:
         if not failures:
             raise
@@ -114,14 +136,18 @@ def upload(connection: Connection, source: Source, report: Progress) -> Uploaded
 
 
 def upload_patiently(
-    connection: Connection, source: Source, on_progress: Progress | None = None, retry: Retry | None = None
+    connection: Connection,
+    source: Source,
+    on_progress: Progress | None = None,
+    retry: Retry | None = None,
+    hold: str = "",
 ) -> Uploaded:
     """Uploads, again while the server is unavailable."""
     retry = retry or Retry(connection)
     with shown(on_progress) as report:
         while True:
             try:
-                return upload(connection, source, report)
+                return upload(connection, source, report, hold)
             except LineateError as error:
                 retry.wait_if_unavailable(error)
 

@@ -233,10 +233,9 @@ class Store:
         """
         check_texts(name=name)
         _check_columns(columns)
-        uploads = [self._client.upload(one, on_progress) for one in _sources(data, name)]
+        sources = _sources(data, name)
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),
-            files=[_wire.IngestFile(name=sent.source.name, hash=sent.hash) for sent in uploads],
             again=bool(again),
             run=self._run_id(),
             columns=columns,
@@ -247,8 +246,12 @@ class Store:
             for file, upload in zip(request.files, sent, strict=True):
                 file.upload_id = upload.upload_id
 
-        with advising(data):
-            report = self._client.change("Store.Ingest", request, uploads=uploads, fill=fill, on_progress=on_progress)
+        with self._client.uploads(sources, on_progress) as uploads:
+            request.files.extend(_wire.IngestFile(name=sent.source.name, hash=sent.hash) for sent in uploads)
+            with advising(data):
+                report = self._client.change(
+                    "Store.Ingest", request, uploads=uploads, fill=fill, on_progress=on_progress
+                )
         skipped = f"nothing was loaded: {report.view} has these rows already; `again=True` loads them again"
         warn(report.notices, [skipped] if report.already_loaded else [])
         return 0 if report.already_loaded else int(report.rows)

@@ -27,6 +27,7 @@ use crate::{
     retry::Retry,
     route::{Keepalive, Route, tuned},
     token::Credentials,
+    upload::OpenHold,
 };
 
 /// The default address of a server.
@@ -135,6 +136,8 @@ pub struct Client {
     timeout: Option<Duration>,
     /// The greatest read point of an answer, in microseconds.
     pub(crate) seen_us: Arc<AtomicI64>,
+    /// Keeps the hold of uploads open, if this client is for one load.
+    pub(crate) upload_hold: Option<Arc<OpenHold>>,
 }
 
 impl Client {
@@ -201,6 +204,7 @@ impl Client {
             max_staleness: Duration::ZERO,
             timeout: None,
             seen_us: Arc::new(AtomicI64::new(i64::MIN)),
+            upload_hold: None,
         }
     }
 

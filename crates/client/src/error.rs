@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use lineate_proto::{status, v1::ErrorDetail};
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
+use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, limits};
 use tonic::TimeoutExpired;
 
 /// A request failed.
@@ -102,6 +102,15 @@ pub enum Error {
         /// The file.
         name: String,
     },
+    /// A load has more files than a server takes.
+    #[error(
+        "too many files: {files}, but the limit for one load is {}; load them in parts",
+        limits::LOAD_FILES
+    )]
+    TooManyFiles {
+        /// Their number.
+        files: usize,
+    },
     /// The rows to push cannot be read.
     #[error("cannot read the rows to push")]
     Rows(#[source] io::Error),
@@ -148,6 +157,7 @@ impl HasKind for Error {
             | Self::Tls { .. } => ErrorKind::Invalid,
             Self::TlsFile(error) => error.kind(),
             Self::OtherFile { .. } => ErrorKind::Conflict,
+            Self::TooManyFiles { .. } => ErrorKind::ResourceExhausted,
             Self::File { source, .. } | Self::Rows(source) => match source.kind() {
                 io::ErrorKind::NotFound => ErrorKind::NotFound,
                 io::ErrorKind::PermissionDenied => ErrorKind::PermissionDenied,

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use lineate_proto::{KEEP_ALIVE, MAX_STALENESS};
+use lineate_proto::{KEEP_ALIVE, MAX_STALENESS, UPLOAD_HOLD};
 use lineate_types::Hash;
 use tonic::{
     Request, Status,
@@ -59,13 +59,15 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Adds metadata to each request: the token if there is one, the maximum staleness, and the timeout.
+/// Adds metadata to each request: the token if there is one, the maximum staleness, the hold of uploads, and the timeout.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Credentials {
     token: Option<MetadataValue<Ascii>>,
     max_staleness: Duration,
     /// None for a stream of answers, in which the client skips empty messages.
     timeout: Option<Duration>,
+    /// The id of the hold that uploads belong to.
+    pub(crate) upload_hold: Option<MetadataValue<Ascii>>,
 }
 
 impl Credentials {
@@ -98,6 +100,9 @@ impl Interceptor for Credentials {
         if !self.max_staleness.is_zero() {
             let micros = u64::try_from(self.max_staleness.as_micros()).unwrap_or(u64::MAX);
             request.metadata_mut().insert(MAX_STALENESS, micros.into());
+        }
+        if let Some(hold) = &self.upload_hold {
+            request.metadata_mut().insert(UPLOAD_HOLD, hold.clone());
         }
         match self.timeout {
             Some(timeout) => request.set_timeout(timeout),

@@ -13,15 +13,16 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
-    FillReport, FillRequest, IngestFile, IngestRequest, LoadReport, OpenSessionRequest, Progress, Session,
-    UploadRequest,
+    FillReport, FillRequest, HoldUploadsRequest, IngestFile, IngestRequest, LoadReport, OpenSessionRequest,
+    Progress, Session, UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
     fs::File,
     io::{AsyncRead, AsyncReadExt},
-    time::sleep,
+    time::{sleep, timeout},
 };
+use tonic::Streaming;
 
 use crate::{
     Client, Error, IntoView, Result,
@@ -34,6 +35,11 @@ use crate::{
 
 /// How long an upload may pause. Servers end one that pauses for a minute, but can take longer to write a large file to the disk.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+/// How long a server may take to begin a hold.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The stream of a hold. It is never read; dropping it cancels the request.
+pub(crate) type OpenHold = Mutex<Streaming<UploadHold>>;
 
 /// What to upload.
 #[derive(Debug, Clone)]
@@ -100,6 +106,34 @@ impl UploadSource {
 type ReadFailure = Arc<Mutex<Option<io::Error>>>;
 
 impl Client {
+    /// A client for the uploads of one load with so many files. When it and its clones are dropped, or the process ends, the server removes
+    /// the uploads that were not used.
+    ///
+    /// # Errors
+    /// There are too many files.
+    pub async fn for_load(&self, files: usize) -> Result<Self> {
+        if files > limits::LOAD_FILES {
+            return Err(Error::TooManyFiles { files });
+        }
+        let mut client = self.clone();
+        // A single file is used as soon as it has arrived. If the server is older or unavailable, uploads work without a hold.
+        if files > 1
+            && let Ok(Some((id, stream))) = timeout(HOLD_TIMEOUT, self.hold_uploads()).await
+        {
+            client.credentials.upload_hold = id.parse().ok();
+            client.upload_hold = Some(Arc::new(Mutex::new(stream)));
+        }
+        Ok(client)
+    }
+
+    /// Begins a hold. Returns its id and its stream.
+    async fn hold_uploads(&self) -> Option<(String, Streaming<UploadHold>)> {
+        let mut store = service!(self.bulk(), store_client::StoreClient);
+        let mut stream = store.hold_uploads(HoldUploadsRequest {}).await.ok()?.into_inner();
+        let UploadHold { hold_id } = stream.message().await.ok()??;
+        Some((hold_id, stream))
+    }
+
     /// Uploads a file in chunks. Calls `on_bytes` with the number of bytes sent so far. Begins again if the server goes away.
     ///
     /// # Errors

@@ -31,6 +31,9 @@ pub const KEEP_ALIVE: &str = "lineate-keep-alive";
 /// regularly sends a message without a header, whose `app_metadata` is a [`v1::Progress`]. Older servers ignore this.
 pub const QUERY_PROGRESS: &str = "lineate-query-progress";
 
+/// Metadata of an upload: the id of the [`v1::UploadHold`] that it belongs to.
+pub const UPLOAD_HOLD: &str = "lineate-upload-hold";
+
 /// The name of a detail of errors: the [`ErrorCode`](lineate_types::ErrorCode).
 pub const CODE: &str = "code";
 

@@ -52,6 +52,7 @@ mod tls;
 mod trace;
 mod upkeep;
 
+pub use access::AllowedHost;
 pub use bounds::Bounds;
 pub use embedded::{Embedded, Opened};
 pub use error::{Error, Result};

@@ -49,8 +49,10 @@ pub(crate) use stream::{Detached, Stream};
 
 use crate::{
     Bounds,
+    access::HostCheck,
     activity::Activity,
     app::App,
+    gate::{is_grpc, refuse},
     origin::{Origin, Sender},
     serving::{LookupQueue, Lookups, RequestExecutor, ServingThreads},
 };
@@ -183,6 +185,8 @@ struct Served {
     unread_remote: u32,
     /// Connections that were above the limit, failed the TLS handshake, or sent something that is not HTTP.
     refused: Counter,
+    /// None if requests are answered whatever their host is.
+    hosts: Option<HostCheck>,
 }
 
 impl Connections {
@@ -205,14 +209,21 @@ impl Connections {
         let permits = Arc::new(Semaphore::new(bounds.connections));
         let (lookups, server, abort) = (None, None, CancellationToken::new());
         let unread_remote = limits::UNREAD_REMOTE_BYTES;
-        let refused = Counter::default();
-        let served = Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused };
+        let (refused, hosts) = (Counter::default(), None);
+        let served =
+            Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused, hosts };
         Self { served, threads: None, permits, tracker: TaskTracker::new() }
     }
 
     /// Counts the connections that are above the limit, fail the TLS handshake, or send something that is not HTTP.
     pub(crate) fn counting_refusals(mut self, refused: Counter) -> Self {
         self.served.refused = refused;
+        self
+    }
+
+    /// Refuses the requests that do not pass a check of their host, before anything else sees them.
+    pub(crate) fn checking_hosts(mut self, hosts: Option<HostCheck>) -> Self {
+        self.served.hosts = hosts;
         self
     }
 
@@ -316,11 +327,14 @@ async fn serve_over_tls(stream: TcpStream, tls: &Acceptor, origin: Origin, serve
         served.refused.inc();
         return;
     };
-    serve(stream, origin, served).await;
+    let names = tls.names().await;
+    let hosts = served.hosts.map(|hosts| hosts.with_certificate(names));
+    serve(stream, origin, Served { hosts, ..served }).await;
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, origin: Origin, served: Served) {
-    let Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused } = served;
+    let Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused, hosts } =
+        served;
     // Each connection polls tokens of its own, because those of all connections would be contended.
     let (stop, abort) = (stop.child_token(), abort.child_token());
     let (activity, executor) = (Activity::new(), RequestExecutor::new(server));
@@ -333,6 +347,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, ori
         activity: activity.clone(),
         sender: Sender::at(&origin),
         origin,
+        hosts,
     };
     let (stream, cork) = cork(stream);
     let connection = builder.serve_connection(TokioIo::new(stream), requests);
@@ -382,6 +397,7 @@ struct Requests {
     activity: Activity,
     sender: Sender,
     origin: Origin,
+    hosts: Option<HostCheck>,
 }
 
 impl hyper::service::Service<Request<Incoming>> for Requests {
@@ -390,6 +406,11 @@ impl hyper::service::Service<Request<Incoming>> for Requests {
     type Future = BoxFuture<'static, Result<Response, Infallible>>;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        if let Some(Err(refusal)) = self.hosts.as_ref().map(|hosts| hosts.check(&request)) {
+            tracing::debug!(%refusal, "request rejected");
+            self.executor.expect(false);
+            return std::future::ready(Ok(refuse(is_grpc(request.headers()), &refusal))).boxed();
+        }
         let lookups = self.lookups.as_ref().filter(|(_, lookups)| lookups.takes(&request));
         self.executor.expect(lookups.is_some());
         let Some((queue, lookups)) = lookups else {

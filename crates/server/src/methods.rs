@@ -10,6 +10,8 @@ const UNKNOWN: &str = "unknown";
 
 /// Looks features up.
 pub(crate) const LOOKUP: &str = "/lineate.v1.Online/GetFeatures";
+/// Writes rows in batches.
+pub(crate) const PUSH: &str = "/lineate.v1.Store/Push";
 /// The label of lookups with Redis clients. Those that are answered together count as one request.
 pub(crate) const RESP: &str = "resp";
 
@@ -74,9 +76,11 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Runs/Start",
     "/lineate.v1.Store/CountRows",
     "/lineate.v1.Store/Fill",
+    "/lineate.v1.Store/HoldUploads",
     "/lineate.v1.Store/Ingest",
     "/lineate.v1.Store/LinkDeltaTable",
     "/lineate.v1.Store/OpenSession",
+    "/lineate.v1.Store/OpenWriter",
     "/lineate.v1.Store/Push",
     "/lineate.v1.Store/Upload",
 ];

@@ -14,8 +14,8 @@ use lineate_tls::Acceptor;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Bounds, Error, ListenAddress, Result, TlsOptions,
-    access::Admission,
+    AllowedHost, Bounds, Error, ListenAddress, Result, TlsOptions,
+    access::{Admission, HostCheck},
     app::{App, node_options},
     grpc::progress_message,
     listener::{Connections, Listener},
@@ -73,6 +73,7 @@ pub struct Server {
     signer: Arc<Signer>,
     sql: Option<SqlPlugin>,
     store: Store,
+    allowed_hosts: Vec<AllowedHost>,
 }
 
 /// The sockets of a server.
@@ -146,7 +147,17 @@ impl Server {
                 Store::Member { network, peers, options }
             }
         };
-        Ok(Self { listeners: Listeners { main, resp }, insecure, bounds, signer, sql, store })
+        let listeners = Listeners { main, resp };
+        Ok(Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts: Vec::new() })
+    }
+
+    /// Sets the names by which clients reach the server.
+    ///
+    /// Before the first grant, a server on loopback only answers requests for these names, an IP address, `localhost`, a name in its
+    /// certificate, or a node of its cluster. On another address it does so only if there are allowed hosts.
+    #[must_use]
+    pub fn with_allowed_hosts(self, allowed_hosts: Vec<AllowedHost>) -> Self {
+        Self { allowed_hosts, ..self }
     }
 
     /// The address it listens on.
@@ -165,18 +176,20 @@ impl Server {
     /// # Errors
     /// The store or the node failed.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<()> {
-        let Self { listeners, insecure, bounds, signer, sql, store } = self;
+        let Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts } = self;
         let address = listeners.main.address();
         let mut stop = std::pin::pin!(stop);
         let (network, peers, options) = match store {
             Store::Open(node) => {
                 let app = App::new(node, Admission::Network { insecure }, bounds, signer, None, sql);
-                return serve(app, &listeners, stop).await.map(drop);
+                let hosts = HostCheck::of(address, &allowed_hosts, None);
+                return serve(app, &listeners, hosts, stop).await.map(drop);
             }
             Store::Member { network, peers, options } => (network, peers, options),
         };
+        let hosts = HostCheck::of(address, &allowed_hosts, Some(network.options()));
         tokio::select! {
-            () = wait_for_cluster(&network, &listeners.main, insecure) => {}
+            () = wait_for_cluster(&network, &listeners.main, hosts.clone(), insecure) => {}
             () = resp::reject(listeners.resp.as_ref()) => {}
             () = &mut stop => return Ok(()),
         }
@@ -187,7 +200,7 @@ impl Server {
             let (signer, network) = (signer.clone(), Some(network.clone()));
             let app = App::new(node.clone(), admission, bounds.clone(), signer, network, sql);
             peers.open(node, app.router(), app.sql().running.clone());
-            let served = serve(app, &listeners, &mut stop).await;
+            let served = serve(app, &listeners, hosts.clone(), &mut stop).await;
             peers.close_node();
             match served {
                 Ok(Ended::ToBeReopened) => {}
@@ -246,11 +259,18 @@ async fn drain_all(connections: &Connections, sessions: &Sessions, longest: Dura
 }
 
 /// Serves a store until `stop` completes or the store fails, and closes it.
-async fn serve(app: App, listeners: &Listeners, stop: impl Future<Output = ()>) -> Result<Ended> {
+async fn serve(
+    app: App,
+    listeners: &Listeners,
+    hosts: Option<HostCheck>,
+    stop: impl Future<Output = ()>,
+) -> Result<Ended> {
     let threads = ServingThreads::start();
     let threads =
         Arc::new(threads.map_err(|cause| Error::Invalid(format!("cannot start threads: {cause}")))?);
-    let (connections, node) = (Connections::new(&app, Some(threads.clone())), app.node().clone());
+    let node = app.node().clone();
+    let hosts = hosts.map(|hosts| hosts.until_grant(node.clone()));
+    let connections = Connections::new(&app, Some(threads.clone())).checking_hosts(hosts);
     let sessions = Sessions::new(&app, connections.permits(), threads);
     let accept = || accept_all(listeners, &connections, &sessions);
     tracing::info!("serving");

@@ -34,7 +34,13 @@ pub enum ClientCertificates {
 /// Accepts TLS connections. Clones share the settings.
 #[derive(Clone)]
 pub struct Acceptor {
-    settings: Arc<Reloaded<TlsAcceptor>>,
+    settings: Arc<Reloaded<Settings>>,
+}
+
+struct Settings {
+    acceptor: TlsAcceptor,
+    /// Those in the certificate of the server.
+    names: Arc<Names>,
 }
 
 /// A connection that was accepted.
@@ -55,8 +61,16 @@ impl Acceptor {
         if let ClientCertificates::Optional(authority) | ClientCertificates::Required(authority) = &clients {
             files.push(authority.clone());
         }
-        let make = move || Ok(TlsAcceptor::from(Arc::new(config(&identity, &clients)?)));
+        let make = move || {
+            let acceptor = TlsAcceptor::from(Arc::new(config(&identity, &clients)?));
+            Ok(Settings { acceptor, names: Arc::new(identity.names()?) })
+        };
         Ok(Self { settings: Reloaded::new(files, make)? })
+    }
+
+    /// The names in the certificate that the server presents now.
+    pub async fn names(&self) -> Arc<Names> {
+        self.settings.current().await.names.clone()
     }
 
     /// Does the handshake. Has no timeout of its own.
@@ -71,7 +85,7 @@ impl Acceptor {
             return Err(Error::PlainText);
         }
         let settings = self.settings.current().await;
-        let stream = settings.accept(stream).await.map_err(Error::of_handshake)?;
+        let stream = settings.acceptor.accept(stream).await.map_err(Error::of_handshake)?;
         let (_, session) = stream.get_ref();
         let names = session.peer_certificates().and_then(|chain| chain.first()).map(Names::of);
         Ok(Accepted { stream, names })

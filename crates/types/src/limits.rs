@@ -224,8 +224,8 @@ pub const FEAST_VALUES: usize = 1_048_576;
 /// Bytes of one file that a client of MLflow stores on the server. Every node keeps it.
 pub const ARTIFACT_BYTES: usize = 1024 * 1024 * 1024;
 
-/// Uploads that wait to be used.
-pub const UPLOADS: usize = 1_024;
+/// Uploads that arrive, wait to be used, or are in use. Two of the largest loads fit.
+pub const UPLOADS: usize = 2 * LOAD_FILES;
 /// Files of one bulk load.
 pub const LOAD_FILES: usize = 4_096;
 /// Segments kept open, if the process may open enough files (see [`open_segments`]).

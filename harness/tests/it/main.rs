@@ -52,7 +52,7 @@ fn a_node_can_be_paused_and_comes_back_on_its_port_after_a_kill() {
 
     server.process.signal(Signal::STOP).expect("runs");
     let mut stream = TcpStream::connect(&address).expect("the system answers");
-    stream.write_all(b"GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").expect("sends");
+    stream.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").expect("sends");
     stream.set_read_timeout(Some(Duration::from_millis(300))).expect("is not zero");
     let mut answer = String::new();
     assert!(stream.read_to_string(&mut answer).is_err(), "a paused server answered {answer}");

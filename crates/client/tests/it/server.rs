@@ -118,6 +118,18 @@ impl store_server::Store for FakeStore {
     type IngestStream = Events;
     type FillStream = Pin<Box<dyn Stream<Item = Result<v1::FillEvent, Status>> + Send>>;
     type PushStream = Acks;
+    type HoldUploadsStream = Pin<Box<dyn Stream<Item = Result<v1::UploadHold, Status>> + Send>>;
+
+    async fn hold_uploads(
+        &self,
+        _: Request<v1::HoldUploadsRequest>,
+    ) -> Result<Response<Self::HoldUploadsStream>, Status> {
+        Err(Status::unimplemented("this server is older"))
+    }
+
+    async fn open_writer(&self, _: Request<v1::OpenWriterRequest>) -> Result<Response<v1::Writer>, Status> {
+        Err(Status::unimplemented("no client uses it"))
+    }
 
     async fn upload(
         &self,

@@ -38,7 +38,7 @@ value changes.";
 /// Loads files into a feature view, atomically
 ///
 /// The format (Parquet, CSV, NDJSON or Arrow) is detected from the content. All rows of a load become visible
-/// together. If any row is invalid, nothing is loaded.
+/// together. If any row is invalid, nothing is loaded. A load has at most 4,096 files.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -78,6 +78,7 @@ pub(crate) async fn load(
     request: IngestRequest,
     files: Vec<PathBuf>,
 ) -> Result<LoadReport, Error> {
+    let client = client.for_load(files.len()).await?;
     let mut bar = Bar::new();
     let mut uploaded = Vec::with_capacity(files.len());
     for path in files {

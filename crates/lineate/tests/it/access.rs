@@ -434,7 +434,12 @@ fn page_over_tls(address: &str, authority: &Path, path: &str) -> String {
 }
 
 /// Sends a text, and returns all that comes until the server closes the connection.
-fn talk_over_tls(address: &str, authority: &Path, identity: Option<Identity>, sent: &str) -> String {
+pub(crate) fn talk_over_tls(
+    address: &str,
+    authority: &Path,
+    identity: Option<Identity>,
+    sent: &str,
+) -> String {
     let (host, port) = address.rsplit_once(':').expect("an address");
     let connector = Connector::new(authority.to_owned(), identity).expect("the files are right");
     let runtime = tokio::runtime::Runtime::new().expect("threads");

@@ -1,5 +1,8 @@
 //! The server as a process: pages, the lock, the end.
 
+mod hosts;
+mod loads;
+
 use std::{io::Write, net::TcpStream, os::unix::fs::PermissionsExt, process::Command};
 
 use crate::program::{Place, run_in, serve, serve_with, spawn_in};
@@ -146,6 +149,18 @@ fn the_server_survives_its_callers() {
     assert_eq!(serving.get("/health").expect("answers").status, 200);
     let log = serving.process.stop().expect("ends in order");
     assert!(log.contains("stopped"), "{log}");
+}
+
+#[test]
+fn a_number_of_shards_is_accepted_with_a_warning() {
+    let place = Place::new();
+    let run = place.embedded(&["init", "--shards", "4", "--format", "json"]);
+    assert_eq!((run.json()["created"].as_bool(), run.json()["shards"].as_u64()), (Some(true), Some(1)));
+    assert!(run.stderr.contains("--shards has no effect"), "{}", run.stderr);
+
+    place.write("old.yaml", "data_dir: store\nlisten: 127.0.0.1:0\nshards: 16\n");
+    let log = serve_with(place.path(), &["--config", "old.yaml"]).process.stop().expect("ends in order");
+    assert!(log.contains("`shards` (LINEATE_SHARDS) has no effect"), "{log}");
 }
 
 #[test]

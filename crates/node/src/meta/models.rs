@@ -33,9 +33,12 @@ pub(crate) async fn register_model(
     requester: &Requester,
     request: ModelRequest,
 ) -> Result<Versioned> {
-    if let Some(answered) =
-        replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Versioned { .. })).await?
-    {
+    let repeated =
+        replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Versioned { .. })).await?;
+    // All are taken at once, so that none is left behind however the request ends.
+    let taken: Vec<_> =
+        request.artifact.into_iter().map(|(path, upload)| (path, uploads.take(upload))).collect();
+    if let Some(answered) = repeated {
         return versioned(replica, &answered);
     }
     let project = replica.meta().catalog().project(request.project.as_ref())?;
@@ -45,8 +48,8 @@ pub(crate) async fn register_model(
     let made_by = request.run.map(|run| replica.run(&run)).transpose()?;
     let lease = replica.blobs.lease();
     let (mut files, mut listed) = (Vec::new(), Vec::new());
-    for (path, upload) in request.artifact {
-        let file = store_upload(replica, path, &uploads.take(upload)?, &lease).await?;
+    for (path, upload) in taken {
+        let file = store_upload(replica, path, &upload?, &lease).await?;
         files.push(FileDraft { physical: file.blake3, bytes: file.bytes, rows: 0 });
         listed.push(file);
     }

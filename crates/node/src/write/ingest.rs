@@ -92,12 +92,15 @@ pub(crate) async fn ingest(
     progress: &OnProgress,
     caller: &Caller,
 ) -> Result<LoadReport> {
-    if let Some(report) = report_if_repeated(replica, notices, requester, request).await? {
+    let repeated = report_if_repeated(replica, notices, requester, request).await?;
+    // All are taken at once, so that none is left behind however the load ends.
+    let taken: Vec<_> = request.files.iter().map(|file| uploads.take(file.upload)).collect();
+    if let Some(report) = repeated {
         return Ok(report);
     }
     let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
-    let sources = take_sources(uploads, request)?;
+    let sources = sources_of(request, taken)?;
     let requested: Vec<RequestedFile<'_>> =
         sources.iter().map(|source| RequestedFile { path: &source.path, hash: source.hash() }).collect();
     let Some(asked_for) = receivers.first() else {
@@ -135,7 +138,8 @@ pub(crate) async fn ingest(
     }
 }
 
-fn take_sources(uploads: &Uploads, request: &LoadRequest) -> Result<Vec<Source>> {
+/// Checks the files of a request. `taken` has the upload of each.
+fn sources_of(request: &LoadRequest, taken: Vec<Result<Arc<Upload>>>) -> Result<Vec<Source>> {
     if request.files.is_empty() {
         return Err(Error::Invalid("no file was given; name at least one".into()));
     }
@@ -146,8 +150,8 @@ fn take_sources(uploads: &Uploads, request: &LoadRequest) -> Result<Vec<Source>>
             limits::LOAD_FILES
         )));
     }
-    let source = |file: &LoadFile| {
-        let upload = uploads.take(file.upload)?;
+    let source = |(file, upload): (&LoadFile, Result<Arc<Upload>>)| {
+        let upload = upload?;
         if let Some(hash) = file.hash.filter(|hash| *hash != upload.info.hash) {
             let UploadInfo { id, hash: found, .. } = upload.info;
             return Err(Error::Invalid(format!(
@@ -157,7 +161,7 @@ fn take_sources(uploads: &Uploads, request: &LoadRequest) -> Result<Vec<Source>>
         let format = ForeignFile::open_as(upload.path(), &file.path)?.format()?.family();
         Ok(Source { path: file.path.clone(), upload, format })
     };
-    request.files.iter().map(source).collect()
+    request.files.iter().zip(taken).map(source).collect()
 }
 
 impl Loading<'_> {

@@ -1,8 +1,11 @@
 //! Files that are uploaded before a request uses them. They are hashed on arrival and kept in the temporary directory.
 //! Their number is limited, and they are removed after use, after an hour without use, or when the node stops.
+//!
+//! Invariant: abandoned uploads never block new ones. Those of a hold are removed when it is released. Any other one is evicted when a new
+//! upload needs its place; its client can send it again.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::Write,
     path::{Path, PathBuf},
@@ -35,7 +38,16 @@ pub struct Uploads {
     next: AtomicU64,
     /// One permit per existing file: arriving, waiting or in use.
     permits: Arc<Semaphore>,
-    kept: Mutex<BTreeMap<u64, Arc<Upload>>>,
+    capacity: usize,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    /// By id, so the oldest comes first.
+    uploads: BTreeMap<u64, Upload>,
+    /// The holds that were not released yet.
+    holds: BTreeSet<u64>,
 }
 
 /// An uploaded file. Removed on drop.
@@ -44,6 +56,7 @@ pub struct Upload {
     /// Its id, hash and size.
     pub info: UploadInfo,
     begun: TimestampUs,
+    hold: Option<u64>,
     path: PathBuf,
     _permit: OwnedSemaphorePermit,
 }
@@ -72,34 +85,33 @@ struct PartialFile {
 impl Uploads {
     /// No uploads. Opening the store has emptied `directory`.
     pub(crate) fn new(directory: PathBuf, reserve: DiskReserve) -> Self {
+        Self::with_capacity(directory, reserve, limits::UPLOADS)
+    }
+
+    fn with_capacity(directory: PathBuf, reserve: DiskReserve, capacity: usize) -> Self {
         Self {
             directory,
             reserve,
             next: AtomicU64::new(uuid::Uuid::new_v4().as_u64_pair().0),
-            permits: Arc::new(Semaphore::new(limits::UPLOADS)),
+            permits: Arc::new(Semaphore::new(capacity)),
+            capacity,
             kept: Mutex::default(),
         }
     }
 
-    /// Starts an upload. Also removes uploads that were not used in time.
+    /// Starts an upload. If there is no room, evicts the oldest waiting upload that is not held.
     ///
     /// # Errors
     /// Returns an error if there are too many uploads, or if the file cannot be created.
     pub async fn begin(&self, now: TimestampUs) -> Result<UploadSink<'_>> {
-        self.expire(now);
-        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
-            return Err(Error::ResourceExhausted(format!(
-                "too many uploads (limit {}); retry later",
-                limits::UPLOADS
-            )));
-        };
+        let permit = self.permit()?;
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let path = self.directory.join(format!("upload-{id}"));
         // The file and its guard are created together. So no file remains if the caller is cancelled.
         let making = spawn_blocking(move || {
             let file = File::create(&path).map_err(|cause| full_or_io(&path, cause))?;
             let info = UploadInfo { id, hash: Hash::of(b""), bytes: 0 };
-            Ok::<_, Error>((file, Upload { info, begun: now, path, _permit: permit }))
+            Ok::<_, Error>((file, Upload { info, begun: now, hold: None, path, _permit: permit }))
         });
         let (file, upload) = making.await??;
         let content = Content::Written(PartialFile { file, hasher: Hasher::new() });
@@ -111,12 +123,25 @@ impl Uploads {
     /// # Errors
     /// Returns an error if it does not exist.
     pub fn take(&self, id: u64) -> Result<Arc<Upload>> {
-        self.lock().remove(&id).ok_or(Error::NoUpload { upload: id })
+        self.lock().uploads.remove(&id).map(Arc::new).ok_or(Error::NoUpload { upload: id })
+    }
+
+    /// Begins a hold and returns its id. Its uploads are not evicted. The caller must [release](Self::release) it.
+    pub fn hold(&self) -> u64 {
+        let hold = self.next.fetch_add(1, Ordering::Relaxed);
+        self.lock().holds.insert(hold);
+        hold
+    }
+
+    /// Ends a hold, and removes its uploads that were not used.
+    pub fn release(&self, hold: u64) {
+        self.lock().holds.remove(&hold);
+        self.remove_if(|upload| upload.hold == Some(hold));
     }
 
     /// The number of existing files: arriving, waiting or in use.
     pub fn count(&self) -> usize {
-        limits::UPLOADS.saturating_sub(self.permits.available_permits())
+        self.capacity.saturating_sub(self.permits.available_permits())
     }
 
     /// Removes uploads that were not used in time, until the node stops. Their client may have died, or gone to another leader.
@@ -128,15 +153,40 @@ impl Uploads {
     }
 
     fn expire(&self, now: TimestampUs) {
-        self.lock().retain(|_, upload| now.0.saturating_sub(upload.begun.0) < limits::UPLOAD_US);
+        self.remove_if(|upload| now.0.saturating_sub(upload.begun.0) >= limits::UPLOAD_US);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<Upload>>> {
+    fn remove_if(&self, is_unwanted: impl Fn(&Upload) -> bool) {
+        let unwanted: Vec<_> = self.lock().uploads.extract_if(.., |_, upload| is_unwanted(upload)).collect();
+        // The files are deleted outside of the lock.
+        drop(unwanted);
+    }
+
+    /// A place for one more upload. Each round but the last evicts one, so the loop ends.
+    fn permit(&self) -> Result<OwnedSemaphorePermit> {
+        loop {
+            if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+                return Ok(permit);
+            }
+            let evicted = self.lock().uploads.extract_if(.., |_, upload| upload.hold.is_none()).next();
+            if evicted.is_none() {
+                let why = format!("too many uploads (limit {}); retry later", self.capacity);
+                return Err(Error::ResourceExhausted(why));
+            }
+        }
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl UploadSink<'_> {
+    /// Makes the upload part of a [hold](Uploads::hold). Does nothing if that is unknown, such as the hold of an earlier leader.
+    pub fn hold_by(&mut self, hold: u64) {
+        self.upload.hold = self.uploads.lock().holds.get(&hold).copied();
+    }
+
     /// Appends bytes. Returns when the previous ones are written.
     ///
     /// # Errors
@@ -162,7 +212,11 @@ impl UploadSink<'_> {
     pub async fn finish(mut self) -> Result<UploadInfo> {
         self.upload.info.hash = Hash::finish(&self.content.written().await?.hasher);
         let info = self.upload.info;
-        self.uploads.lock().insert(info.id, Arc::new(self.upload));
+        let mut kept = self.uploads.lock();
+        // If its hold was released meanwhile, it is removed like the others of that hold.
+        if self.upload.hold.is_none_or(|hold| kept.holds.contains(&hold)) {
+            kept.uploads.insert(info.id, self.upload);
+        }
         Ok(info)
     }
 }
@@ -203,6 +257,50 @@ mod tests {
 
     use super::*;
     use crate::SystemDisk;
+
+    fn with_room_for_two(directory: &Path) -> Uploads {
+        let reserve = DiskReserve::new(directory.to_owned(), Arc::new(SystemDisk));
+        Uploads::with_capacity(directory.to_owned(), reserve, 2)
+    }
+
+    async fn upload(uploads: &Uploads, hold: Option<u64>) -> Result<u64> {
+        let mut sink = uploads.begin(TimestampUs(0)).await?;
+        if let Some(hold) = hold {
+            sink.hold_by(hold);
+        }
+        Ok(sink.finish().await?.id)
+    }
+
+    #[tokio::test]
+    async fn a_new_upload_evicts_the_oldest_one_that_is_not_held() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let uploads = with_room_for_two(directory.path());
+        let held = upload(&uploads, Some(uploads.hold())).await.expect("uploads");
+        let abandoned = upload(&uploads, None).await.expect("uploads");
+        let new = upload(&uploads, None).await.expect("uploads");
+        assert!(matches!(uploads.take(abandoned), Err(Error::NoUpload { .. })));
+
+        let in_use = uploads.take(new).expect("is kept");
+        let refusal = upload(&uploads, None).await.expect_err("one is held, and one is in use");
+        assert_eq!(refusal.to_string(), "too many uploads (limit 2); retry later");
+        assert!(in_use.path().exists() && uploads.take(held).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_released_hold_leaves_nothing_even_of_a_late_upload() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let uploads = with_room_for_two(directory.path());
+        let hold = uploads.hold();
+        upload(&uploads, Some(hold)).await.expect("uploads");
+        let mut late = uploads.begin(TimestampUs(0)).await.expect("begins");
+        late.hold_by(hold);
+        uploads.release(hold);
+        late.finish().await.expect("finishes");
+        assert_eq!((uploads.count(), directory.path().read_dir().expect("is listed").count()), (0, 0));
+
+        let sent_again = upload(&uploads, Some(hold)).await.expect("uploads");
+        assert!(uploads.take(sent_again).is_ok(), "an unknown hold is ignored");
+    }
 
     #[tokio::test]
     async fn an_unused_upload_is_removed_although_no_other_begins() {

@@ -16,14 +16,14 @@ use arrow_flight::{
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_ledger::Record;
 use lineate_node::Error as NodeError;
-use lineate_proto::v1::DatasetTicket;
+use lineate_proto::{KEEP_ALIVE, v1::DatasetTicket};
 use lineate_segment::run::batch_bytes;
 use lineate_state::meta::DatasetState;
 use lineate_training::DatasetRows;
 use lineate_types::{HasKind, Hash};
 use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
-use tonic::{Request, Status};
+use tonic::{Request, Status, metadata::MetadataMap};
 
 use super::{history, named, sql};
 use crate::{
@@ -36,6 +36,27 @@ use crate::{
 
 /// The maximum number of rows of an endpoint.
 const ENDPOINT_ROWS: u64 = 262_144;
+/// The file of a ticket for all rows of a training set.
+const ALL_FILES: u32 = u32::MAX;
+
+/// How the rows of a training set are divided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Endpoints {
+    Several,
+    /// For the Rust client of format 2. It opens the next endpoint before it reads one, and both share a small window of flow control. So
+    /// the unread rows of the next one would block it for ever.
+    One,
+}
+
+impl Endpoints {
+    /// Later clients have the same user agent, but every request of theirs has a timeout or asks to be kept alive.
+    fn for_caller(metadata: &MetadataMap) -> Self {
+        let is_ours =
+            metadata.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"lineate/"));
+        let is_later = metadata.contains_key("grpc-timeout") || metadata.contains_key(KEEP_ALIVE);
+        if is_ours && !is_later { Self::One } else { Self::Several }
+    }
+}
 
 /// Lists the newest version of every training set. Their files are opened one by one, as the caller reads the list.
 pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
@@ -44,7 +65,7 @@ pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
     let app = app.clone();
     let infos = stream::iter(newest).then(move |state| {
         let app = app.clone();
-        async move { blocking(move || describe(&app, &state)).await.map_err(Status::from) }
+        async move { blocking(move || describe(&app, &state, Endpoints::Several)).await.map_err(Status::from) }
     });
     Ok(infos.boxed())
 }
@@ -69,6 +90,7 @@ fn newest(app: &App) -> Vec<DatasetState> {
 /// The descriptor names none of them.
 pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Result<FlightInfo> {
     let project = sql::project(request.metadata());
+    let endpoints = Endpoints::for_caller(request.metadata());
     let descriptor = request.into_inner();
     if let Some(command) = sql::command(&descriptor.cmd)? {
         return sql::info(app, command, project, descriptor).await;
@@ -78,7 +100,7 @@ pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Resul
         return history::info(app, columns, view).await;
     }
     let (app, name) = (app.clone(), named(descriptor, "dataset")?.to_owned());
-    blocking(move || describe(&app, &datasets::find(&app, &name)?)).await
+    blocking(move || describe(&app, &datasets::find(&app, &name)?, endpoints)).await
 }
 
 /// Returns the columns of a training set.
@@ -112,7 +134,11 @@ pub(super) async fn rows(app: &App, request: Request<Ticket>) -> Result<Events<F
     let reader = app.clone();
     let (state, batches) = blocking(move || {
         let (state, rows) = of_ticket(&reader, &ticket)?;
-        let batches = open(&reader, &state)?.part(rows);
+        let all = open(&reader, &state)?;
+        let batches = match rows {
+            Some(rows) => all.part(rows),
+            None => all,
+        };
         Ok((state, batches))
     })
     .await?;
@@ -163,7 +189,7 @@ fn messages_of(batch: RecordBatch) -> impl Iterator<Item = RecordBatch> {
     (0..rows).step_by(at_once).map(move |first| batch.slice(first, at_once.min(rows - first)))
 }
 
-fn describe(app: &App, state: &DatasetState) -> Result<FlightInfo> {
+fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<FlightInfo> {
     let draft = &state.draft;
     let name = format!("{}/{}@v{}", draft.project, draft.name, state.version);
     let descriptor = FlightDescriptor::new_path(vec!["dataset".to_owned(), name]);
@@ -175,25 +201,32 @@ fn describe(app: &App, state: &DatasetState) -> Result<FlightInfo> {
         .with_total_records(i64::try_from(draft.rows).unwrap_or(-1))
         .with_total_bytes(i64::try_from(bytes).unwrap_or(-1))
         .with_ordered(true);
+    let endpoint = |file, first_row, rows| {
+        let ticket = DatasetTicket { record: state.record.as_bytes().to_vec().into(), file, first_row, rows };
+        FlightEndpoint::new().with_ticket(Ticket::new(ticket.encode_to_vec()))
+    };
+    if endpoints == Endpoints::One {
+        return Ok(info.with_endpoint(endpoint(ALL_FILES, 0, 0)));
+    }
     for (file, stored) in (0..).zip(&draft.files) {
         for first_row in (0..stored.rows.max(1)).step_by(ENDPOINT_ROWS as usize) {
-            let record = state.record.as_bytes().to_vec().into();
-            let ticket = DatasetTicket { record, file, first_row, rows: ENDPOINT_ROWS };
-            let ticket = Ticket::new(ticket.encode_to_vec());
-            info = info.with_endpoint(FlightEndpoint::new().with_ticket(ticket));
+            info = info.with_endpoint(endpoint(file, first_row, ENDPOINT_ROWS));
         }
     }
     Ok(info)
 }
 
-/// The training set of a ticket, with only the file that the ticket refers to, and the rows of that file.
-fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Range<usize>)> {
+/// The training set of a ticket, with only the file that the ticket refers to, and the rows of that file; none for all files.
+fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<usize>>)> {
     let foreign = || Error::Invalid("the ticket is not from this server; get one with GetFlightInfo".into());
     let DatasetTicket { record, file, first_row, rows } =
         DatasetTicket::decode(ticket.ticket.as_ref()).map_err(|_| foreign())?;
     let record = Hash::from_bytes(record.as_ref().try_into().map_err(|_| foreign())?);
     let mut state = of_record(app, record).ok_or_else(foreign)?;
     app.check_project(&state.draft.project)?;
+    if file == ALL_FILES {
+        return Ok((state, None));
+    }
     let file = usize::try_from(file).ok().and_then(|file| state.draft.files.get(file)).copied();
     let file = file.ok_or_else(foreign)?;
     state.draft.files = vec![file];
@@ -201,7 +234,7 @@ fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Range<usize>)>
     let rows = if rows == 0 { file.rows } else { rows };
     // Files have fewer rows than 64 bits can count.
     let row = |row: u64| row.min(file.rows) as usize;
-    Ok((state, row(first_row)..row(first_row.saturating_add(rows))))
+    Ok((state, Some(row(first_row)..row(first_row.saturating_add(rows)))))
 }
 
 fn of_record(app: &App, record: Hash) -> Option<DatasetState> {

@@ -17,7 +17,10 @@ use super::{
 use crate::{
     Error, Result,
     app::App,
-    grpc::{self, Events, push},
+    grpc::{
+        self, Events, push,
+        writer::{AckLayout, session_of},
+    },
     reader, trace,
 };
 
@@ -95,9 +98,9 @@ fn answers(app: App, pusher: Pusher, incoming: Incoming) -> Events<PutResult> {
     let mut told = push::Told::default();
     push::in_order(ready.buffered(push::READY_AHEAD), writer, 1)
         .map(move |written| {
-            let (sequence, written) = written?;
+            let ((sequence, layout), written) = written?;
             let ack = push::acknowledge(&app, sequence, written, &mut told);
-            Ok(PutResult { app_metadata: ack.encode_to_vec().into() })
+            Ok(PutResult { app_metadata: layout.encode(&ack).into() })
         })
         .boxed()
 }
@@ -109,16 +112,18 @@ struct Sent {
     rows: u64,
 }
 
-async fn prepare(pusher: &Pusher, arrived: Arrived, sent: Sent) -> Result<(u64, Push)> {
+/// Prepares a batch for writing. Returns its number, and how it is acknowledged.
+async fn prepare(pusher: &Pusher, arrived: Arrived, sent: Sent) -> Result<((u64, AckLayout), Push)> {
     let Arrived { batch, metadata } = arrived;
-    let position = match metadata.is_empty() {
-        true => None,
+    let (position, layout) = match metadata.is_empty() {
+        true => (None, AckLayout::Session),
         false => {
             let position = RequestPosition::decode(metadata)
                 .map_err(|_| Error::Invalid("app_metadata must be a lineate.v1.RequestPosition".into()))?;
-            Some(reader::position(&position)?)
+            let (session_id, layout) = session_of(position.session_id);
+            (Some(reader::position(&RequestPosition { session_id, ..position })?), layout)
         }
     };
     let sequence = position.map_or(sent.batches + 1, |position| position.sequence);
-    Ok((sequence, pusher.prepare(InputRows::Arrow(batch), sent.rows, position).await?))
+    Ok(((sequence, layout), pusher.prepare(InputRows::Arrow(batch), sent.rows, position).await?))
 }

@@ -30,7 +30,7 @@ pub(super) async fn keep(app: &App, incoming: Incoming) -> Result<PutResult> {
 /// # Errors
 /// The errors of an upload, or there is no Arrow message.
 pub(super) async fn upload(app: &App, incoming: Incoming) -> Result<UploadReply> {
-    store::upload(app.node(), parts(incoming)).await
+    store::upload(app.node(), None, parts(incoming)).await
 }
 
 /// The bytes of the file, message by message.

@@ -24,9 +24,12 @@ mod row_counts;
 mod runs;
 mod show;
 pub(crate) mod store;
+mod upload_hold;
 mod verify;
 mod work;
+pub(crate) mod writer;
 
+use axum::routing::post;
 use lineate_node::{Pusher, api};
 use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
@@ -37,7 +40,7 @@ use lineate_proto::v1::{
 use lineate_types::{ViewDefinition, limits};
 use tonic::service::Routes;
 
-use crate::{Result, access::PerCaller, app::App, reader};
+use crate::{Result, access::PerCaller, app::App, methods, reader};
 
 pub(crate) use work::{Events, progress_message};
 
@@ -58,7 +61,7 @@ pub(crate) struct Service(App);
 
 /// All services.
 pub(crate) fn routes(app: &App) -> Routes {
-    Routes::new(bounded!(CatalogServer, app))
+    let services = Routes::new(bounded!(CatalogServer, app))
         .add_service(bounded!(StoreServer, app))
         .add_service(bounded!(OnlineServer, app))
         .add_service(bounded!(DatasetsServer, app))
@@ -68,7 +71,9 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(LedgerServer, app))
         .add_service(bounded!(AdminServer, app))
         .add_service(bounded!(BackupsServer, app))
-        .add_service(bounded!(AccessServer, app))
+        .add_service(bounded!(AccessServer, app));
+    // The generated service cannot send answers of two types.
+    services.into_axum_router().route(methods::PUSH, post(push::answer)).into()
 }
 
 /// Resolves a reference to a view version.

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use arrow::{array::RecordBatch, compute::concat_batches};
-use bytes::Bytes;
+use axum::{Extension, body::Body, extract::Request, response::Response};
+use bytes::{BufMut, Bytes};
 use futures::{Stream, StreamExt};
 use lineate_node::{
     InputRows, Push, Pusher, Written,
@@ -16,9 +17,19 @@ use lineate_proto::v1::{
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_types::limits;
-use tonic::{Code, Status, Streaming};
+use prost::Message;
+use tonic::{
+    Code, Status, Streaming,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    server::Grpc,
+};
+use tower::service_fn;
 
-use super::{store, work::Events};
+use super::{
+    store,
+    work::Events,
+    writer::{self, AckLayout},
+};
 use crate::{Error, Result, access::CLOSED_MEANWHILE, app::App, reader, trace};
 
 /// How many batches are prepared ahead of the one that is being written.
@@ -32,10 +43,24 @@ struct Target {
     app: App,
     pusher: Pusher,
     session: Option<Session>,
+    layout: AckLayout,
 }
 
-/// Answers a push. The stream ends with the first batch that is rejected.
-pub(super) fn acks(app: App, requests: Streaming<PushRequest>) -> Events<PushAck> {
+/// The codec of `Push`. Acknowledgements are encoded before, because their layout depends on the session.
+struct PushCodec;
+
+/// Answers the request of a push, which was admitted.
+pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> Response {
+    let push = service_fn(move |request: tonic::Request<Streaming<PushRequest>>| {
+        std::future::ready(Ok::<_, Status>(tonic::Response::new(acks(app.clone(), request.into_inner()))))
+    });
+    let most = Some(limits::MESSAGE_BYTES);
+    let mut grpc = Grpc::new(PushCodec).apply_max_message_size_config(most, most);
+    grpc.streaming(push, request).await.map(Body::new)
+}
+
+/// The encoded answers to a push. The stream ends with the first batch that is rejected.
+fn acks(app: App, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
     let opened = futures::stream::once(async move {
         match open(app, requests).await {
             Ok((target, batches)) => answers(target, batches).boxed(),
@@ -54,37 +79,39 @@ async fn open(app: App, mut requests: Streaming<PushRequest>) -> Result<(Target,
     trace::about("view", &first.view);
     let reading = Reading { columns: first.columns, is_strict: first.strict };
     let pusher = super::pusher(&app, &first.view, &reading)?;
-    Ok((Target { app, pusher, session: first.session }, requests))
+    let (session_id, layout) = writer::session_of(first.session.unwrap_or_default().session_id);
+    let session = first.session.map(|session| Session { session_id, ..session });
+    Ok((Target { app, pusher, session, layout }, requests))
 }
 
 fn answers(
     target: Target,
     requests: Streaming<PushRequest>,
-) -> impl Stream<Item = Result<PushAck, Status>> + Send {
-    let Target { app, pusher, session } = target;
+) -> impl Stream<Item = Result<Vec<u8>, Status>> + Send {
+    let Target { app, pusher, session, layout } = target;
     let writer = pusher.clone();
     let ready = requests.map(move |request| prepare(pusher.clone(), session, request)).buffered(READY_AHEAD);
     let mut told = Told::default();
     in_order(ready, writer, if session.is_some() { IN_FLIGHT } else { 1 })
         .map(move |written| {
-            written.map(|(sequence, written)| acknowledge(&app, sequence, written, &mut told))
+            written.map(|(sequence, written)| layout.encode(&acknowledge(&app, sequence, written, &mut told)))
         })
         .map(|answer| answer.map_err(Status::from))
 }
 
 /// Writes batches in order, several at a time, and returns their results in the same order. Ends with the first batch
-/// that is rejected; later ones are not sent.
-pub(crate) fn in_order(
-    ready: impl Stream<Item = Result<(u64, Push)>> + Send,
+/// that is rejected; later ones are not sent. Each result has the label of its batch.
+pub(crate) fn in_order<Label: Send>(
+    ready: impl Stream<Item = Result<(Label, Push)>> + Send,
     writer: Pusher,
     in_flight: usize,
-) -> impl Stream<Item = Result<(u64, Written)>> + Send {
+) -> impl Stream<Item = Result<(Label, Written)>> + Send {
     let queued = ready.then(move |ready| {
         let writer = writer.clone();
         async move {
-            let (sequence, push) = ready?;
+            let (label, push) = ready?;
             let writing = writer.write(push).await?;
-            Ok::<_, Error>(async move { Ok((sequence, writing.await?)) })
+            Ok::<_, Error>(async move { Ok((label, writing.await?)) })
         }
     });
     let written = queued.map(|queued| async move { queued?.await }).buffered(in_flight);
@@ -158,6 +185,41 @@ pub(crate) fn acknowledge(app: &App, sequence: u64, written: Written, told: &mut
     app.metrics().rows_written(if repeated { 0 } else { rows });
     let (commit_time_us, notices) = (app.time_us(commit_time), store::notices(told.new_ones(notices)));
     PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }
+}
+
+impl Codec for PushCodec {
+    type Encode = Vec<u8>;
+    type Decode = PushRequest;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for PushCodec {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, ack: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&ack);
+        Ok(())
+    }
+}
+
+impl Decoder for PushCodec {
+    type Item = PushRequest;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<PushRequest>, Status> {
+        // gRPC prescribes this status for messages that cannot be parsed.
+        PushRequest::decode(buffer).map(Some).map_err(|cause| Status::internal(cause.to_string()))
+    }
 }
 
 fn cut_short(status: &Status) -> Error {

@@ -9,17 +9,18 @@ use lineate_node::{
     api::{Filled, FilledSource, LoadFile, LoadReport, LoadRequest, Notice, NoticeKind, Reading, UploadInfo},
 };
 use lineate_proto::v1::{
-    self, CountRowsRequest, FillEvent, FillReport, FillRequest, IngestEvent, IngestRequest,
-    LinkDeltaTableRequest, LinkedDeltaTable, OpenSessionRequest, PushAck, PushRequest, RowCounts, Session,
-    UploadReply, UploadRequest, fill_event, fill_report, ingest_event::Event, load_report::Source,
-    notice::Kind, store_server::Store,
+    self, CountRowsRequest, FillEvent, FillReport, FillRequest, HoldUploadsRequest, IngestEvent,
+    IngestRequest, LinkDeltaTableRequest, LinkedDeltaTable, OpenSessionRequest, OpenWriterRequest, PushAck,
+    PushRequest, RowCounts, Session, UploadHold, UploadReply, UploadRequest, Writer, fill_event, fill_report,
+    ingest_event::Event, load_report::Source, notice::Kind, store_server::Store,
 };
 use lineate_types::{NameError, SessionId, VersionedName, limits};
-use tonic::{Code, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::{
-    Service, delta_tables, push, row_counts,
+    Service, delta_tables, row_counts, upload_hold,
     work::{self, Events},
+    writer,
 };
 use crate::{Error, Result, app::App, reader, service::service, trace};
 
@@ -28,16 +29,22 @@ const UPLOAD_PAUSE: Duration = Duration::from_secs(60);
 
 service! {
     impl Store for Service, |Service(app), request| {
+        type HoldUploadsStream = Events<UploadHold>;
         type IngestStream = Events<IngestEvent>;
         type FillStream = Events<FillEvent>;
         type PushStream = Events<PushAck>;
 
-        fn upload(Streaming<UploadRequest>) -> UploadReply =
-            upload(app.node(), chunks(request.into_inner())).await?;
+        fn upload(Streaming<UploadRequest>) -> UploadReply = {
+            let hold = upload_hold::named_in(request.metadata());
+            upload(app.node(), hold, chunks(request.into_inner())).await?
+        };
+        fn hold_uploads(HoldUploadsRequest) -> Events<UploadHold> = upload_hold::begin(app);
         fn ingest(IngestRequest) -> Events<IngestEvent> = ingest(app, request.into_inner())?;
         fn fill(FillRequest) -> Events<FillEvent> = fill(app, request.into_inner())?;
         fn open_session(OpenSessionRequest) -> Session = open_session(app, request.into_inner()).await?;
-        fn push(Streaming<PushRequest>) -> Events<PushAck> = push::acks(app.clone(), request.into_inner());
+        fn open_writer(OpenWriterRequest) -> Writer = writer::open(app, request.into_inner()).await?;
+        fn push(Streaming<PushRequest>) -> Events<PushAck> =
+            Err(Status::internal("a push has a route of its own"))?;
         fn count_rows(CountRowsRequest) -> RowCounts = {
             let CountRowsRequest { view, ranges } = request.into_inner();
             row_counts::count(app, &view, &ranges).await?
@@ -102,13 +109,20 @@ async fn open_session(app: &App, request: OpenSessionRequest) -> Result<Session>
     Ok(Session { session_id, epoch })
 }
 
-/// Stores an uploaded file. An interrupted upload leaves nothing behind.
+/// Stores an uploaded file, as part of a hold if there is one. An interrupted upload leaves nothing behind.
 ///
 /// # Errors
 /// The upload pauses for too long or is interrupted, there are too many uploads, or the disk is full.
-pub(crate) async fn upload(node: &Node, parts: impl Stream<Item = Result<Bytes>>) -> Result<UploadReply> {
+pub(crate) async fn upload(
+    node: &Node,
+    hold: Option<u64>,
+    parts: impl Stream<Item = Result<Bytes>>,
+) -> Result<UploadReply> {
     let mut parts = pin!(parts);
     let mut sink = node.upload().await?;
+    if let Some(hold) = hold {
+        sink.hold_by(hold);
+    }
     loop {
         let next = tokio::time::timeout(UPLOAD_PAUSE, parts.next());
         let part = next.await.map_err(|_| {

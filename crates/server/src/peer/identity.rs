@@ -12,7 +12,7 @@ const STORE: &str = "lineate-store";
 const FROM: &str = "lineate-from";
 const TO: &str = "lineate-to";
 /// The answer to a request without an envelope. It usually comes from a client that was given an address from `nodes`.
-const NOT_FOR_CLIENTS: &str =
+pub(super) const NOT_FOR_CLIENTS: &str =
     "this port is for the other nodes of the cluster; clients use the address in the node's setting `listen`";
 
 /// The sender and the recipient of a request between two nodes of a cluster.

@@ -140,6 +140,11 @@ impl Network {
         self.shared.options.node
     }
 
+    /// The place of this node in its cluster.
+    pub(crate) fn options(&self) -> &ClusterOptions {
+        &self.shared.options
+    }
+
     /// How many connections, requests and frames the port for other nodes refused. The log counts the messages that it refuses.
     pub(crate) fn refused(&self) -> u64 {
         self.shared.refused.get()

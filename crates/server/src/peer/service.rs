@@ -11,8 +11,9 @@ use std::{
 use axum::{
     Router,
     extract::{Request as HttpRequest, State},
+    http::{StatusCode, Version, header::ORIGIN},
     middleware::{self, Next},
-    response::Response as HttpResponse,
+    response::{IntoResponse, Response as HttpResponse},
 };
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -39,7 +40,7 @@ use uuid::Uuid;
 use super::{
     Forwarded, Network, TaskPlugin, certificate,
     founding::Joining,
-    identity::Envelope,
+    identity::{Envelope, NOT_FOR_CLIENTS},
     join_limiter::JoinLimiter,
     network::{SILENCE, names, read},
     tasks,
@@ -103,6 +104,8 @@ impl PeerServer {
         }
         if tls.is_some() {
             router = router.layer(middleware::from_fn_with_state(refused.clone(), certificate::require));
+        } else {
+            router = router.layer(middleware::from_fn_with_state(refused.clone(), refuse_browsers));
         }
         let connections =
             Arc::new(Connections::between_nodes(router, Bounds::default()).counting_refusals(refused));
@@ -134,6 +137,16 @@ impl PeerServer {
     pub(crate) async fn close(&self) {
         self.connections.abort().await;
     }
+}
+
+/// Refuses what a web page sends to a port without TLS, by whatever name it reaches it. Every method is a `POST`, which a browser marks with
+/// its origin. Nodes can pass such a header on, but they speak HTTP/2, which browsers only do over TLS.
+async fn refuse_browsers(State(refused): State<Counter>, request: HttpRequest, next: Next) -> HttpResponse {
+    if request.version() < Version::HTTP_2 && request.headers().contains_key(ORIGIN) {
+        refused.inc();
+        return (StatusCode::FORBIDDEN, format!("{NOT_FOR_CLIENTS}\n")).into_response();
+    }
+    next.run(request).await
 }
 
 impl Served {

@@ -20,6 +20,7 @@ use tonic::{Status, service::Routes};
 use super::Network;
 use crate::{
     Bounds, Result,
+    access::HostCheck,
     listener::{Connections, Listener},
     origin::Origin,
     service::service,
@@ -31,7 +32,12 @@ const WAITING: &str = "this node belongs to no cluster yet; when all nodes run, 
 /// Serves clients until this node is a member of a cluster: they can only ask to make one.
 ///
 /// Unless `insecure` is set, callers from other machines need a certificate for that.
-pub(crate) async fn wait_for_cluster(network: &Network, listener: &Listener, insecure: bool) {
+pub(crate) async fn wait_for_cluster(
+    network: &Network,
+    listener: &Listener,
+    hosts: Option<HostCheck>,
+    insecure: bool,
+) {
     if network.founding().is_some() {
         return;
     }
@@ -39,7 +45,8 @@ pub(crate) async fn wait_for_cluster(network: &Network, listener: &Listener, ins
         node = network.node(),
         "waiting for `lineate cluster found`, or `lineate cluster replace` if the cluster exists"
     );
-    let connections = Connections::between_nodes(router(network.clone(), insecure), Bounds::default());
+    let connections = Connections::between_nodes(router(network.clone(), insecure), Bounds::default())
+        .checking_hosts(hosts);
     tokio::select! {
         () = network.founded() => {}
         () = connections.accept(listener) => {}

@@ -18,7 +18,7 @@ async fn metrics(served: &Served) -> String {
 /// The answer to a request over HTTP/1.1.
 async fn ask(served: &Served, what: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(&served.address).await.expect("connects");
-    let request = format!("{what} HTTP/1.1\r\nHost: lineate\r\nConnection: close\r\n{headers}\r\n");
+    let request = format!("{what} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.expect("asks");
     let mut answer = String::new();
     timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("in time").expect("reads");

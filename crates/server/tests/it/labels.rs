@@ -23,7 +23,6 @@ use lineate_proto::{
     v1::{CreateDatasetRequest, Dataset, UploadReply},
 };
 use lineate_server::Bounds;
-use lineate_types::limits;
 use prost::Message;
 use tonic::{Code, Status, transport::Channel};
 
@@ -186,11 +185,10 @@ async fn a_tiny_stream_with_huge_labels_is_refused() {
 async fn labels_count_among_the_uploads() {
     let served = Served::start(Bounds::default()).await;
     let mut flight = FlightServiceClient::new(served.channel.clone());
-    for _ in 0..limits::UPLOADS {
-        put(&mut flight, messages(vec![])).await.expect("is kept");
-    }
-    let refusal = put(&mut flight, messages(vec![])).await.expect_err("is beyond the bound");
-    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal:?}");
-    assert!(refusal.message().contains(&limits::UPLOADS.to_string()), "{refusal:?}");
+    let UploadReply { upload_id, .. } = put(&mut flight, messages(vec![])).await.expect("is kept");
+    assert_eq!(
+        served.waiting_files(),
+        [served.directory.path().join(format!("store/tmp/upload-{upload_id}"))]
+    );
     served.stop().await;
 }

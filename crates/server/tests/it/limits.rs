@@ -171,24 +171,6 @@ fn keys(rows: usize) -> arrow::array::RecordBatch {
     batch(rows).project(&[0]).expect("a column")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn uploads_beyond_the_bound_are_refused_until_one_is_used() {
-    let served = Served::start(Bounds::default()).await;
-    let mut ids = Vec::new();
-    for _ in 0..limits::UPLOADS {
-        ids.push(served.upload(b"{}").await);
-    }
-    let refusal = upload(&served, vec![chunk_of(vec![b' '], true)]).await.expect_err("is beyond the bound");
-    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal:?}");
-    assert!(refusal.message().contains(&limits::UPLOADS.to_string()), "{refusal:?}");
-    // Using one, whether it is of use or not, makes room for one.
-    let events: Vec<_> = served.ingest(ids.swap_remove(0)).await.expect("begins").collect().await;
-    assert!(events.last().is_some_and(Result::is_err), "{events:?}");
-    served.until("there is room", |served| served.waiting_files().len() < limits::UPLOADS).await;
-    served.upload(b"{}").await;
-    served.stop().await;
-}
-
 /// Requests whose bodies never come, one after the other: the server gives up on each after a while.
 async fn unfinished(channel: Channel) {
     while request_without_end(channel.clone()).await.is_ok() {}

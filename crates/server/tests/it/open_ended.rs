@@ -24,7 +24,7 @@ use tokio::{
     net::TcpStream,
     time::timeout,
 };
-use tonic::{Code, Request};
+use tonic::{Code, Request, transport::Endpoint};
 
 use crate::served::{DEADLINE, Served, connect, lines, push};
 
@@ -42,7 +42,7 @@ async fn idle_connections_are_closed_and_busy_ones_are_not() {
     let mut busy = busy.expect("answers").into_inner();
 
     let mut http1 = TcpStream::connect(&served.address).await.expect("connects");
-    http1.write_all(b"GET /health HTTP/1.1\r\nHost: lineate\r\n\r\n").await.expect("asks");
+    http1.write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n").await.expect("asks");
     let answer = to_the_end(&mut http1).await;
     assert!(answer.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&answer));
 
@@ -75,7 +75,7 @@ async fn a_connection_too_many_is_closed_and_one_that_ends_makes_room() {
     let asked = async {
         loop {
             let mut stream = TcpStream::connect(&served.address).await.expect("connects");
-            let request = b"GET /health HTTP/1.1\r\nHost: lineate\r\nConnection: close\r\n\r\n";
+            let request = b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
             let mut answer = Vec::new();
             if stream.write_all(request).await.is_ok()
                 && stream.read_to_end(&mut answer).await.is_ok()
@@ -164,6 +164,18 @@ async fn the_parts_of_a_large_training_set_come_in_order() {
         column.as_primitive::<Int64Type>().values().to_vec()
     });
     assert!(numbers.eq(0..LABELS));
+
+    // The client of format 2 has these settings, and cannot read one endpoint while another is open.
+    let endpoint = Endpoint::from_shared(format!("http://{}", served.address)).expect("an address");
+    let endpoint = endpoint.user_agent("lineate/0.1.0").expect("a header").http2_adaptive_window(true);
+    let mut client = FlightClient::new(endpoint.connect().await.expect("connects"));
+    let descriptor = FlightDescriptor::new_path(vec!["dataset".into(), "large".into()]);
+    let info = client.get_flight_info(descriptor).await.expect("tells");
+    let [only] = info.endpoint.as_slice() else { panic!("{:?}", info.endpoint) };
+    let rows = client.do_get(only.ticket.clone().expect("a ticket")).await.expect("begins");
+    let rows: Vec<RecordBatch> =
+        timeout(DEADLINE, rows.try_collect()).await.expect("in time").expect("reads");
+    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), LABELS as usize);
     served.stop().await;
 }
 

@@ -336,10 +336,18 @@ async fn garbage_is_refused_and_harms_nobody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_browser_sends_ends_the_connection() {
     let served = served(1, Bounds::default()).await;
-    let mut stream = connect(&served).await;
-    stream.write_all(b"POST / HTTP/1.1\r\n").await.expect("sends");
-    let mut answer = String::new();
-    timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("in time").expect("receives");
-    assert!(answer.starts_with("-ERR unknown command 'POST'"), "{answer}");
+    // A page can choose the method, also the name of a command. Then the first header ends the connection.
+    for (method, unknown) in
+        [("POST", "POST"), ("GET", "GET"), ("OPTIONS", "OPTIONS"), ("PING", "Host:"), ("HGET", "Host:")]
+    {
+        let mut stream = connect(&served).await;
+        let request = format!("{method} / HTTP/1.1\r\nHost: site.test\r\n\r\nHGET shelf:s0 sales__sold\r\n");
+        stream.write_all(request.as_bytes()).await.expect("sends");
+        let mut answer = String::new();
+        timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("in time").expect("receives");
+        assert!(answer.lines().all(|line| line.starts_with('-')), "{answer}");
+        let last = answer.lines().last().unwrap_or_default();
+        assert!(last.starts_with(&format!("-ERR unknown command '{unknown}'")), "{answer}");
+    }
     served.stop().await;
 }

@@ -167,13 +167,25 @@ pub(crate) async fn page(address: &str, path: &str) -> String {
 
 /// The answer to a request of HTTP over a connection of its own. Each of the headers ends with a line end.
 pub(crate) async fn send(address: &str, method: &str, path: &str, headers: &str, body: &str) -> String {
+    send_for("localhost", address, method, path, headers, body).await
+}
+
+/// The same with a host.
+pub(crate) async fn send_for(
+    host: &str,
+    address: &str,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> String {
     let mut stream = TcpStream::connect(address).await.expect("connects");
     let length = match body.len() {
         0 => String::new(),
         bytes => format!("Content-Length: {bytes}\r\n"),
     };
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: lineate\r\nConnection: close\r\n{headers}{length}\r\n{body}"
+        "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}{length}\r\n{body}"
     );
     stream.write_all(request.as_bytes()).await.expect("asks");
     let mut answer = Vec::new();

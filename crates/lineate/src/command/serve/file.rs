@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, path::PathBuf};
 
-use lineate_server::ListenAddress;
+use lineate_server::{AllowedHost, ListenAddress};
 use lineate_types::{DurationUs, Name};
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,11 +12,12 @@ use crate::error::Error;
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 12] = [
+const SETTINGS: [&str; 13] = [
     "data_dir",
     "listen",
     "resp",
     "insecure",
+    "allowed_hosts",
     "tls",
     "cache_bytes",
     "log_bytes",
@@ -26,6 +27,8 @@ const SETTINGS: [&str; 12] = [
     "objects",
     "telemetry",
 ];
+/// Settings of format 2 that have no effect any more. They are accepted, but not suggested.
+const RETIRED: [&str; 1] = ["shards"];
 const TLS: [&str; 3] = ["certificate", "key", "authority"];
 const BOUNDS: [&str; 5] = ["connections", "idle_timeout", "send_timeout", "query_timeout", "drain_timeout"];
 const CLUSTER: [&str; 6] = ["node", "nodes", "listen", "copies", "remote_joins", "spread_joins"];
@@ -41,6 +44,8 @@ pub(super) struct File {
     pub(super) listen: Option<Listen>,
     pub(super) resp: Option<Listen>,
     pub(super) insecure: Option<bool>,
+    pub(super) allowed_hosts: Vec<Host>,
+    pub(super) shards: Option<u16>,
     pub(super) tls: Tls,
     pub(super) cache_bytes: Option<ByteSize>,
     pub(super) log_bytes: Option<ByteSize>,
@@ -123,6 +128,19 @@ impl TryFrom<String> for Listen {
     }
 }
 
+/// A name by which clients may reach the server.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct Host(pub(super) AllowedHost);
+
+impl TryFrom<String> for Host {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse().map(Self)
+    }
+}
+
 /// A time to wait, as `90s` or `10m`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
@@ -153,7 +171,7 @@ fn parse(text: &str) -> Result<File, String> {
     let settings: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
     let Some(settings) = settings else { return Ok(File::default()) };
-    check("", settings.keys(), &SETTINGS)?;
+    check("", settings.keys().filter(|key| !RETIRED.contains(&key.as_str())), &SETTINGS)?;
     for (section, known) in [
         ("tls", &TLS[..]),
         ("bounds", &BOUNDS[..]),

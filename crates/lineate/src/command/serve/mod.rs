@@ -12,11 +12,11 @@ use std::{
 
 use clap::Args;
 use lineate_client::DEFAULT_ADDRESS;
-use lineate_server::{ListenAddress, Server, TlsOptions};
+use lineate_server::{AllowedHost, ListenAddress, Server, TlsOptions};
 use lineate_storage::is_world_accessible;
 use serde_json::{Value, json};
 
-use super::{OPENING, Outcome, signals};
+use super::{OPENING, Outcome, init, signals};
 use crate::{
     cli::Global,
     error::Error,
@@ -33,11 +33,12 @@ Examples:
   lineate serve --config single-node.yaml
   lineate serve --data-dir one --node 1 --nodes 1=10.0.0.1:7402,2=10.0.0.2:7402,3=10.0.0.3:7402
 
-Options take precedence over the environment, the environment over the file, and the file over defaults:
+Options override the environment, which overrides the file, which overrides the defaults:
   data_dir            --data-dir   LINEATE_DATA_DIR
   listen              --listen     LINEATE_LISTEN        127.0.0.1:7401
   resp                --resp       LINEATE_RESP          none
   insecure            --insecure   LINEATE_INSECURE      false
+  allowed_hosts       --allowed-host (LINEATE_ALLOWED_HOSTS), besides localhost and IP addresses
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
@@ -71,10 +72,13 @@ pub(crate) struct Arguments {
     /// Allow an address that other machines can reach without TLS, and let everyone in before access is granted
     #[arg(long)]
     insecure: bool,
+    /// Answer requests for this name before the first grant, or *
+    #[arg(long = "allowed-host", value_name = "NAME", value_delimiter = ',')]
+    allowed_hosts: Vec<AllowedHost>,
     /// Take part in a cluster, as this one of its nodes
     #[arg(long, value_name = "NUMBER")]
     node: Option<u16>,
-    /// Where each node of the cluster listens for the others, this one among them
+    /// Where each node, also this one, listens for the others
     #[arg(long, value_name = "NUMBER=HOST:PORT,...", value_delimiter = ',', value_parser = settings::parse_node)]
     nodes: Vec<(u16, String)>,
     /// Sign checkpoints with this key; can be repeated
@@ -91,6 +95,9 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let settings = settings::resolve(&arguments, global, &|name| env::var(name).ok())?;
+    if settings.has_shards {
+        init::warn_of_shards("the setting `shards` (LINEATE_SHARDS)", output.format());
+    }
     let telemetry = telemetry::start(&settings.telemetry)?;
     let data_dir = settings.serve.data_dir.clone();
     let directory = data_dir.display().to_string();
@@ -98,7 +105,7 @@ pub(crate) async fn run(
     // Install the signal handlers before announcing that the server runs.
     let stop = signals::stop();
     let binding = Server::bind_with_progress(settings.serve, progress::advance);
-    let server = progress::patiently(OPENING, binding).await?;
+    let server = progress::patiently(OPENING, binding).await?.with_allowed_hosts(settings.allowed_hosts);
     if is_world_accessible(&data_dir)? {
         let text = format!(
             "every user of this machine can read {directory}; `chmod -R o= {directory}` prevents that"

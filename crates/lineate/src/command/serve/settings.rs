@@ -3,15 +3,15 @@
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use lineate_server::{
-    Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions, TaskPlugin,
-    TlsOptions,
+    AllowedHost, Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions,
+    TaskPlugin, TlsOptions,
 };
 use lineate_tls::Identity;
 use lineate_types::limits;
 
 use super::{
     Arguments,
-    file::{self, File, Listen, Wait},
+    file::{self, File, Host, Listen, Wait},
     size::ByteSize,
 };
 use crate::{
@@ -25,6 +25,9 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) serve: ServeOptions,
+    pub(super) allowed_hosts: Vec<AllowedHost>,
+    /// Whether a number of shards was set, which has no effect.
+    pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
 }
 
@@ -47,6 +50,8 @@ pub(super) fn resolve(
         listen,
         resp,
         insecure,
+        allowed_hosts,
+        shards,
         tls,
         cache_bytes,
         log_bytes,
@@ -112,6 +117,8 @@ pub(super) fn resolve(
             tasks: Some(TaskPlugin { run: lineate_query::tasks::run, serve: lineate_query::tasks::serve }),
             objects: objects::open(objects)?,
         },
+        allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,
+        has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {
             endpoint: variable("OTEL_EXPORTER_OTLP_ENDPOINT").or(telemetry.endpoint),
             log: variable("LINEATE_LOG")
@@ -133,6 +140,20 @@ fn address(
         Some(address) => Ok(Some(address.clone())),
         None => Ok(parsed(variable, environment)?.or(file.map(|Listen(address)| address))),
     }
+}
+
+/// The allowed hosts of the options, the environment or the file.
+fn hosts(
+    arguments: &Arguments,
+    variable: Option<String>,
+    file: Vec<Host>,
+) -> Result<Vec<AllowedHost>, Error> {
+    if !arguments.allowed_hosts.is_empty() {
+        return Ok(arguments.allowed_hosts.clone());
+    }
+    let Some(text) = variable else { return Ok(file.into_iter().map(|Host(host)| host).collect()) };
+    let hosts: Result<_, String> = text.split(',').map(|host| host.trim().parse()).collect();
+    hosts.map_err(|why| Error::Usage(format!("invalid LINEATE_ALLOWED_HOSTS=`{text}`: {why}")))
 }
 
 /// The files for TLS, if the server has a certificate. The variables of the environment are for clients, which may run in the same shell.
@@ -276,7 +297,7 @@ mod tests {
         ];
         assert_eq!(settings(&with_file, &environment).expect("loads").serve.log_bytes, Some(1024 * 1024));
         let seen = |line: &str, variables: &[(&str, &str)]| {
-            let Settings { serve, telemetry } = settings(line, variables).expect(line);
+            let Settings { serve, telemetry, .. } = settings(line, variables).expect(line);
             (serve.data_dir.display().to_string(), serve.listen.to_string(), serve.cache_bytes, telemetry.log)
         };
         let told = |dir: &str, port: u16, cache, log: &str| {
@@ -300,6 +321,25 @@ mod tests {
             Some("127.0.0.1:1")
         );
         assert_eq!(resp("lineate serve --data-dir o", &environment).as_deref(), Some("127.0.0.1:2"));
+    }
+
+    #[test]
+    fn allowed_hosts_come_from_one_place() {
+        let mut file = tempfile::NamedTempFile::new().expect("a file");
+        file.write_all(b"data_dir: d\nallowed_hosts: [f.test, '*.f.test']\n").expect("writes");
+        let line = format!("lineate serve --config {}", file.path().display());
+        let environment = [("LINEATE_ALLOWED_HOSTS", "e.test, *")];
+        for (options, variables, expected) in [
+            ("", &[][..], &["f.test", "*.f.test"][..]),
+            ("", &environment, &["e.test", "*"]),
+            (" --allowed-host a.test,b.test --allowed-host c", &environment, &["a.test", "b.test", "c"]),
+        ] {
+            let expected: Vec<AllowedHost> = expected.iter().map(|host| host.parse().expect(host)).collect();
+            assert_eq!(
+                settings(&format!("{line}{options}"), variables).expect("loads").allowed_hosts,
+                expected
+            );
+        }
     }
 
     #[test]
@@ -395,6 +435,11 @@ mod tests {
             ("lineate serve --data-dir d --tls-cert c", &[], "--tls-key"),
             ("lineate serve --data-dir d --tls-ca a", &[], "--tls-cert"),
             ("lineate serve --data-dir d", &[("LINEATE_INSECURE", "perhaps")], "LINEATE_INSECURE"),
+            (
+                "lineate serve --data-dir d",
+                &[("LINEATE_ALLOWED_HOSTS", "db:7401")],
+                "without scheme and port",
+            ),
             ("lineate serve --data-dir d", &[("LINEATE_LOG_FORMAT", "xml")], "text or json"),
             ("lineate serve --data-dir d --config /nowhere/x.yaml", &[], "cannot read /nowhere/x.yaml"),
         ] {
