@@ -6,6 +6,7 @@
 //! - [`Hosts`] are network namespaces for the nodes of a cluster. They are made in a [`sandbox`], which leaves nothing behind.
 //! - [`Server`] is a running program that listens, [`Process`] any running program.
 //! - [`Tmpfs`] is a disk that can be filled, and [`ReservedPorts`] are ports that no other test takes.
+//! - [`eventually!`] and [`Deadline`] wait for a state, and [`Serial`] lets one test of a cluster run at a time.
 //! - [`BackgroundCluster`] is what `cargo xtask cluster` runs.
 //!
 //! Invariants: no program outlives its handle, not even if a test panics, nor a tool that runs [`until_stopped`]; every
@@ -16,6 +17,7 @@
 
 mod background;
 mod cluster;
+mod deadline;
 mod detached;
 mod hosts;
 mod network;
@@ -27,11 +29,13 @@ mod process;
 mod program;
 mod reserved;
 pub mod sandbox;
+mod serial;
 mod server;
 mod tmpfs;
 
 pub use background::{BackgroundCluster, Doing};
 pub use cluster::{Cluster, NodeFiles};
+pub use deadline::{DEADLINE, Deadline};
 pub use hosts::Hosts;
 pub use node::Node;
 pub use page::Page;
@@ -40,6 +44,7 @@ pub use process::Process;
 pub use program::program;
 pub use reserved::ReservedPorts;
 pub use rustix::process::Signal;
+pub use serial::Serial;
 pub use server::Server;
 pub use tmpfs::Tmpfs;
 

@@ -174,12 +174,13 @@ def serving(directory: Path, data_dir: str = "store", **variables: str) -> Itera
 
 @contextlib.contextmanager
 def clustered(directory: Path) -> Iterator[list[str]]:
-    """The addresses of three servers that are one store."""
+    """The addresses of three servers that are one store. A busy machine does not replace their leader."""
+    variables = environment(LINEATE_ELECTION_TIMEOUT="4s")
     words = ["cluster", "up", "--data-dir", "cluster", "--port", str(free_port(1, 10, 11, 20, 21)), "--format", "json"]
     log = directory / "cluster.log"
     with log.open("ab") as stderr:
         process = subprocess.Popen(
-            [binary(), *words], cwd=directory, stdout=subprocess.PIPE, stderr=stderr, env=environment()
+            [binary(), *words], cwd=directory, stdout=subprocess.PIPE, stderr=stderr, env=variables
         )
     try:
         yield _started(process, log)["addresses"]

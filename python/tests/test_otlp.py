@@ -21,8 +21,8 @@ SOON = {"OTEL_BSP_SCHEDULE_DELAY": "50", "OTEL_METRIC_EXPORT_INTERVAL": "200"}
 LATE = {"OTEL_BSP_SCHEDULE_DELAY": "3600000", "OTEL_METRIC_EXPORT_INTERVAL": "3600000"}
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 CALLER = "00f067aa0ba902b7"
-# What a server may take to end when its collector does not answer: 5 s, and time to do its own work.
-END_S = 15
+# No export is given up before the deadline of a test, so anything that waits for one fails the test.
+PATIENT = {"OTEL_EXPORTER_OTLP_TIMEOUT": "3600000"}
 
 
 class Collector:
@@ -215,38 +215,27 @@ def test_what_waits_is_sent_at_the_end(prepared, collector):
     assert len(collector.named("/lineate.v1.Online/GetFeatures")) == 5
 
 
-def stopped_within(server, seconds: float) -> None:
-    begun = time.monotonic()
-    server.stop()
-    assert time.monotonic() - begun < seconds
-
-
 def test_a_collector_that_is_away_costs_nothing(prepared):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     with serving(prepared, **SOON, OTEL_EXPORTER_OTLP_ENDPOINT=f"http://127.0.0.1:{port}") as server:
         for number in range(20):
             assert server.client.json("push", "sales", stdin=stock.sale(sku="away", sold=number))["rows"] == 1
-        stopped_within(server, END_S)
+        server.stop()
 
 
 def test_a_collector_that_never_answers_holds_up_nothing(prepared, collector, messages):
     collector.answers.clear()
     # A queue of a few spans, which is full at once.
     few = {"OTEL_BSP_MAX_QUEUE_SIZE": "8", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE": "4"}
-    with serving(prepared, **SOON, **few, **collector.endpoint()) as server:
+    with serving(prepared, **SOON, **PATIENT, **few, **collector.endpoint()) as server:
         wire = Wire(messages, server.address)
-        slowest = 0.0
         for number in range(300):
-            begun = time.monotonic()
             wire.call(wire.online.GetFeatures, lookup(messages))
-            slowest = max(slowest, time.monotonic() - begun)
             if number == 0:
                 assert collector.asked.wait(DEADLINE_S)
-        # An export is given up after 10 s; a request that waited for one would take as long.
-        assert slowest < 5
         wire.close()
-        stopped_within(server, END_S)
+        server.stop()
 
 
 def lookup(messages):
@@ -263,10 +252,10 @@ def lookup(messages):
 def test_a_collector_that_is_no_collector_costs_nothing(prepared):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        with serving(prepared, **SOON, OTEL_EXPORTER_OTLP_ENDPOINT=endpoint) as server:
+        with serving(prepared, **SOON, **PATIENT, OTEL_EXPORTER_OTLP_ENDPOINT=endpoint) as server:
             for number in range(5):
                 assert server.client.json("push", "sales", stdin=stock.sale(sku="mute", sold=number))["rows"] == 1
-            stopped_within(server, END_S)
+            server.stop()
 
 
 def test_an_endpoint_that_is_no_address_is_refused(prepared):

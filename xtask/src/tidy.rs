@@ -10,6 +10,7 @@ mod rooms;
 mod rust;
 mod skips;
 mod text;
+mod waits;
 
 use std::fmt;
 
@@ -65,6 +66,11 @@ pub const RULES: &[Rule] = &[
         name: "determinism",
         asks: "no clock and no randomness in the deterministic crates",
         check: determinism::check,
+    },
+    Rule {
+        name: "waits",
+        asks: "tests wait for states, and neither sleep nor measure time",
+        check: waits::check,
     },
     Rule { name: "rooms", asks: "the rooms of `node` import one way", check: rooms::check },
     Rule {

@@ -6,22 +6,22 @@ use std::{
 };
 
 use lineate_bench::peer::etcd::{self, Etcd};
+use lineate_harness::Deadline;
 
 const NODES: usize = 3;
 
-/// Waits for a node that leads, or for 30 seconds.
+/// Waits for a node that leads.
 async fn leader(cluster: &Etcd) -> usize {
-    let since = Instant::now();
-    while since.elapsed() < Duration::from_secs(30) {
+    let deadline = Deadline::start();
+    loop {
         for number in 1..=NODES {
             let Ok(connection) = cluster.connect(number).await else { continue };
             if connection.leads().await.is_ok_and(|leads| leads) {
                 return number;
             }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause_async("no node leads").await;
     }
-    unreachable!("no node leads");
 }
 
 #[tokio::test]

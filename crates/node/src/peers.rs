@@ -1,6 +1,6 @@
 //! The interface to the other nodes of a cluster. `lineate-server` implements it over the network.
 
-use std::{collections::BTreeSet, pin::Pin, sync::Arc};
+use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -62,6 +62,11 @@ pub trait Peers: Send + Sync {
 
     /// On how many nodes of the cluster each large file is kept. It should be the same on all nodes.
     fn file_copies(&self) -> usize;
+
+    /// For how long a leader may be silent before another one is elected, if not for the default time.
+    fn election_timeout(&self) -> Option<Duration> {
+        None
+    }
 
     /// The release that this node runs.
     fn release(&self) -> Release {

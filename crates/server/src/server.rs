@@ -160,6 +160,15 @@ impl Server {
         Self { allowed_hosts, ..self }
     }
 
+    /// Sets for how long the leader of its cluster may be silent before another one is elected. `None` is the default, one second.
+    #[must_use]
+    pub fn with_election_timeout(self, timeout: Option<Duration>) -> Self {
+        if let Store::Member { network, .. } = &self.store {
+            network.set_election_timeout(timeout);
+        }
+        self
+    }
+
     /// The address it listens on.
     pub fn local_address(&self) -> &ListenAddress {
         self.listeners.main.address()

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output},
 };
 
-use lineate_harness::program;
+use lineate_harness::{Deadline, Serial, program};
 use tempfile::TempDir;
 
 /// A directory whose cluster ends with the test.
@@ -41,6 +41,7 @@ impl Drop for Place {
 
 #[test]
 fn a_cluster_in_the_background_is_broken_and_mended() {
+    let _serial = Serial::acquire();
     let place = Place(tempfile::tempdir().expect("a directory"));
     let up = place.told(&["up", "--nodes", "3", "--port", "0"]);
     assert!(up.contains("export LINEATE_ADDR=127.0.0.1:"), "{up}");
@@ -60,13 +61,13 @@ fn a_cluster_in_the_background_is_broken_and_mended() {
     // Without groups the leader is cut off, and another one leads after a while.
     let cut = place.told(&["partition"]);
     let leader = cut.strip_prefix("the network is cut: ").expect(&cut).to_owned();
-    let since = std::time::Instant::now();
+    let deadline = Deadline::start();
     while place
         .told(&["status"])
         .lines()
         .any(|line| line.starts_with(&format!("node {leader} ")) && line.contains("  leads"))
     {
-        assert!(since.elapsed().as_secs() < 60, "a node without a majority leads on");
+        deadline.pause("a node without a majority leads on");
     }
     assert!(!place.run(&["partition", "1|4"]).status.success(), "there is no node 4");
     assert_eq!(place.told(&["heal"]), "the network is whole");

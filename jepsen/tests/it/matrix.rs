@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use lineate_harness::program;
+use lineate_harness::{Serial, program};
 
 /// Another seed: `cargo run -p lineate-jepsen -- matrix --short --fault kill --fault isolated-leader --fault one-way --seed N`.
 const ARGUMENTS: [&str; 10] = [
@@ -20,6 +20,7 @@ const ARGUMENTS: [&str; 10] = [
 
 #[test]
 fn clients_get_right_answers_while_a_cluster_is_broken() {
+    let _serial = Serial::acquire();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let report = directory.path().join("report.md");
     let mut matrix = Command::new(env!("CARGO_BIN_EXE_lineate-jepsen"));

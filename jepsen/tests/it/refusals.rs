@@ -7,7 +7,7 @@ use lineate_client::{
     Client,
     v1::{IngestRequest, UploadRequest},
 };
-use lineate_harness::Server;
+use lineate_harness::{Server, eventually};
 use lineate_jepsen::{
     history::{History, Row},
     random::Random,
@@ -110,11 +110,7 @@ async fn of_an_upload_that_was_cut_off_nothing_can_be_used() {
     }
     assert_eq!(stored_rows(&client).await, 0);
     let left = || fs::read_dir(directory.path().join("store/tmp")).expect("listed").count();
-    let deadline = std::time::Instant::now() + Duration::from_secs(10);
-    while left() > 0 && std::time::Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert_eq!(left(), 0, "what was cut off is still on the disk");
+    eventually!(left() == 0, "what was cut off is still on the disk");
     server.process.stop().expect("ends in order");
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use lineate_harness::Serial;
 use lineate_jepsen::scenario::cluster;
 
 const NEXT: &str = env!("CARGO_BIN_EXE_lineate-jepsen");
@@ -9,6 +10,7 @@ const OPTIONS: cluster::Options = cluster::Options { faults: 0, seed: 1, longest
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_upgraded_in_turn_while_clients_work() {
+    let _serial = Serial::acquire();
     let summary = match cluster::upgrade(OPTIONS, Path::new(NEXT)).await {
         Ok(summary) => summary,
         Err(error) => panic!("{}\nagain: cargo run -p lineate-jepsen -- upgrade", error.chain()),
@@ -18,6 +20,7 @@ async fn nodes_are_upgraded_in_turn_while_clients_work() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_some_nodes_cannot_read_is_found() {
+    let _serial = Serial::acquire();
     let found = cluster::upgrade_too_early(OPTIONS, Path::new(NEXT)).await.expect_err("it is too early");
     assert!(found.chain().contains("ended by itself"), "{}", found.chain());
 }

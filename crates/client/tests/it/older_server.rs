@@ -1,6 +1,9 @@
 //! A server of an earlier release, which answers recalls, comparisons and removals only without progress.
 
-use std::time::Duration;
+use std::{
+    sync::OnceLock,
+    time::{Duration, Instant},
+};
 
 use futures::stream::BoxStream;
 use lineate_client::v1::{self, lineage_server::Lineage};
@@ -9,9 +12,11 @@ use tonic::{Request, Response, Status};
 
 use crate::server::FakeStore;
 
-/// A node whose removal with progress uses up [`TIMEOUT`], like a long attempt on a newer server.
+/// A node whose removal with progress takes [`ATTEMPT`], like a long attempt on a newer server.
 const SLOW: &str = "view:slow";
-const TIMEOUT: Duration = Duration::from_secs(2);
+const ATTEMPT: Duration = Duration::from_millis(500);
+/// When that attempt ended.
+static ATTEMPT_ENDED: OnceLock<Instant> = OnceLock::new();
 
 type Answer<Reply> = Result<Response<Reply>, Status>;
 type Events<Event> = BoxStream<'static, Result<Event, Status>>;
@@ -25,10 +30,8 @@ impl Lineage for FakeStore {
     type RecallWithProgressStream = Events<v1::RecallEvent>;
 
     async fn remove(&self, request: Request<v1::RemoveRequest>) -> Answer<v1::Removal> {
+        self.note_timeout(&request);
         let v1::RemoveRequest { node, position, .. } = request.into_inner();
-        if node == SLOW {
-            sleep(TIMEOUT / 100).await;
-        }
         match position.map(|position| position.sequence) {
             Some(1) => Ok(Response::new(v1::Removal { removed: vec![node], ..Default::default() })),
             other => Err(Status::invalid_argument(format!("expected request 1, found {other:?}"))),
@@ -80,7 +83,8 @@ impl Lineage for FakeStore {
         request: Request<v1::RemoveRequest>,
     ) -> Answer<Self::RemoveWithProgressStream> {
         if request.into_inner().node == SLOW {
-            sleep(TIMEOUT).await;
+            sleep(ATTEMPT).await;
+            ATTEMPT_ENDED.set(Instant::now()).expect("there is one such attempt");
         }
         Err(Status::unimplemented(""))
     }
@@ -106,8 +110,15 @@ async fn an_older_server_is_asked_again_without_progress() {
 
 #[tokio::test]
 async fn a_removal_without_progress_has_the_whole_timeout() {
-    let client = FakeStore::default().client().with_timeout(TIMEOUT);
+    const TIMEOUT: Duration = Duration::from_secs(90);
+    let store = FakeStore::default();
+    let client = store.client().with_timeout(TIMEOUT);
     let request = v1::RemoveRequest { node: SLOW.into(), ..Default::default() };
     let removal = client.remove_with_progress(request, |_| ()).await.expect("removes");
     assert_eq!(removal.removed, [SLOW]);
+    // Timeouts are noted in whole milliseconds, rounded down.
+    let left =
+        Duration::from_millis(store.timeouts.lock().expect("not poisoned").last().expect("a request") + 1);
+    let since_attempt = ATTEMPT_ENDED.get().expect("an attempt").elapsed();
+    assert!(left + since_attempt >= TIMEOUT, "the first attempt was counted: {left:?} were left");
 }

@@ -72,7 +72,7 @@ impl FakeStore {
         })
     }
 
-    fn note_timeout<T>(&self, request: &Request<T>) {
+    pub(crate) fn note_timeout<T>(&self, request: &Request<T>) {
         let timeout = request.metadata().get("grpc-timeout").expect("a request with one answer ends in time");
         let timeout = timeout.to_str().expect("text");
         let (number, unit) = timeout.split_at(timeout.len() - 1);

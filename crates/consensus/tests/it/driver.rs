@@ -7,12 +7,13 @@ use std::{
 
 use bytes::Bytes;
 use lineate_consensus::{Driver, Error, LogPosition, Options, Served, Survey, checkpoint};
+use lineate_harness::{DEADLINE, Deadline};
 use lineate_storage::log::{LogFault, RaftLog};
 use lineate_types::{ErrorKind, GroupId, HasKind, limits};
 
 use crate::{
     machine::{Machine, Trouble},
-    node::{DEADLINE, GROUP, HeldLog, Node, until},
+    node::{GROUP, HeldLog, Node, until},
 };
 
 #[tokio::test]
@@ -174,9 +175,9 @@ async fn a_disk_that_hangs_holds_up_a_bounded_number_of_commands() {
     node.log.latch.hold(false);
     until(|| node.machine.history().commands.len() == 3).await;
     // A busy machine may be slower than the patience here.
-    let begun = Instant::now();
+    let deadline = Deadline::start();
     while let Err(error) = node.propose("4").await {
-        assert!(begun.elapsed() < DEADLINE, "{error}");
+        deadline.pause_async(error).await;
     }
     node.shutdown().unwrap();
 }

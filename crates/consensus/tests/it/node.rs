@@ -8,6 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use lineate_consensus::{Driver, Error, Handle, Options, Reply, Submitted};
+use lineate_harness::eventually_async;
 use lineate_storage::log::{GroupState, LogBatch, LogEntry, MemLog, RaftLog};
 use lineate_types::GroupId;
 
@@ -110,15 +111,7 @@ impl Node {
     }
 }
 
-/// How long anything may take on a busy machine.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
-
 /// Lets other tasks and threads go on until something holds.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < DEADLINE);
-        std::thread::yield_now();
-        tokio::task::yield_now().await;
-    }
+    eventually_async!(holds(), "the condition does not hold");
 }

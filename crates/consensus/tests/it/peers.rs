@@ -13,6 +13,7 @@ use lineate_consensus::{
     Driver, Error, Handle, Members, Options, Outbox, Reply,
     core::{Survivor, survivor},
 };
+use lineate_harness::{Deadline, eventually_async};
 use lineate_storage::log::{LogBatch, RaftLog};
 use lineate_types::{GroupId, TimestampUs};
 
@@ -22,8 +23,6 @@ use crate::{
 };
 
 const GROUP: GroupId = GroupId(1);
-/// Far beyond what an election takes on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Hands frames straight to the other nodes.
 struct Wire {
@@ -94,7 +93,7 @@ impl Nodes {
 
     /// Proposes to one node after the other until one answers.
     async fn propose(&self, command: &'static [u8]) -> (usize, Reply) {
-        let started = Instant::now();
+        let deadline = Deadline::start();
         loop {
             for (node, handle) in self.handles.iter().enumerate() {
                 // A leader that waits for times another one reserved needs a clock that goes on.
@@ -108,18 +107,18 @@ impl Nodes {
                     return (node, reply);
                 }
             }
-            assert!(started.elapsed() < DEADLINE, "no node leads: {:?}", self.status());
+            deadline.pause_async(format!("no node leads: {:?}", self.status())).await;
         }
     }
 
     /// Reads one node, as often as it takes.
     async fn read(&self, node: usize) -> TimestampUs {
-        let started = Instant::now();
+        let deadline = Deadline::start();
         loop {
             let read = self.handles[node].get().unwrap().read_within(Duration::ZERO, TimestampUs::MIN).await;
             match read {
                 Ok(point) => return point.as_of,
-                Err(error) => assert!(started.elapsed() < DEADLINE, "{error}: {:?}", self.status()),
+                Err(error) => deadline.pause_async(format!("{error}: {:?}", self.status())).await,
             }
         }
     }
@@ -145,13 +144,11 @@ async fn a_cluster_elects_a_leader_replicates_and_survives_the_loss_of_one() {
     assert!(reply.commit_time > replies[0].commit_time);
     replies.push(reply);
     let last = replies[1].index;
-    let started = Instant::now();
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-    while others.iter().any(|node| nodes.machines[*node].history().applied.index < last) {
-        assert!(started.elapsed() < DEADLINE);
-        std::thread::yield_now();
-        tokio::task::yield_now().await;
-    }
+    eventually_async!(
+        others.iter().all(|node| nodes.machines[*node].history().applied.index >= last),
+        "the followers do not catch up"
+    );
     for node in others {
         for (reply, proposer) in replies.iter().zip([leader, next]) {
             let inside = nodes.machines[node].inside();
@@ -175,11 +172,11 @@ async fn a_leader_whose_disk_hangs_or_is_full_is_replaced_while_it_lives() {
     let (third, last) = nodes.propose(b"three").await;
     assert_ne!(third, second);
     nodes.logs[second].log.set_full(false);
-    let started = Instant::now();
-    while nodes.machines.iter().any(|machine| machine.history().applied.index < last.index) {
-        assert!(started.elapsed() < DEADLINE, "all of them catch up: {:?}", nodes.status());
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    eventually_async!(
+        nodes.machines.iter().all(|machine| machine.history().applied.index >= last.index),
+        "all of them catch up: {:?}",
+        nodes.status()
+    );
     nodes.drivers.iter_mut().for_each(|driver| driver.take().unwrap().shutdown().unwrap());
 }
 
@@ -216,13 +213,13 @@ async fn without_a_majority_requests_fail_at_once_and_say_who_is_missing() {
     for node in (0..3).filter(|node| *node != left) {
         nodes.drivers[node].take().unwrap().shutdown().unwrap();
     }
-    let (handle, started) = (nodes.handles[left].get().unwrap(), Instant::now());
+    let handle = nodes.handles[left].get().unwrap();
+    let deadline = Deadline::start();
     let missing = loop {
         if let Some(missing) = handle.no_majority() {
             break missing;
         }
-        assert!(started.elapsed() < DEADLINE, "{:?}", nodes.status());
-        tokio::time::sleep(Duration::from_millis(5)).await;
+        deadline.pause_async(format!("{:?}", nodes.status())).await;
     };
     assert_eq!((missing.silent.len(), missing.voters), (2, 3));
     let refused = handle.propose(Bytes::from_static(b"two")).await;
@@ -239,24 +236,23 @@ async fn a_node_that_was_never_read_has_a_recent_point_when_the_leader_is_lost()
     let mut nodes = Nodes::start();
     let (leader, _) = nodes.propose(b"one").await;
     let alone = (0..3).find(|node| *node != leader).unwrap();
-    let started = Instant::now();
+    let deadline = Deadline::start();
     while nodes.told.load(Ordering::SeqCst) & (1 << (alone + 1)) == 0 {
-        assert!(started.elapsed() < DEADLINE, "it asks for none: {:?}", nodes.status());
+        deadline.pause_async(format!("it asks for none: {:?}", nodes.status())).await;
         // The leader is in use.
         nodes.propose(b"more").await;
     }
     // A point is of no use to a node that lacks its entries.
     let (_, last) = nodes.propose(b"last").await;
     while nodes.handles[alone].get().unwrap().applied_index() < last.index {
-        assert!(started.elapsed() < DEADLINE, "it does not catch up: {:?}", nodes.status());
-        tokio::time::sleep(Duration::from_millis(1)).await;
+        deadline.pause_async(format!("it does not catch up: {:?}", nodes.status())).await;
     }
     for node in (0..3).filter(|node| *node != alone) {
         nodes.drivers[node].take().unwrap().shutdown().unwrap();
     }
     let handle = nodes.handles[alone].get().unwrap();
     while let Err(error) = handle.read_within(Duration::from_secs(3_600), TimestampUs::MIN).await {
-        assert!(started.elapsed() < DEADLINE, "{error}");
+        deadline.pause_async(error).await;
     }
     nodes.drivers[alone].take().unwrap().shutdown().unwrap();
 }
@@ -265,7 +261,8 @@ async fn a_node_that_was_never_read_has_a_recent_point_when_the_leader_is_lost()
 async fn a_node_that_was_alone_hears_the_others_as_soon_as_it_has_some() {
     let mut nodes = Nodes::among(&[1]);
     nodes.propose(b"one").await;
-    let (first, started) = (nodes.handles[0].get().unwrap(), Instant::now());
+    let first = nodes.handles[0].get().unwrap();
+    let deadline = Deadline::start();
     // On a busy machine, another one may lead for a while.
     let let_it_lead = async || {
         for other in &nodes.handles[1..] {
@@ -274,16 +271,15 @@ async fn a_node_that_was_alone_hears_the_others_as_soon_as_it_has_some() {
     };
     for members in [Members::new([1, 2], []), Members::new([1, 2, 3], [])] {
         while first.members() != members {
-            assert!(started.elapsed() < DEADLINE, "{:?}", nodes.status());
+            deadline.pause_async(format!("{:?}", nodes.status())).await;
             // It may succeed although its answer is late.
             drop(first.change_members(first.members(), members.clone()).await);
             let_it_lead().await;
         }
     }
     while first.followers().iter().filter(|follower| follower.is_alive).count() < 2 {
-        assert!(started.elapsed() < DEADLINE, "{:?}", first.followers());
+        deadline.pause_async(format!("{:?}", first.followers())).await;
         let_it_lead().await;
-        tokio::time::sleep(Duration::from_millis(1)).await;
     }
     nodes.drivers.iter_mut().for_each(|driver| driver.take().unwrap().shutdown().unwrap());
 }
@@ -311,12 +307,12 @@ async fn one_peer_goes_on_with_its_log_when_the_others_are_lost() {
         Options { patience: Duration::from_millis(500), ..Options::default() },
     )
     .unwrap();
-    let started = Instant::now();
+    let deadline = Deadline::start();
     let after = loop {
         nodes.clock.advance(200_000);
         match handle.propose(Bytes::from_static(b"two")).await {
             Ok(reply) => break reply,
-            Err(error) => assert!(started.elapsed() < DEADLINE, "{error}: {:?}", handle.status()),
+            Err(error) => deadline.pause_async(format!("{error}: {:?}", handle.status())).await,
         }
     };
     assert!(after.commit_time > before.commit_time);

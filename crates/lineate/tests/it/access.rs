@@ -10,16 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_harness::{Cluster, Server};
+use lineate_harness::{Cluster, Deadline, Serial, Server, eventually};
 use lineate_tls::{Connector, Identity};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::program::{Place, Run, command, run_in, serve, serve_with};
-
-/// How long anything may take on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(50);
+use crate::{
+    cluster::STEADY_LEADER,
+    program::{Place, Run, command, run_in, serve, serve_with},
+};
 
 /// A server for a store with definitions and rows, and the token of its only operator.
 struct Guarded {
@@ -313,19 +312,15 @@ fn access_ends_at_once_also_for_a_push_that_goes_on() {
     let row = "{\"origin\":\"JFK\",\"event_timestamp\":\"2013-06-03T00:00:00Z\",\"temp\":1.5,\"note\":\"\",\
                \"created_timestamp\":\"2013-06-03T00:00:00Z\"}\n";
     input.write_all(row.as_bytes()).expect("the push reads");
-    let since = Instant::now();
-    while guarded.rows() == before {
-        assert!(since.elapsed() < DEADLINE, "the row is not written");
-        thread::sleep(PAUSE);
-    }
+    eventually!(guarded.rows() != before, "the row is not written");
 
     guarded.run(&guarded.operator, "access revoke loader").json();
     refused(&guarded.run(&loader, "dataset list"), "unauthenticated");
     // It ends with the next row.
+    let deadline = Deadline::start();
     while push.try_wait().expect("a child").is_none() {
-        assert!(since.elapsed() < 2 * DEADLINE, "the push goes on");
+        deadline.pause("the push goes on");
         let _ = input.write_all(row.as_bytes());
-        thread::sleep(PAUSE);
     }
     let stderr = push.wait_with_output().expect("ends").stderr;
     let stderr = String::from_utf8_lossy(&stderr);
@@ -362,14 +357,13 @@ fn a_token_is_replaced_or_kept_and_roles_add_up() {
     let renewed = guarded.run(&guarded.operator, "access grant carl --new-token").json();
     assert_eq!((&renewed["role"], &renewed["projects"]), (&Value::Null, &json!({"flights": "write"})));
     let brief = guarded.grant("brief --expires 5s");
-    let since = Instant::now();
+    let deadline = Deadline::start();
     let refusal = loop {
         let listed = guarded.run(&brief, "dataset list");
         if listed.code != Some(0) {
             break refused(&listed, "unauthenticated");
         }
-        assert!(since.elapsed() < DEADLINE, "the access does not expire");
-        thread::sleep(PAUSE);
+        deadline.pause("the access does not expire");
     };
     assert!(refusal.contains("expired"), "{refusal}");
 }
@@ -465,10 +459,11 @@ fn nodes_trust_only_each_other_and_all_know_the_same_callers() {
         fs::copy(place.path().join("others").join(&third), place.path().join("certs").join(&third))
             .expect("copies");
     }
+    let _serial = Serial::acquire();
     let mut cluster = Cluster::new(Path::new(env!("CARGO_BIN_EXE_lineate")), place.path(), 3).expect("ports");
     for number in cluster.numbers() {
         let file = |name: &str| place.path().join("certs").join(name);
-        let node = cluster.command(number);
+        let node = cluster.command(number).envs([STEADY_LEADER]);
         node.arg("--tls-cert").arg(file(&format!("node-{number}.pem")));
         node.arg("--tls-key").arg(file(&format!("node-{number}.key")));
         node.arg("--tls-ca").arg(file("authority.pem"));

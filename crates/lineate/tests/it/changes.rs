@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use lineate_harness::eventually;
 use serde_json::{Value, json};
 
 use crate::program::{Place, Run, run_in, serve};
@@ -387,9 +388,6 @@ fn an_entity_that_no_view_uses_is_removed_and_its_name_is_free() {
     assert_eq!(place.json("verify")["verified"], true);
 }
 
-/// How long background work may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 #[test]
 fn rows_that_a_view_no_longer_keeps_are_removed_and_verify_says_so() {
     let place = Place::new();
@@ -410,10 +408,10 @@ fn rows_that_a_view_no_longer_keeps_are_removed_and_verify_says_so() {
     assert!(refused.stderr.contains("4 of 5 rows of weather would be removed"), "{}", refused.stderr);
     let applied = run("apply kept.yaml --yes --format json").json();
     assert_eq!(applied["old_rows"], json!([{"view": "weather", "kept_for": "400d", "rows": 4, "all": 5}]));
-    let begun = Instant::now();
-    while run("export weather --output rows.ndjson --force --format json").json()["rows"] != 1 {
-        assert!(begun.elapsed() < PATIENCE, "the rows are still there");
-    }
+    eventually!(
+        run("export weather --output rows.ndjson --force --format json").json()["rows"] == 1,
+        "the rows are still there"
+    );
 
     // Whatever lacks these rows says so.
     let past =

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_harness::Server;
+use lineate_harness::{Server, eventually};
 use lineate_types::TimestampUs;
 use serde_json::Value;
 
@@ -19,8 +19,6 @@ entities: [{name: u, keys: [{name: k, type: string}]}]
 views: [{name: v, entity: u, event_time: ts, ttl: 1d, features: [{name: x, type: int64}]}]
 services: [{name: s, features: [\"v.*\"]}]
 ";
-/// How long anything may take on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(60);
 const DAY_US: i64 = 86_400_000_000;
 
 /// The library that fakes the time, if `faketime` is installed.
@@ -146,10 +144,10 @@ fn a_server_whose_clock_jumps_writes_nothing_until_it_is_right_again() {
     let serving = Server::start(&mut serve, &place.path().join("server.log")).expect("starts");
     let target = ["--addr", serving.address.as_str()];
     let becomes = |state: &str| {
-        let begun = Instant::now();
-        while !serving.get("/health").expect("answers").body.contains(&format!("\"state\":\"{state}\"")) {
-            assert!(begun.elapsed() < DEADLINE, "the server does not become {state}");
-        }
+        eventually!(
+            serving.get("/health").expect("answers").body.contains(&format!("\"state\":\"{state}\"")),
+            "the server does not become {state}"
+        );
     };
     push(place.path(), target, 1);
     place.write("ahead", "+365d\n");

@@ -6,13 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::Deadline;
 use serde_json::{Value, json};
 
 use crate::program::{Place, run_in, serve};
 
 const EXPORT: &str = "export weather --as delta --output table";
-/// How long background work may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Version, rows and written rows.
 fn figures(report: &Value) -> [u64; 3] {
@@ -133,13 +132,13 @@ fn rows_that_the_store_removed_go_from_the_table_as_well() {
         run_in(place.path(), &arguments, "").json()
     };
     run("apply kept.yaml --yes");
-    let begun = Instant::now();
+    let deadline = Deadline::start();
     let report = loop {
         let report = run(&format!("{EXPORT} --vacuum 0s"));
         if report["rows"] == 1 {
             break report;
         }
-        assert!(begun.elapsed() < PATIENCE, "the rows are still there");
+        deadline.pause("the rows are still there");
     };
     assert_eq!((figures(&report), &report["deleted_files"]), ([1, 1, 1], &json!(1)));
     assert_eq!(parquet_files(&place), 1);

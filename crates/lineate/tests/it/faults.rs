@@ -2,10 +2,11 @@
 
 use std::process::Command;
 
-use lineate_harness::ReservedPorts;
+use lineate_harness::{ReservedPorts, Serial};
 
 #[test]
 fn a_cluster_loses_nothing_when_it_is_broken_from_outside() {
+    let _serial = Serial::acquire();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/faults.sh");
     // Each node takes ports from a range of ten.
     let ports = ReservedPorts::new(30).expect("free ports");

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_harness::{Process, Signal};
+use lineate_harness::{Process, Signal, eventually};
 
 use crate::program::{Place, command, run_in, serve, spawn_in};
 
@@ -138,11 +138,10 @@ fn a_server_frees_what_an_interrupted_client_sent() {
     let (mut child, writer) = ingest_slowly(&place, &["--addr", &server.address]);
     assert_eq!(interrupt(&mut child), Some(130));
     drop(writer);
-    let begun = Instant::now();
-    while std::fs::read_dir(place.path().join("store/tmp")).expect("lists").count() > 0 {
-        assert!(begun.elapsed() < Duration::from_secs(30), "the upload is still there");
-        std::thread::yield_now();
-    }
+    eventually!(
+        std::fs::read_dir(place.path().join("store/tmp")).expect("lists").count() == 0,
+        "the upload is still there"
+    );
     server.process.stop().expect("ends in order");
     assert_eq!(rows(&place), before);
 }
@@ -151,7 +150,9 @@ fn a_server_frees_what_an_interrupted_client_sent() {
 fn an_interrupted_query_leaves_the_server_as_it_was() {
     let place = Place::new();
     place.prepare();
-    let server = serve(place.path());
+    // No timeout ends the query.
+    place.write("patient.yaml", "bounds: {send_timeout: 1h, query_timeout: 1h, idle_timeout: 1h}\n");
+    let server = serve_with(place.path(), &["--config", "patient.yaml"]);
     let endless = "SELECT value FROM generate_series(1, 1000000000000000)";
     let mut child = spawn_in(place.path(), &["--addr", &server.address, "sql", endless, "--csv"]);
     child.wait_until(|text| text.lines().nth(10).map(|_| ())).expect("prints rows");
@@ -159,11 +160,7 @@ fn an_interrupted_query_leaves_the_server_as_it_was() {
     let listed = ["--addr", &server.address, "sql", listing, "--csv"];
     assert_eq!(run_in(place.path(), &listed, "").text(), "n\n1\n");
     assert_eq!(interrupt(&mut child), Some(130));
-    // The deadline is shorter than the timeouts that would end the query anyway.
-    let begun = Instant::now();
-    while run_in(place.path(), &listed, "").text() != "n\n0\n" {
-        assert!(begun.elapsed() < Duration::from_secs(20), "the query still runs");
-    }
+    eventually!(run_in(place.path(), &listed, "").text() == "n\n0\n", "the query still runs");
     let counting = ["--addr", &server.address, "sql", "SELECT count(*) AS n FROM weather__history", "--csv"];
     assert_eq!(run_in(place.path(), &counting, "").text(), "n\n4\n");
     server.process.stop().expect("ends in order");

@@ -10,14 +10,10 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lineate_evidence::{Checkpoint, note::Verifier};
-use lineate_harness::Cluster;
+use lineate_harness::{Cluster, Deadline, Serial};
 use serde_json::Value;
 
 use crate::program::{Place, Run, command, run_command, run_in, serve_with};
-
-/// How long anything may take on a busy machine.
-const DEADLINE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(50);
 
 /// Runs a command on the store with these keys to sign with.
 fn signing(place: &Place, keys: &str, line: &str) -> Run {
@@ -195,7 +191,10 @@ fn signing_cluster(place: &Place) -> Cluster {
         let directory = place.path().join(format!("keys-{number}"));
         fs::create_dir(&directory).expect("creates");
         fs::copy(place.path().join("key.pem"), directory.join("key.pem")).expect("copies");
-        cluster.command(number).env("LINEATE_SIGNING_KEY", directory.join("key.pem"));
+        cluster
+            .command(number)
+            .envs([crate::cluster::STEADY_LEADER])
+            .env("LINEATE_SIGNING_KEY", directory.join("key.pem"));
         cluster.start(number).expect("starts");
     }
     ask(place, &cluster.addresses(), "cluster found").json();
@@ -213,30 +212,29 @@ fn node_that(place: &Place, cluster: &Cluster, leads: bool) -> usize {
         let status = ask(place, cluster.address(*number), "cluster status");
         status.code == Some(0) && status.json()["log"]["leads"] == leads
     };
-    let since = Instant::now();
+    let deadline = Deadline::start();
     loop {
         if let Some(number) = cluster.numbers().find(is_wanted) {
             return number;
         }
-        assert!(since.elapsed() < DEADLINE, "no node has `leads: {leads}`");
-        thread::sleep(PAUSE);
+        deadline.pause(format!("no node has `leads: {leads}`"));
     }
 }
 
 /// Waits until a node signs a checkpoint itself. It covers everything that was acknowledged.
 fn signed_by(cluster: &mut Cluster, number: usize) -> String {
-    let since = Instant::now();
+    let deadline = Deadline::start();
     loop {
         match cluster.server(number).expect("runs").get("/ledger/checkpoint") {
             Ok(page) if page.status == 200 => return page.body,
-            other => assert!(since.elapsed() < DEADLINE, "node {number}: {other:?}"),
+            other => deadline.pause(format!("node {number}: {other:?}")),
         }
-        thread::sleep(PAUSE);
     }
 }
 
 #[test]
 fn a_follower_signs_before_the_leader_is_asked_to() {
+    let _serial = Serial::acquire();
     let place = Place::new();
     let mut cluster = signing_cluster(&place);
     let follower = node_that(&place, &cluster, false);
@@ -248,6 +246,7 @@ fn a_follower_signs_before_the_leader_is_asked_to() {
 
 #[test]
 fn a_size_has_one_signed_root_although_leaders_are_killed() {
+    let _serial = Serial::acquire();
     let place = Place::new();
     let mut cluster = signing_cluster(&place);
     let addresses = cluster.addresses();

@@ -6,10 +6,9 @@ use lineate_client::{
     Client,
     v1::{EntityColumn, EntityColumns, entity_column},
 };
+use lineate_harness::Deadline;
 
 use crate::cluster::Three;
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The lookups that a node answered.
 fn answered(three: &mut Three, number: usize) -> u64 {
@@ -34,10 +33,10 @@ fn lookups_go_to_the_leader_once_it_is_known_and_to_others_when_it_dies() {
         let entities = EntityColumns { columns: vec![EntityColumn { name: "k".into(), values }] };
         runtime.block_on(client.get_features("s", entities, None)).expect("some node answers")
     };
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while answered(&mut three, leader) < 5 {
         look_up();
-        assert!(since.elapsed() < DEADLINE, "the leader is not asked");
+        deadline.pause("the leader is not asked");
     }
     three.cluster.kill(leader).expect("did not panic");
     for _ in 0..5 {

@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::eventually;
+
 use crate::program::{Place, run_in, serve, serve_with, spawn_in};
 
 const HISTORY: &str = "SELECT origin, temp, note FROM weather__history ORDER BY 1, 2";
@@ -55,13 +57,7 @@ fn the_process_of_a_query_ends_with_its_server() {
     let server = serve(place.path());
     let endless = "SELECT sum(value % 7) FROM generate_series(1, 1000000000000000)";
     let _client = spawn_in(place.path(), &["--addr", &server.address, "sql", endless]);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let wait_until = |what: &str, is_true: &dyn Fn() -> bool| {
-        while !is_true() {
-            assert!(Instant::now() < deadline, "{what}");
-            thread::sleep(Duration::from_millis(10));
-        }
-    };
+    let wait_until = |what: &str, is_true: &dyn Fn() -> bool| eventually!(is_true(), "{what}");
     let parent = server.process.id();
     let is_expendable = |child: &String| {
         fs::read_to_string(format!("{child}/oom_score_adj")).is_ok_and(|score| score.trim() == "1000")

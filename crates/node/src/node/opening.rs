@@ -292,9 +292,8 @@ impl Inner {
         });
         let served = Served { group: GroupId::STORE, machine: Box::new(machine), survey, obtain };
         let peer = membership.peer.0;
-        let consensus = lineate_consensus::Options::default();
         let (driver, handle) = match &peers {
-            None => Driver::start(log.clone(), clock.clone(), served, peer, consensus)?,
+            None => Driver::start(log.clone(), clock.clone(), served, peer, Default::default())?,
             Some(peers) => {
                 let voters: Vec<u64> = membership.voters.iter().map(|voter| voter.0).collect();
                 let (clock, outbox) = (clock.clone(), peers.outbox());
@@ -305,7 +304,7 @@ impl Inner {
                     peer,
                     &voters,
                     outbox,
-                    consensus.in_cluster(),
+                    cluster_timing(peers.election_timeout()),
                 )?
             }
         };
@@ -362,6 +361,19 @@ impl Inner {
             dir,
         })
     }
+}
+
+/// The options of consensus in a cluster.
+///
+/// A longer election timeout does not make leaders reserve more commit times, or every handover would pause writes for as long.
+fn cluster_timing(election_timeout: Option<Duration>) -> lineate_consensus::Options {
+    let mut options = lineate_consensus::Options::default().in_cluster();
+    if let Some(timeout) = election_timeout {
+        let spread = options.election_ticks_max - options.election_ticks_min;
+        options.election_ticks_min = timeout.div_duration_f64(options.tick).round() as usize;
+        options.election_ticks_max = options.election_ticks_min.saturating_add(spread);
+    }
+    options
 }
 
 pub(super) fn open_log(dir: &DataDir, bytes: u64) -> Result<FileLog> {

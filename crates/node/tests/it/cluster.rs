@@ -16,6 +16,7 @@ use futures::{
     StreamExt, future,
     stream::{self, BoxStream},
 };
+use lineate_harness::{Deadline, eventually_async};
 use lineate_node::{
     Error, Node, SystemClock, SystemDisk,
     api::{ObjectOptions, Options},
@@ -34,7 +35,6 @@ use crate::store::{definitions, load_request, tester};
 
 /// How long anything may take on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(20);
 
 /// A node's way to the others: it calls them.
 #[derive(Clone)]
@@ -202,6 +202,11 @@ impl Peers for Wire {
     fn file_copies(&self) -> usize {
         2
     }
+
+    /// So long that a busy machine does not replace the leader.
+    fn election_timeout(&self) -> Option<Duration> {
+        Some(Duration::from_secs(4))
+    }
 }
 
 pub(crate) struct Cluster {
@@ -270,7 +275,7 @@ impl Cluster {
 
     /// Sends a request to the node that leads, until it succeeds.
     pub(crate) async fn lead<T>(&self, request: impl AsyncFn(Node) -> Result<T, Error>) -> T {
-        let since = Instant::now();
+        let deadline = Deadline::start();
         loop {
             for node in self.nodes.iter().filter(|node| node.log().leads) {
                 match request(node.clone()).await {
@@ -282,8 +287,7 @@ impl Cluster {
                     }
                 }
             }
-            assert!(since.elapsed() < PATIENCE, "no node leads");
-            tokio::time::sleep(PAUSE).await;
+            deadline.pause_async("no node leads").await;
         }
     }
 
@@ -372,11 +376,7 @@ impl Cluster {
 }
 
 pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < PATIENCE, "{what} does not come about");
-        tokio::time::sleep(PAUSE).await;
-    }
+    eventually_async!(holds(), "{what} does not come about");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
+use lineate_harness::eventually_async;
 use lineate_node::{
     HostClock, Node, SystemClock, SystemDisk,
     api::{LookupRequest, ModelRequest, Options},
@@ -209,10 +210,6 @@ async fn a_rejected_model_leaves_no_artifact() {
         foreign: Default::default(),
     };
     node.register_model(&tester(), request).await.expect_err("a metric is a number");
-    let begun = std::time::Instant::now();
-    while blobs() != before {
-        assert!(begun.elapsed().as_secs() < 60, "{} blobs, {before} before", blobs());
-        tokio::task::yield_now().await;
-    }
+    eventually_async!(blobs() == before, "{} blobs, {before} before", blobs());
     node.shutdown().await.expect("stops");
 }

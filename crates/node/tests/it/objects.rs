@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::{Deadline, eventually_async};
 use lineate_node::{
     CompactionBounds, Error, Node, SystemClock, SystemDisk,
     api::{Fault as Damage, ObjectOptions, Options},
@@ -94,10 +95,9 @@ async fn old_files_are_read_in_the_object_store_until_nothing_needs_them() {
     assert!(objects.count().await == 4 && are_moved(&node, &segments(&node)), "a backup needs the old ones");
     assert!(old.iter().all(|file| copy.open(file).expect("opens").is_some()));
     drop(copy);
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while objects.count().await > 1 {
-        assert!(since.elapsed() < Duration::from_secs(60), "nothing needs the old ones");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause_async("nothing needs the old ones").await;
         move_files(&node).await;
     }
     check(&node).await;
@@ -149,10 +149,7 @@ async fn without_the_object_store_files_stay_and_errors_contain_no_credentials()
     assert_eq!(unreadable.len(), 3, "everything else is readable");
     assert!(unreadable.iter().all(|found| found.kind == ErrorKind::Unavailable), "{unreadable:?}");
     objects.set(Fault::None);
-    let since = Instant::now();
-    while !damage(&node).await.is_empty() {
-        assert!(since.elapsed() < PATIENCE, "the files are not readable again");
-    }
+    eventually_async!(damage(&node).await.is_empty(), "the files are not readable again");
     check(&node).await;
     node.shutdown().await.expect("stops");
 }
@@ -278,7 +275,7 @@ async fn merge(node: Node) -> Result<bool, Error> {
 
 /// Lets the leader work until an upload is on its way, with [`Fault::Late`]. Returns the leader.
 async fn upload_late(cluster: &Cluster, objects: &UnreliableObjects) -> PeerId {
-    let since = Instant::now();
+    let deadline = Deadline::start();
     loop {
         let upload = async |node: Node| Ok((node.move_old_files().await.is_err(), node.peer()));
         if let (true, leader) = cluster.lead(upload).await
@@ -286,15 +283,15 @@ async fn upload_late(cluster: &Cluster, objects: &UnreliableObjects) -> PeerId {
         {
             return leader;
         }
-        assert!(since.elapsed() < PATIENCE, "no upload is on its way");
+        deadline.pause_async("no upload is on its way").await;
     }
 }
 
 /// Lets the leader work until there are so many objects.
 async fn settle(cluster: &Cluster, objects: &UnreliableObjects, expected: usize) {
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while objects.count().await != expected {
-        assert!(since.elapsed() < PATIENCE, "there are {} objects", objects.count().await);
+        deadline.pause_async(format!("there are {} objects", objects.count().await)).await;
         cluster.lead(move_all).await;
     }
 }
@@ -420,9 +417,9 @@ async fn a_node_without_settings_keeps_its_copies_and_reads_other_files_through_
     cluster.start_again(bare).await;
 
     objects.set(Fault::None);
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while objects.count().await != 3 {
-        assert!(since.elapsed() < PATIENCE, "there are {} objects", objects.count().await);
+        deadline.pause_async(format!("there are {} objects", objects.count().await)).await;
         let move_elsewhere = async |node: Node| {
             if node.peer() == bare {
                 node.hand_over(PATIENCE).await;

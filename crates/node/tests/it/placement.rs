@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc, time::Instant};
 
+use lineate_harness::{Deadline, eventually_async};
 use lineate_node::{CompactionBounds, Error, Node, peers::Members};
 use lineate_storage::blob::{BlobStore, DirBlobs, Lease};
 use lineate_types::{Hash, PeerId};
@@ -265,10 +266,7 @@ async fn a_lost_file_is_copied_again_to_the_node_that_held_it() {
         let found = node.scrub().await.expect("reads");
         assert_eq!((found.repaired, found.damaged), (0, 0), "{found:?}");
     }
-    let since = Instant::now();
-    while holder.scrub().await.expect("reads").repaired == 0 {
-        assert!(since.elapsed() < PATIENCE, "the file is not copied again");
-    }
+    eventually_async!(holder.scrub().await.expect("reads").repaired != 0, "the file is not copied again");
     assert_eq!((copies(&holders, &lost), copies(&all, &lost)), (2, 2));
     cluster.stop().await;
 }
@@ -286,14 +284,14 @@ async fn a_damaged_file_that_a_verification_finds_is_replaced() {
     damaged[0] ^= 1;
 
     // The first scrub after the start may replace the file before the verification reads it.
-    let since = Instant::now();
+    let deadline = Deadline::start();
     let found = loop {
         fs::write(&place, &damaged).expect("damages the file");
         let found = holder.verify_store(Arc::new(|_| ())).await.expect("checks");
         if !found.faults.is_empty() {
             break found;
         }
-        assert!(since.elapsed() < PATIENCE, "the damage is not found");
+        deadline.pause_async("the damage is not found").await;
     };
     let node = holder.peer().node();
     assert!(found.node == Some(node) && found.repairing.contains(&file), "{found:?}");
@@ -303,11 +301,11 @@ async fn a_damaged_file_that_a_verification_finds_is_replaced() {
     until("the repair", || holder.file_status().repaired > 0 && is_intact()).await;
 
     fs::remove_file(&place).expect("loses the file");
-    let since = Instant::now();
+    let deadline = Deadline::start();
     // The node may not know yet that it holds the file.
     while !is_intact() {
         holder.verify_store(Arc::new(|_| ())).await.expect("checks");
-        assert!(since.elapsed() < PATIENCE, "the file is not copied again");
+        deadline.pause_async("the file is not copied again").await;
     }
     check(&all).await;
     cluster.stop().await;

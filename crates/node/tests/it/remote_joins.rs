@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::Deadline;
 use lineate_ledger::Commitment;
 use lineate_node::{CompactionBounds, Error, Node, api::LoadRequest};
 use lineate_state::{catalog::authored::Definitions, command::Command};
@@ -120,7 +121,7 @@ async fn create(cluster: &Cluster, mode: Option<MatchMode>) -> (VersionedName, V
 
 /// Repeats the join on a node, and fails if anything differs.
 async fn verify(node: &Node, name: &VersionedName) {
-    let since = Instant::now();
+    let deadline = Deadline::start();
     let verify = async || {
         node.include_acknowledged().await?;
         lineate_training::verify(node, None, name, Arc::new(|_| ())).await
@@ -131,8 +132,8 @@ async fn verify(node: &Node, name: &VersionedName) {
             // Another node is about to lead.
             Err(error) => {
                 let is_temporary = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::NotLeader);
-                assert!(is_temporary && since.elapsed() < PATIENCE, "node {}: {error}", node.peer());
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                assert!(is_temporary, "node {}: {error}", node.peer());
+                deadline.pause_async(format!("node {}: {error}", node.peer())).await;
             }
         }
     }

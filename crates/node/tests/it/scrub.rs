@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::FileExt, time::Duration};
 
+use lineate_harness::Deadline;
 use lineate_node::{
     Node,
     api::{FileStatus, StateHash},
@@ -45,10 +46,11 @@ async fn a_flipped_bit_is_reported_until_it_is_gone() {
 pub(crate) async fn hashed(node: &Node) -> StateHash {
     let before = node.state_hash();
     node.compare_states().await.expect("is applied");
+    let deadline = Deadline::start();
     loop {
         match node.state_hash() {
             Some(hashed) if Some(hashed) != before => return hashed,
-            _ => tokio::time::sleep(Duration::from_millis(5)).await,
+            _ => deadline.pause_async("the state is not hashed").await,
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures::future::join_all;
+use lineate_harness::eventually_async;
 use lineate_ledger::{Commitment, Record};
 use lineate_node::{
     Error, Node, OpenedText,
@@ -72,11 +73,7 @@ fn holding(place: &Path, text: &str) -> Vec<PathBuf> {
 
 /// Waits until no file contains some text.
 async fn gone(place: &Path, text: &str) {
-    let begun = Instant::now();
-    while !holding(place, text).is_empty() {
-        assert!(begun.elapsed().as_secs() < 30, "{:?}", holding(place, text));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async!(holding(place, text).is_empty(), "{:?}", holding(place, text));
 }
 
 /// Loads files with one row each.
@@ -336,11 +333,11 @@ async fn soon_after_an_erasure_no_file_holds_a_name_of_what_was_erased() {
         node.erase(&tester(), &load.parse().expect("a node"), &words, None).await.expect("erases");
     }
     // Once while the node works, and once because it ends.
-    let begun = Instant::now();
-    while !with_hashes(place.path(), &erase[0].1).is_empty() {
-        assert!(begun.elapsed().as_secs() < 60, "{:?}", with_hashes(place.path(), &erase[0].1));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async!(
+        with_hashes(place.path(), &erase[0].1).is_empty(),
+        "{:?}",
+        with_hashes(place.path(), &erase[0].1)
+    );
     load_files(&node, &Principal("zq-eve".into()), &[("zq-eve", 3)], false).await;
     let (path, _) = committed(&node);
     let blob = node.meta().read().texts().blob_of(&path.0).expect("is read").expect("is kept");

@@ -10,6 +10,7 @@ use arrow::{
     array::{Array, AsArray, RecordBatch, StringArray},
     datatypes::Int64Type,
 };
+use lineate_harness::eventually_async;
 use lineate_node::{
     CompactionBounds, DiskSpace, Error, InputRows, Node, SystemClock, SystemDisk, Written,
     api::{LoadFile, LoadRequest, LookupReply, LookupRequest, Options},
@@ -139,11 +140,7 @@ pub(crate) async fn compact(node: &Node) {
 
 /// Waits until all sealed rows are in the cache, as far as there is room.
 pub(crate) async fn folded(node: &Node) {
-    let begun = Instant::now();
-    while node.cache_stats().folding > 0 {
-        assert!(begun.elapsed().as_secs() < 30, "{:?}", node.cache_stats());
-        tokio::task::yield_now().await;
-    }
+    eventually_async!(node.cache_stats().folding == 0, "{:?}", node.cache_stats());
     // What was merged counts from then on, and the time of a lookup can be a little earlier.
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
@@ -172,16 +169,9 @@ pub(crate) fn values(reply: &LookupReply) -> Vec<Option<i64>> {
     column.as_primitive::<Int64Type>().iter().collect()
 }
 
-/// How long background work may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 /// Waits until background work makes the condition true.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "{what} does not come about");
-        tokio::task::yield_now().await;
-    }
+    eventually_async!(holds(), "{what} does not come about");
 }
 
 /// Where a store has a blob.

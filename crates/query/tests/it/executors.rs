@@ -14,6 +14,7 @@ use arrow::{
     datatypes::{DataType, Int32Type},
 };
 use futures::{StreamExt, TryStreamExt};
+use lineate_harness::eventually_async;
 use lineate_node::sql::{Query, SqlTimeouts};
 use lineate_query::Resources;
 use lineate_types::{ErrorKind, HasKind};
@@ -51,12 +52,8 @@ fn executors(store: &Store) -> Vec<String> {
 
 /// Waits until a store has no executors, and none of their files.
 async fn wait_until_gone(store: &Store) {
-    let deadline = Instant::now() + MINUTE;
     let files = || fs::read_dir(store.node.data_dir().tmp_dir()).expect("a directory").count();
-    while !executors(store).is_empty() || files() > 0 {
-        assert!(Instant::now() < deadline, "{:?} still run", executors(store));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually_async!(executors(store).is_empty() && files() == 0, "{:?} still run", executors(store));
 }
 
 fn kill(processes: &[String]) {

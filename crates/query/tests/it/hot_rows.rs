@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
+use lineate_harness::eventually_async;
 use lineate_node::{api::EntityKeys, sql::Query};
 use lineate_training::erase_rows;
 use lineate_types::{DurationUs, EntityKey, KeyValue, Principal, TimestampUs, VersionedName};
@@ -41,12 +42,7 @@ fn definitions(with_extra: bool) -> Value {
 
 /// Waits until the hot table has merged all rows.
 async fn filled(store: &Store) {
-    let merging = async {
-        while store.node.cache_stats().folding > 0 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), merging).await.expect("is filled in time");
+    eventually_async!(store.node.cache_stats().folding == 0, "{:?}", store.node.cache_stats());
 }
 
 async fn batches(store: &Store, statement: &str, up_to: Option<TimestampUs>) -> Vec<RecordBatch> {

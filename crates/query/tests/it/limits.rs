@@ -5,57 +5,58 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, TryStreamExt};
 use lineate_node::sql::{Query, SqlTimeouts};
 use lineate_types::{ErrorKind, HasKind, limits};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::store::{Store, query};
 
 pub(crate) const ENDLESS: &str = "SELECT value FROM generate_series(1, 1000000000000000)";
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+/// No query ends by these before the deadline of its test.
+const NO_TIMEOUTS: SqlTimeouts =
+    SqlTimeouts { query: Duration::from_secs(3_600), idle: Duration::from_secs(3_600) };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_ends_with_its_time() {
     let store = Store::with_timeouts(SqlTimeouts { query: Duration::from_millis(300), idle: MINUTE }).await;
-    let begun = Instant::now();
-    let counting = store.ask(query(&format!("SELECT sum(value % 7) FROM ({ENDLESS})"))).await;
-    let refusal = counting.expect_err("it is endless");
+    let counting = store.ask(query(&format!("SELECT sum(value % 7) FROM ({ENDLESS})")));
+    let refusal = timeout(DEADLINE, counting).await.expect("ends").expect_err("it is endless");
     assert_eq!(refusal.kind(), ErrorKind::ResourceExhausted, "{refusal}");
     assert!(refusal.to_string().contains("`query_timeout`"), "{refusal}");
-    assert!(begun.elapsed() < Duration::from_secs(30));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_without_results_ends_with_its_time() {
     let store = Store::with_timeouts(SqlTimeouts { query: Duration::from_millis(300), idle: MINUTE }).await;
-    let begun = Instant::now();
     let few = "generate_series(1, 2000)";
     let joined = format!("SELECT * FROM {few} AS a JOIN ({ENDLESS}) AS b ON a.value + b.value < 0");
-    let refusal = store.ask(query(&joined)).await.expect_err("it is endless").to_string();
+    let refusal = timeout(DEADLINE, store.ask(query(&joined))).await.expect("ends");
+    let refusal = refusal.expect_err("it is endless").to_string();
     assert!(refusal.contains("`query_timeout`"), "{refusal}");
-    assert!(begun.elapsed() < Duration::from_secs(30));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_query_ends_while_nothing_reads_it() {
-    let store = Store::open().await;
-    let (begun, cancelled, mut unread) = (Instant::now(), CancellationToken::new(), Vec::new());
+    let store = Store::with_timeouts(NO_TIMEOUTS).await;
+    let (cancelled, mut unread) = (CancellationToken::new(), Vec::new());
     for _ in 0..limits::SQL_QUERIES {
         let endless = Query { cancelled: cancelled.clone(), ..query(ENDLESS) };
         unread.push(store.engine.run(endless).await.expect("begins"));
     }
     cancelled.cancel();
     // It needs the place of another.
-    assert_eq!(store.sql("SELECT 1 AS x").await, "x\n1\n");
-    assert!(begun.elapsed() < Duration::from_secs(30));
+    assert_eq!(timeout(DEADLINE, store.sql("SELECT 1 AS x")).await.expect("gets a place"), "x\n1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_result_ends_its_query() {
-    let store = Store::open().await;
+    let store = Store::with_timeouts(NO_TIMEOUTS).await;
     // Each query would keep its place.
-    for _ in 0..=limits::SQL_QUERIES {
+    for _ in 0..limits::SQL_QUERIES {
         let mut rows = store.engine.run(query(ENDLESS)).await.expect("begins");
         rows.batches.next().await.expect("a batch").expect("rows");
     }
+    assert_eq!(timeout(DEADLINE, store.sql("SELECT 1 AS x")).await.expect("gets a place"), "x\n1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

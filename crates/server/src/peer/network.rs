@@ -86,6 +86,8 @@ pub(super) struct Shared {
     pub(super) refused: Counter,
     /// Whether this node leads with a full disk, and found no voter to take over.
     pub(super) has_no_successor: AtomicBool,
+    /// Set before the store is opened, if it is not the default.
+    election_timeout: RwLock<Option<Duration>>,
 }
 
 impl Network {
@@ -131,8 +133,14 @@ impl Network {
             runtime,
             refused: Counter::default(),
             has_no_successor: AtomicBool::new(false),
+            election_timeout: RwLock::default(),
         };
         Ok(Self { shared: Arc::new(shared) })
+    }
+
+    /// Sets the election timeout for the next time that the store is opened.
+    pub(crate) fn set_election_timeout(&self, timeout: Option<Duration>) {
+        *self.shared.election_timeout.write().unwrap_or_else(PoisonError::into_inner) = timeout;
     }
 
     /// This node's number.
@@ -389,6 +397,10 @@ impl Peers for Network {
 
     fn file_copies(&self) -> usize {
         self.shared.options.copies
+    }
+
+    fn election_timeout(&self) -> Option<Duration> {
+        *self.shared.election_timeout.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn release(&self) -> Release {

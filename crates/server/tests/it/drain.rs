@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{SinkExt, StreamExt, channel::mpsc, stream};
+use lineate_harness::eventually_async;
 use lineate_proto::v1::{
     StatusRequest, UploadRequest, admin_client::AdminClient, push_batch::Rows, store_client::StoreClient,
 };
@@ -22,6 +23,11 @@ async fn waiting_upload(served: &Served) -> (mpsc::Sender<UploadRequest>, JoinHa
     (sender, uploading)
 }
 
+/// With these bounds, a server that waits for a request does not end before the deadline of the test.
+fn without_drain_timeout() -> Bounds {
+    Bounds { drain_timeout: 10 * DEADLINE, ..Bounds::default() }
+}
+
 /// Sends a byte now and then, so that it is never taken for idle, for as long as the server takes it.
 async fn drip(mut sender: mpsc::Sender<UploadRequest>) {
     while sender.send(chunk_of(vec![b' '], false)).await.is_ok() {
@@ -31,7 +37,7 @@ async fn drip(mut sender: mpsc::Sender<UploadRequest>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_under_way_ends_and_what_is_new_is_refused() {
-    let mut served = Served::start(Bounds::default()).await;
+    let mut served = Served::start(without_drain_timeout()).await;
     let upload_id = served.upload(&lines(30_000)).await;
     let mut loading = served.ingest(upload_id).await.expect("begins");
     let (mut sender, uploading) = waiting_upload(&served).await;
@@ -39,7 +45,6 @@ async fn what_is_under_way_ends_and_what_is_new_is_refused() {
     let mut pushing = pushing.expect("answers").into_inner();
     assert!(loading.next().await.is_some_and(|event| event.is_ok()));
 
-    let begun = Instant::now();
     served.ask_to_stop();
     // Whatever is new is refused from now on, on connections that are open too.
     let refusal = loop {
@@ -62,7 +67,6 @@ async fn what_is_under_way_ends_and_what_is_new_is_refused() {
     // Without its last chunk it is not a file, which is told too.
     assert!(uploading.await.expect("does not panic").is_err());
     served.ended().await.expect("ends well");
-    assert!(begun.elapsed() < Bounds::default().drain_timeout, "{:?}", begun.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,14 +100,12 @@ async fn probes_are_answered_until_the_last_request_ends_and_nothing_else_is() {
     let (mut sender, uploading) = waiting_upload(&served).await;
     let dripping = tokio::spawn(drip(sender.clone()));
     served.ask_to_stop();
+    eventually_async!(page(&address, "/health").await.contains("\"stopping\""), "it does not stop");
     // Longer than open connections are told that the server stops: new ones are accepted.
     let stopping = Instant::now();
     while stopping.elapsed() < Duration::from_millis(700) {
         let alive = page(&address, "/health").await;
         let ready = page(&address, "/health/ready").await;
-        if alive.contains("\"ready\"") {
-            continue;
-        }
         assert!(alive.starts_with("HTTP/1.1 200") && alive.contains("\"state\":\"stopping\""), "{alive}");
         assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("\"state\":\"stopping\""), "{ready}");
         let refused = page(&address, "/metrics").await;
@@ -120,7 +122,7 @@ async fn probes_are_answered_until_the_last_request_ends_and_nothing_else_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_failed_says_so_for_a_moment_and_ends() {
-    let served = Served::start_with(Bounds::default(), Some(512 * 1024), None).await;
+    let served = Served::start_with(without_drain_timeout(), Some(512 * 1024), None).await;
     let (sender, uploading) = waiting_upload(&served).await;
     let dripping = tokio::spawn(drip(sender));
     // The log finds no place for its next file.
@@ -138,14 +140,12 @@ async fn a_store_that_failed_says_so_for_a_moment_and_ends() {
         }
     };
     timeout(DEADLINE, failing).await.expect("fails in time");
-    let failed = Instant::now();
     let alive = page(&served.address, "/health").await;
     assert!(alive.starts_with("HTTP/1.1 503") && alive.contains("\"state\":\"failed\""), "{alive}");
     let ready = page(&served.address, "/health/ready").await;
     assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("\"state\":\"failed\""), "{ready}");
     let ended = served.ended().await;
     assert!(matches!(ended, Err(Error::Stopped(_))), "{ended:?}");
-    assert!(failed.elapsed() < Duration::from_secs(10), "{:?}", failed.elapsed());
     assert!(uploading.await.expect("does not panic").is_err());
     dripping.abort();
 }

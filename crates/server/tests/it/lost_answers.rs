@@ -10,6 +10,7 @@ use std::{
 
 use futures::TryStreamExt;
 use lineate_client::{Client, UploadSource, Uploaded};
+use lineate_harness::eventually_async;
 use lineate_proto::v1::{
     CreateDatasetRequest, DefinitionFile, EraseRequest, LinkRequest, RegisterModelRequest, RunEventRequest,
     StartRunRequest, StatusRequest, admin_client::AdminClient,
@@ -102,9 +103,7 @@ impl Shop {
         let before = self.records().await;
         self.proxy.is_losing.store(true, Ordering::SeqCst);
         let cutting = async {
-            while self.records().await == before {
-                sleep(Duration::from_millis(5)).await;
-            }
+            eventually_async!(self.records().await != before, "the change is not recorded");
             self.proxy.cut().await;
             self.records().await
         };

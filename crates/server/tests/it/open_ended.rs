@@ -89,9 +89,25 @@ async fn a_connection_too_many_is_closed_and_one_that_ends_makes_room() {
     served.stop().await;
 }
 
+/// The limit of concurrent streams in the first frame of a server, which has its settings (RFC 9113, 6.5).
+async fn announced_streams(address: &str) -> Option<u64> {
+    const SETTINGS: u8 = 4;
+    const MAX_CONCURRENT_STREAMS: [u8; 2] = [0, 3];
+    let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let mut http2 = TcpStream::connect(address).await.expect("connects");
+    http2.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("greets");
+    let mut head = [0; 9];
+    timeout(DEADLINE, http2.read_exact(&mut head)).await.expect("in time").expect("a frame");
+    assert_eq!(head[3], SETTINGS);
+    let mut settings = vec![0; number(&head[..3]) as usize];
+    timeout(DEADLINE, http2.read_exact(&mut settings)).await.expect("in time").expect("settings");
+    settings.chunks(6).find_map(|setting| setting.strip_prefix(&MAX_CONCURRENT_STREAMS)).map(number)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_beyond_the_bound_of_a_connection_wait_for_their_turn() {
     let served = Served::start(Bounds::default()).await;
+    assert_eq!(announced_streams(&served.address).await, Some(u64::from(limits::STREAMS_PER_CONNECTION)));
     let mut open = Vec::new();
     for _ in 0..limits::STREAMS_PER_CONNECTION {
         let (going_on, rest) = mpsc::unbounded();
@@ -99,7 +115,7 @@ async fn streams_beyond_the_bound_of_a_connection_wait_for_their_turn() {
         open.push((going_on, acks.expect("answers").into_inner()));
     }
     let mut one_more = Box::pin(served.rows());
-    assert!(timeout(Duration::from_millis(50), one_more.as_mut()).await.is_err(), "there was no bound");
+    assert!(futures::poll!(one_more.as_mut()).is_pending());
     let (going_on, acks) = open.pop().expect("one of them");
     drop(going_on);
     timeout(DEADLINE, acks.try_collect::<Vec<_>>()).await.expect("in time").expect("ends well");

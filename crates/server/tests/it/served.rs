@@ -7,6 +7,7 @@ use arrow::{
     ipc::writer::StreamWriter,
 };
 use futures::{Stream, stream};
+use lineate_harness::eventually_async;
 use lineate_node::{
     Error,
     sql::{SqlPlugin, StartSql},
@@ -145,12 +146,7 @@ impl Served {
 
     /// Waits for something another task does.
     pub(crate) async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
-        let holding = async {
-            while !holds(self) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(DEADLINE, holding).await.unwrap_or_else(|_| panic!("{what}"));
+        eventually_async!(holds(self), "{what}");
     }
 }
 

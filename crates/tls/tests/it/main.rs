@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use lineate_harness::eventually_async;
 use lineate_tls::{
     Accepted, Acceptor, Authority, ClientCertificates, Connector, Error, Identity, Issued, Names, speaks_tls,
 };
@@ -121,11 +122,10 @@ async fn both_ends_use_new_certificates_without_a_restart() {
         let issued = next.authority.issue(&[name.to_owned()], SystemTime::now()).expect("issues");
         write(office.directory.path(), file, &issued);
     }
-    let since = Instant::now();
-    while client_seen_by("renewed-node").await.as_deref() != Some("renewed-trainer") {
-        assert!(since.elapsed() < Duration::from_secs(60), "the earlier certificates are still in use");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually_async!(
+        client_seen_by("renewed-node").await.as_deref() == Some("renewed-trainer"),
+        "the earlier certificates are still in use"
+    );
     assert_eq!(client_seen_by("node-1").await, None, "the earlier certificate of the server is gone");
 }
 

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::Deadline;
 use lineate_node::{
     Node,
     api::{OnProgress, Unfinished},
@@ -21,8 +22,6 @@ use crate::store::{definitions, ingest, open, quiet, request, tester};
 
 /// The minimum number of progress reports: the snapshot, the spine, one step of joining, and recording.
 const STEPS: usize = 6;
-/// The maximum time for the cleanup.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn after_steps(steps: usize) -> (OnProgress, Arc<Notify>) {
     let (count, reached) = (AtomicUsize::new(0), Arc::new(Notify::new()));
@@ -81,14 +80,13 @@ async fn disconnected_caller_leaves_a_complete_set_or_nothing() {
         let made = tokio::select! { made = &mut making => Some(made.is_ok()), () = cut => None };
         drop(making);
         ways.insert(made);
-        let begun = Instant::now();
+        let deadline = Deadline::start();
         let is_clean = || {
             let named: BTreeSet<Hash> = before.union(&recorded(&node)).copied().collect();
             node.unfinished() == Unfinished::default() && stored(&node) == named
         };
         while !is_clean() {
-            assert!(begun.elapsed() < PATIENCE, "{:?}", node.unfinished());
-            tokio::task::yield_now().await;
+            deadline.pause_async(format!("{:?}", node.unfinished())).await;
         }
     }
     assert!(ways.contains(&None), "nothing was cut off");

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_harness::Deadline;
 use lineate_node::{DiskSpace, api::Unfinished};
 use lineate_types::{ErrorKind, HasKind};
 
@@ -17,8 +18,6 @@ use crate::{
     store::{create, definitions, ingest, open_on, tester},
 };
 
-/// The maximum time for the cleanup.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// More checks of the free space than one training set makes.
 const LOOKS: u64 = 50;
 
@@ -54,10 +53,9 @@ async fn training_set_may_not_use_the_disk_reserve() {
         let Err(refused) = made else { break };
         assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "after {looks} looks: {refused}");
         refusals += 1;
-        let begun = Instant::now();
+        let deadline = Deadline::start();
         while node.unfinished() != Unfinished::default() || stored(&node) != before {
-            assert!(begun.elapsed() < PATIENCE, "after {looks} looks: {:?}", node.unfinished());
-            tokio::task::yield_now().await;
+            deadline.pause_async(format!("after {looks} looks: {:?}", node.unfinished())).await;
         }
     }
     // The checks are made for the spine, for the output, and for recording.

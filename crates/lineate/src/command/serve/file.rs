@@ -31,7 +31,8 @@ const SETTINGS: [&str; 13] = [
 const RETIRED: [&str; 1] = ["shards"];
 const TLS: [&str; 3] = ["certificate", "key", "authority"];
 const BOUNDS: [&str; 5] = ["connections", "idle_timeout", "send_timeout", "query_timeout", "drain_timeout"];
-const CLUSTER: [&str; 6] = ["node", "nodes", "listen", "copies", "remote_joins", "spread_joins"];
+const CLUSTER: [&str; 7] =
+    ["node", "nodes", "listen", "copies", "remote_joins", "spread_joins", "election_timeout"];
 const SIGNING: [&str; 3] = ["keys", "command", "last_signed"];
 const OBJECTS: [&str; 3] = ["url", "after", "cache_bytes"];
 const TELEMETRY: [&str; 3] = ["endpoint", "log", "log_format"];
@@ -86,6 +87,7 @@ pub(super) struct Cluster {
     pub(super) copies: Option<usize>,
     pub(super) remote_joins: Option<bool>,
     pub(super) spread_joins: bool,
+    pub(super) election_timeout: Option<Wait>,
 }
 
 /// The section `signing`.

@@ -42,7 +42,7 @@ Options override the environment, which overrides the file, which overrides the 
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
-  cluster:            node --node, nodes --nodes, listen, copies, remote_joins, spread_joins
+  cluster:            node --node, nodes --nodes, listen, copies, remote_joins, spread_joins, election_timeout
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
   objects:            url --objects (LINEATE_OBJECTS), after, cache_bytes
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout
@@ -106,6 +106,7 @@ pub(crate) async fn run(
     let stop = signals::stop();
     let binding = Server::bind_with_progress(settings.serve, progress::advance);
     let server = progress::patiently(OPENING, binding).await?.with_allowed_hosts(settings.allowed_hosts);
+    let server = server.with_election_timeout(settings.election_timeout);
     if is_world_accessible(&data_dir)? {
         let text = format!(
             "every user of this machine can read {directory}; `chmod -R o= {directory}` prevents that"

@@ -7,7 +7,7 @@ use lineate_server::{
     TaskPlugin, TlsOptions,
 };
 use lineate_tls::Identity;
-use lineate_types::limits;
+use lineate_types::{DurationUs, limits};
 
 use super::{
     Arguments,
@@ -26,6 +26,7 @@ use crate::{
 pub(super) struct Settings {
     pub(super) serve: ServeOptions,
     pub(super) allowed_hosts: Vec<AllowedHost>,
+    pub(super) election_timeout: Option<Duration>,
     /// Whether a number of shards was set, which has no effect.
     pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
@@ -102,6 +103,7 @@ pub(super) fn resolve(
         Some(other) => return Err(Error::Usage(format!("the log format is text or json, not `{other}`"))),
     };
     Ok(Settings {
+        election_timeout: election_timeout(environment, cluster.election_timeout)?,
         serve: ServeOptions {
             data_dir,
             listen,
@@ -213,6 +215,20 @@ fn clustered(arguments: &Arguments, file: file::Cluster) -> Result<Option<Cluste
         }
         (Some(_), true) => Err(Error::Usage(
             "a cluster needs --nodes, such as 1=10.0.0.1:7402,2=10.0.0.2:7402,3=10.0.0.3:7402".into(),
+        )),
+    }
+}
+
+/// The election timeout of the environment or the file.
+fn election_timeout(environment: Environment<'_>, file: Option<Wait>) -> Result<Option<Duration>, Error> {
+    let timeout = parsed("LINEATE_ELECTION_TIMEOUT", environment)?.or(file.map(|Wait(timeout)| timeout));
+    match timeout {
+        None => Ok(None),
+        Some(DurationUs(micros @ 1_000_000..=30_000_000)) => {
+            Ok(Some(Duration::from_micros(micros.unsigned_abs())))
+        }
+        Some(_) => Err(Error::Usage(
+            "cluster.election_timeout (LINEATE_ELECTION_TIMEOUT) must be between 1s and 30s".into(),
         )),
     }
 }
@@ -340,6 +356,15 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn an_election_timeout_is_between_a_second_and_half_a_minute() {
+        let timeout = |text| {
+            let read = settings("lineate serve --data-dir o", &[("LINEATE_ELECTION_TIMEOUT", text)]);
+            read.ok().map(|settings| settings.election_timeout.map(|timeout| timeout.as_secs()))
+        };
+        assert_eq!(["", "4s", "999ms", "31s"].map(timeout), [Some(None), Some(Some(4)), None, None]);
     }
 
     #[test]

@@ -7,13 +7,14 @@ use std::{
     time::Instant,
 };
 
+use lineate_harness::Deadline;
 use lineate_storage::{
     Founding, Member,
     kv::{KvBatch, OrderedKv, SledKv, SledOptions},
 };
 use serde_json::Value;
 
-use super::{DEADLINE, PAUSE, Three, row};
+use super::{DEADLINE, Three, row};
 use crate::program::{run_in, spawn_in};
 
 #[test]
@@ -26,7 +27,7 @@ fn a_node_that_lost_its_disk_is_refused_and_then_replaced() {
     let lost = three.cluster.numbers().find(|number| *number != leader).expect("a follower");
     three.wait_for_metrics(leader, 2, "lineate_follower_reached{", "1.0");
     let lag = |unit: &str| format!("lineate_replication_lag_{unit}{{node=\"{lost}\"}}");
-    let since = Instant::now();
+    let caught_up = Instant::now();
     three.wait_for_metric(leader, &lag("entries"), |entries| entries == 0.0);
     three.cluster.stop(lost).expect("stops");
     three.wait_for_metrics(leader, 1, &format!("lineate_follower_reached{{node=\"{lost}\"}}"), "0.0");
@@ -36,7 +37,7 @@ fn a_node_that_lost_its_disk_is_refused_and_then_replaced() {
     let is_time_since =
         |start: Instant| move |seconds: f64| (0.1..start.elapsed().as_secs_f64()).contains(&seconds);
     three.wait_for_metric(leader, "lineate_newest_row_age_seconds{view=\"p/v\"}", is_time_since(pushed));
-    three.wait_for_metric(leader, &lag("seconds"), is_time_since(since));
+    three.wait_for_metric(leader, &lag("seconds"), is_time_since(caught_up));
     let entries = three.wait_for_metric(leader, &lag("entries"), |entries| entries > 0.0);
     let committed = three.status(leader)["log"]["committed_index"].as_f64().expect("a number");
     assert!(entries < committed, "it lacks {entries} of {committed} entries");
@@ -100,14 +101,14 @@ fn check_that_a_disk_of_another_cluster_is_refused(three: &mut Three, stopped: u
     fs::remove_dir_all(&directory).expect("removes");
     Member { peer, cluster: Some(founding) }.write(&directory).expect("writes");
     three.cluster.start(stopped).expect("starts");
-    let (foreign, since) = (format!("belongs to cluster {OTHER}"), Instant::now());
+    let foreign = format!("belongs to cluster {OTHER}");
+    let deadline = Deadline::start();
     let problem = loop {
         let problem = three.status(asked)["members"][stopped - 1]["problem"].to_string();
         if problem.contains(&foreign) {
             break problem;
         }
-        assert!(since.elapsed() < DEADLINE, "{problem}");
-        thread::sleep(PAUSE);
+        deadline.pause(problem);
     };
     assert!(problem.contains(&format!("`lineate cluster replace {stopped}`")), "{problem}");
     let replace = ["cluster", "replace", &stopped.to_string()];
@@ -157,15 +158,14 @@ fn a_damaged_file_is_replaced_and_a_state_that_differs_is_found() {
     let text_of = |command: &str| {
         run_in(three.place.path(), &["cluster", command, "--addr", &addresses, "--format", "text"], "")
     };
-    let since = Instant::now();
+    let deadline = Deadline::start();
     // The leader may not reach the node yet.
     let different = loop {
         let run = text_of("compare");
         if !run.stdout.contains("not all nodes could be compared") {
             break run;
         }
-        assert!(since.elapsed() < DEADLINE, "{}", run.stdout);
-        thread::sleep(PAUSE);
+        deadline.pause(run.stdout);
     };
     let named = format!("node {damaged} differs from the others");
     assert!(

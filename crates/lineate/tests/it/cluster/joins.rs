@@ -2,10 +2,10 @@
 
 use std::{fmt::Write as _, thread, time::Instant};
 
-use lineate_harness::Signal;
+use lineate_harness::{Deadline, Signal};
 use serde_json::Value;
 
-use super::{DEADLINE, PAUSE, Three, row};
+use super::{DEADLINE, Three, row};
 use crate::program::run_in;
 
 const ROWS: u64 = 2_000;
@@ -55,7 +55,7 @@ fn kill_leader(three: &mut Three) -> usize {
     let killed = three.leader();
     three.cluster.kill(killed).expect("did not panic");
     let others: Vec<usize> = three.cluster.numbers().filter(|number| *number != killed).collect();
-    let since = Instant::now();
+    let deadline = Deadline::start();
     loop {
         for (leader, follower) in [(others[0], others[1]), (others[1], others[0])] {
             let status = three.run_on(three.cluster.address(leader), &["cluster", "status"], "");
@@ -63,8 +63,7 @@ fn kill_leader(three: &mut Three) -> usize {
                 return follower;
             }
         }
-        assert!(since.elapsed() < DEADLINE, "no node leads");
-        thread::sleep(PAUSE);
+        deadline.pause("no node leads");
     }
 }
 
@@ -101,10 +100,9 @@ fn the_tasks_of_a_worker_that_dies_are_run_again() {
         run_in(&directory, &[&CREATE[..], &["--addr", to.as_str(), "--format", "json"]].concat(), "")
     });
     // The tasks of both workers are sent at the same time, and the other one has finished one.
-    let since = Instant::now();
+    let deadline = Deadline::start();
     while !creating.is_finished() && total(&mut three, &others, KEPT) == 0.0 {
-        assert!(since.elapsed() < DEADLINE, "no task was run");
-        thread::sleep(PAUSE);
+        deadline.pause("no task was run");
     }
     three.cluster.kill(lost).expect("did not panic");
 
