@@ -23,6 +23,10 @@ use crate::{Error, Result};
 
 /// The only version this code reads and writes.
 const VERSION: u32 = 4;
+/// The version that `lineate upgrade` converts.
+const UPGRADABLE: u32 = 2;
+/// What `FORMAT` has instead of a version while `lineate upgrade` moves the parts of the store.
+const UPGRADING: &str = "upgrading";
 const MAGIC: &str = "lineate store";
 /// What `FORMAT` says of the log.
 pub(crate) const FOUNDED: &str = "founded";
@@ -161,7 +165,7 @@ impl DataDir {
     /// - [`Error::NoStore`] if there is no store and `mode` is [`OpenMode::Existing`].
     /// - [`Error::Version`] if the store has another format version.
     /// - [`Error::Corrupt`] if there is data but no valid `FORMAT`.
-    /// - [`Error::Invalid`] if there are foreign files.
+    /// - [`Error::Invalid`] if there are foreign files, or if the store needs `lineate upgrade`.
     pub fn open(path: &Path, mode: OpenMode) -> Result<Self> {
         match mode {
             OpenMode::Create { .. } => make_directory(path)?,
@@ -351,9 +355,22 @@ impl Format {
             return Err(Error::corrupt(what, format!("it does not begin with `{MAGIC}`")));
         }
         let mut field = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ').map(str::to_owned);
-        let version = field("format").and_then(|value| value.parse::<u32>().ok());
-        match version {
+        let version = field("format");
+        let upgrade = format!("`lineate upgrade --data-dir {}`", path.display());
+        match version.as_deref().and_then(|value| value.parse::<u32>().ok()) {
             Some(VERSION) => {}
+            Some(UPGRADABLE) => {
+                return Err(Error::invalid(format!(
+                    "{} has format version {UPGRADABLE}, and this binary reads version {VERSION}; convert it with {upgrade}, which keeps the original",
+                    path.display()
+                )));
+            }
+            None if version.as_deref() == Some(UPGRADING) => {
+                let directory = path.display();
+                return Err(Error::invalid(format!(
+                    "the upgrade of {directory} was interrupted; complete it with {upgrade}"
+                )));
+            }
             Some(found) => return Err(Error::Version { what, found, known: VERSION }),
             None => return Err(Error::corrupt(what, "its second line is not `format` and a number")),
         }

@@ -66,6 +66,8 @@ pub struct Graph {
     files: BTreeMap<Slot, Hash>,
     /// The sources of each file, by the hash of its content.
     by_file: BTreeMap<Hash, Vec<Slot>>,
+    /// The records by the ids that they had before the store was upgraded. Several ids can lead to one record.
+    former_ids: BTreeMap<Hash, Slot>,
     /// The runs with their UUIDs, in log order. A later run with the same UUID is left out.
     runs: Vec<(Slot, [u8; 16])>,
     by_uuid: PackedSet<([u8; 16], Slot)>,
@@ -215,6 +217,11 @@ impl Graph {
             // Keep the log order, even if the hashes are set in another order.
             slots.insert(slots.partition_point(|other| *other < slot), slot);
         }
+    }
+
+    /// Lets references find a record by the id that it had before the store was upgraded. Does nothing if there is no such record.
+    pub fn add_former_id(&mut self, former: Hash, record: &Hash) {
+        self.former_ids.extend(self.slot(record).map(|slot| (former, slot)));
     }
 
     /// Replaces the corrections that convert commit times to real times.

@@ -67,7 +67,7 @@ impl Graph {
 
     fn target(&self, node: &NodeRef, default_project: Option<&Name>, size: u64) -> Result<Target> {
         match node {
-            NodeRef::Id(id) => match self.slot(id) {
+            NodeRef::Id(id) => match self.slot(id).or_else(|| self.former_ids.get(id).copied()) {
                 Some(found) if self.is_within(found, size) => Ok(Target::Node(found)),
                 Some(found) => Err(unknown(node, self.not_yet(found))),
                 None if self.is_file(id, size) => Ok(Target::File(*id)),
@@ -78,7 +78,9 @@ impl Graph {
                 let near = self.by_id.range(Prefixed::between(ids.start(), ids.end())).map(Prefixed::number);
                 let mut nodes: Vec<Slot> =
                     near.filter(|slot| ids.contains(&self.at_slot(*slot).id)).collect();
+                nodes.extend(self.former_ids.range(prefix.range()).map(|(_, slot)| *slot));
                 nodes.sort_by_key(|slot| self.at_slot(*slot).id);
+                nodes.dedup();
                 let nodes = nodes.into_iter().filter(|slot| self.is_within(*slot, size)).map(Target::Node);
                 self.only(node, nodes.chain(self.files(prefix, size)).collect())
             }

@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, UInt64Array},
-    datatypes::{DataType as ArrowType, Field, Schema, SchemaRef, TimestampMicrosecondType},
+    datatypes::{DataType as ArrowType, Field, Int64Type, Schema, SchemaRef, TimestampMicrosecondType},
 };
-use lineate_segment::schema::{COMMIT_TIME_COLUMN, ViewSchema};
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN, ViewSchema};
 use lineate_state::LoadId;
 use lineate_types::{TimestampUs, ViewDefinition};
 
@@ -15,6 +15,8 @@ use crate::{Error, Result};
 
 /// The number of the load that brought a row; null if the row was streamed.
 const LOAD_COLUMN: &str = "__load";
+/// The ordinal of the first row of a load in format 2.
+const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 
 /// The columns of [`ViewRows::read_recorded`]: those of stored rows, and `__load`.
 pub fn recorded_schema(view: &ViewDefinition) -> SchemaRef {
@@ -35,14 +37,36 @@ impl ViewRows {
         loads: &BTreeMap<TimestampUs, LoadId>,
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
+        self.read_recorded_of_upgraded(buckets, loads, None, take)
+    }
+
+    /// As [`Self::read_recorded`], for a store that had format 2 until a commit time. Its shards had clocks of their own, so streamed rows
+    /// can have the commit time of a load. Their ordinals tell them apart.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_recorded_of_upgraded(
+        &self,
+        buckets: Range<u16>,
+        loads: &BTreeMap<TimestampUs, LoadId>,
+        upgraded_until: Option<TimestampUs>,
+        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
+    ) -> Result<()> {
         let schema = recorded_schema(self.view());
         self.read_stored(buckets, &ViewSchema::of(self.view()).stored(true), None, |batch| {
-            let committed = batch
-                .column_by_name(COMMIT_TIME_COLUMN)
-                .ok_or_else(|| Error::Internal("stored rows have no commit time".to_owned()))?;
-            let committed = committed.as_primitive::<TimestampMicrosecondType>().values();
-            let load: UInt64Array =
-                committed.iter().map(|time| loads.get(&TimestampUs(*time)).map(|load| load.0)).collect();
+            let column = |name: &str| {
+                batch
+                    .column_by_name(name)
+                    .ok_or_else(|| Error::Internal(format!("stored rows have no `{name}`")))
+            };
+            let committed = column(COMMIT_TIME_COLUMN)?.as_primitive::<TimestampMicrosecondType>().values();
+            let ordinals = column(ORDINAL_COLUMN)?.as_primitive::<Int64Type>().values();
+            let load_of = |(time, ordinal): (&i64, &i64)| {
+                let is_streamed =
+                    Some(TimestampUs(*time)) <= upgraded_until && *ordinal < FIRST_LOADED_ORDINAL;
+                loads.get(&TimestampUs(*time)).filter(|_| !is_streamed).map(|load| load.0)
+            };
+            let load: UInt64Array = committed.iter().zip(ordinals.iter()).map(load_of).collect();
             let columns = batch.columns().iter().cloned().chain([Arc::new(load) as ArrayRef]);
             take(RecordBatch::try_new(schema.clone(), columns.collect())?)
         })

@@ -154,11 +154,14 @@ impl Part {
         // A node of a cluster may not have all of these rows yet.
         app.node().lookup_time(None, Freshness { seen: range.up_to, ..Freshness::default() }).await?;
         let (schema, loads) = (columns.schema(&view), loads(app, view.history));
+        let upgraded_until = app.node().meta().read().ledger().upgraded_until();
         let rows = app.node().open_row_range(view, &range).await?;
         let all: Vec<usize> = (0..schema.fields().len()).collect();
         Ok(streamed(app, permit, schema, move |send| match columns {
             Columns::Shown | Columns::Ranked => Ok(rows.read(range.buckets, &all, None, send)?),
-            Columns::Recorded => Ok(rows.read_recorded(range.buckets, &loads, send)?),
+            Columns::Recorded => {
+                Ok(rows.read_recorded_of_upgraded(range.buckets, &loads, upgraded_until, send)?)
+            }
         }))
     }
 }

@@ -35,6 +35,8 @@ pub(crate) const TEXTS: u8 = b't';
 pub(super) const AGENT: u8 = b'g';
 /// `f` tag, number → a record that was imported from another system.
 pub(super) const IMPORT: u8 = b'f';
+/// `F` id → the record that had this id before the store was upgraded.
+pub(super) const FORMER_ID: u8 = b'F';
 /// `u` agent → what a caller may do.
 pub(super) const CALLER: u8 = b'u';
 /// `o` term, id → an object in an object store.

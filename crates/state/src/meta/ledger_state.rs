@@ -33,6 +33,8 @@ pub struct LedgerState {
     erased: BTreeSet<Commitment>,
     /// How many rows were erased from each record.
     erased_rows: BTreeMap<Hash, u64>,
+    /// The commit time of the last record that has a former id.
+    upgraded_until: Option<TimestampUs>,
 }
 
 /// A stored entry with its record. The bytes of the record are stored unchanged.
@@ -109,6 +111,17 @@ impl LedgerState {
     /// Sets or removes the BLAKE3 hash of the file by which a source can be found.
     pub(super) fn set_file(&mut self, source: Hash, file: Option<Hash>) {
         self.graph.set_file(source, file);
+    }
+
+    /// Adds an id that a record had before the store was upgraded.
+    pub(super) fn add_former_id(&mut self, former: Hash, record: &Hash) {
+        self.graph.add_former_id(former, record);
+        self.upgraded_until = self.upgraded_until.max(self.entry(record).map(|entry| entry.commit_time));
+    }
+
+    /// The commit time of the last record that was converted from format 2. `None` if there is none.
+    pub fn upgraded_until(&self) -> Option<TimestampUs> {
+        self.upgraded_until
     }
 
     /// Replaces the clock corrections, which change the times of all nodes.

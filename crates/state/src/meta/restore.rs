@@ -65,6 +65,10 @@ impl Meta {
             meta.imports.insert(layout::read_import(key)?, layout::read_hash(value)?);
             Ok(())
         })?;
+        scan_kind(kv, tree, layout::FORMER_ID, |key, value| {
+            meta.ledger.add_former_id(layout::read_hash(key)?, &layout::read_hash(value)?);
+            Ok(())
+        })?;
         scan_kind(kv, tree, layout::CALLER, |key, value| {
             let access = codec::decode("access of a caller", value)?;
             Arc::make_mut(&mut meta.callers).insert(layout::read_hash(key)?, access);
