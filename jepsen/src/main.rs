@@ -21,7 +21,7 @@ const LONGEST_LIFE_MS: u64 = 2_500;
 #[command(
     name = "lineate-jepsen",
     version,
-    after_help = "docs/stress.md tells what is broken and checked, and what runs found."
+    after_help = "docs/testing.md tells what is broken, and what is checked."
 )]
 struct Cli {
     #[command(subcommand)]

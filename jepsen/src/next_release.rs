@@ -1,5 +1,5 @@
 //! A node with the next release of the program, to which clusters are upgraded in tests. It supports one more level of a store, and has one
-//! more command (ADR 0042). Everything else is as in this release.
+//! more command (`docs/design/cluster.md#levels`). Everything else is as in this release.
 
 use std::{
     env,

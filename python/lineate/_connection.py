@@ -391,7 +391,7 @@ class Connection:
     def look_up(self, request: Any, max_staleness_us: int = 0) -> Any:
         """Looks up features. Any node answers, but the one that leads does it sooner, because it asks no other one.
 
-        A lookup that may be stale needs no leader, so it goes to the node in use (ADR 0060).
+        A lookup that may be stale needs no leader, so it goes to the node in use.
         """
         if max_staleness_us:
             request.max_staleness_us = max_staleness_us

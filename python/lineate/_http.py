@@ -1,4 +1,4 @@
-"""Lookups over HTTP/1.1, on the thread of the caller (ADR 0074).
+"""Lookups over HTTP/1.1, on the thread of the caller (`docs/design/apis.md#the-python-package`).
 
 A call of `grpcio` takes several times as long as the server needs for a small lookup. The server answers the same
 messages over HTTP/1.1, where a lookup is one write and one read. Lookups change nothing, so if the answer is neither a

@@ -441,6 +441,7 @@ mod tests {
         BackupDirectory::open_to_read(&path).expect("others can read");
     }
 
+    /// With an older manifest in the place of the last one, a restore would bring back what was erased in between.
     #[test]
     fn a_manifest_of_another_time_or_store_is_damage() {
         let place = tempfile::tempdir().expect("a directory");

@@ -1,5 +1,5 @@
-//! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed (ADR 0084),
-//! and those with parts of two logs.
+//! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed
+//! (`docs/design/erasure-and-backup.md#signed-backups`), and those with parts of two logs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,5 @@
-//! A table whose data files are hard links to the segments of a store, so that no row is copied (ADR 0083).
+//! A table whose data files are hard links to the segments of a store, so that no row is copied
+//! (`docs/design/sql-and-exports.md#delta-tables-in-place`).
 //!
 //! Invariants:
 //! - one caller at a time changes the directory. Everything in it can be made again, so a table that is damaged, or that another program

@@ -187,6 +187,7 @@ mod tests {
         assert!(matches!(unknown, Err(Error::MissingKey { .. })));
     }
 
+    /// Its own head is behind the last signed one then, which must not be taken for an older copy of the store.
     #[test]
     fn a_request_that_waited_for_a_later_head_gets_that_one() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -112,6 +112,7 @@ mod tests {
         assert!(from_environment(&|_| Some(String::new())).expect("is empty").is_none());
     }
 
+    /// A command does not know `objects.after` of the server, and would move files that are to stay on the disk.
     #[test]
     fn a_command_moves_no_files() {
         let options = from_environment(&|_| Some("s3://b".to_owned())).expect("is a place").expect("is set");

@@ -52,7 +52,7 @@ pub struct Options {
     pub signing_key: Option<[u8; 32]>,
 }
 
-/// An object store for old files (ADR 0050).
+/// An object store for old files.
 #[derive(Clone)]
 pub struct ObjectOptions {
     /// Its client.

@@ -81,7 +81,7 @@ pub struct PromisedBlob {
     pub blob: Hash,
     /// The term of the leader that proposes the command.
     pub term: u64,
-    /// The size in bytes if it is new data, which must not use the disk space that is reserved for completing earlier work (ADR 0009).
+    /// The size in bytes if it is new data, which must not use the disk space that is reserved for completing earlier work.
     pub new_bytes: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! What Unix and Windows do differently with files, clocks and processes (ADR 0081).
+//! What Unix and Windows do differently with files, clocks and processes (`docs/design/apis.md#windows`).
 //!
 //! `memory` is for all systems, and only has an answer on Linux. The other two modules export the same names. `unix` documents what each
 //! one promises, and `windows` how it differs.

@@ -2,7 +2,8 @@
 //! expressions of on-demand features are compiled here, too, and the [`tasks`] of joins are moved to other nodes.
 //!
 //! The query engine is `DataFusion`. It can neither be interrupted nor survive a refused allocation, so it runs in child processes
-//! (ADR 0086). `executor` is the code of such a process, `host` that of the server, and `protocol` what they say to each other.
+//! (`docs/design/sql-and-exports.md#executors`). `executor` is the code of such a process, `host` that of the server, and `protocol` what
+//! they say to each other.
 //!
 //! Invariants:
 //! - a query only reads. It never seals rows, writes records or opens files that are not the store's;

@@ -302,6 +302,7 @@ mod tests {
         }
     }
 
+    /// Over HTTP, the status is 503: clients of OpenLineage repeat a request after that, and drop the event after 429.
     #[test]
     fn a_refusal_for_now_says_when_to_try_again() {
         let response = refuse(true, &Error::Overloaded);

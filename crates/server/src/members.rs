@@ -189,6 +189,7 @@ mod tests {
         assert_eq!(found, [(1, true), (2, false), (3, true), (4, true)]);
     }
 
+    /// A command that waits for the lock between two reads of one thread would deadlock the node.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_report_never_locks_the_state_twice() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -11,8 +11,8 @@
 //!
 //! Invariants:
 //! - a run uses one thread, no clock, and no random number that does not come from its seed;
-//! - what happens to the log, to commands and to reads is decided by the code of the product (ADR 0069). Threads, clocks, the network and
-//!   the disks are simulated, and so is the work of `lineate-node` around the log: building commands, and copying files.
+//! - what happens to the log, to commands and to reads is decided by the code of the product (`docs/testing.md`). Threads, clocks, the
+//!   network and the disks are simulated, and so is the work of `lineate-node` around the log: building commands, and copying files.
 //!
 //! Deliberately absent: Parquet files, lookups, and the removal of files to which nothing refers.
 

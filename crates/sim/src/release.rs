@@ -1,4 +1,5 @@
-//! Two releases of the program. Nodes are upgraded from the earlier to the later one while the cluster works (ADR 0042).
+//! Two releases of the program. Nodes are upgraded from the earlier to the later one while the cluster works
+//! (`docs/design/cluster.md#levels`).
 
 use lineate_state::level::{Level, Release};
 

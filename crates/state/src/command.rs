@@ -22,7 +22,7 @@ pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RowErasureStep};
 
-/// A command with its agent. It never contains the principal's name, because a name in the log could not be erased (ADR 0018).
+/// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Request {
     /// The agent that caused the command: the commitment to the principal's name, as in records.
@@ -213,7 +213,7 @@ impl Command {
         command
     }
 
-    /// Whether the command may use the reserved disk space, because it completes earlier work or frees space (ADR 0009).
+    /// Whether the command may use the reserved disk space, because it completes earlier work or frees space.
     pub const fn may_use_disk_reserve(&self) -> bool {
         use Command::{
             ChangeAccess, ChangeObjects, Compact, CorrectClock, CreateGenesis, Erase, EraseRows, Freeze,

@@ -1,4 +1,4 @@
-//! The level of a store: what its commands, records and files may contain (ADR 0042).
+//! The level of a store: what its commands, records and files may contain (`docs/design/cluster.md#levels`).
 //!
 //! A release supports all levels up to [`Level::SUPPORTED`]. A command, a record or a format that earlier releases cannot read belongs to a
 //! new level, and is used only when the level of the store ([`Meta::level`](crate::meta::Meta::level)) has reached it. The leader raises

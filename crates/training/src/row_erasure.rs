@@ -1,4 +1,5 @@
-//! Erases the rows of entity keys everywhere: from segments, then from stored training sets, then the queries that have them (ADR 0054).
+//! Erases the rows of entity keys everywhere: from segments, then from stored training sets, then the queries that have them
+//! (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! Every step is a command, so an interrupted erasure is continued from where it was. A training set loses the labels with such a key, and
 //! with them the features that were joined to them. One that was joined with a view that has foreign keys loses its rows before the view.

@@ -3,7 +3,7 @@
 //! Commit times strictly increase along the log. So once a command was dated a year ahead, all later ones are too. An
 //! operator records the right time once. From then on commit times are corrected wherever they are displayed or
 //! compared with real times. In the log, in segments and in the ledger they never change
-//! (`docs/adr/0019-a-wrong-clock-writes-nothing.md`).
+//! (`docs/design/log-and-time.md#wrong-clocks`).
 
 use std::sync::Arc;
 

@@ -152,7 +152,7 @@ impl ViewDefinition {
         format!("{event_time} + {known_after}")
     }
 
-    /// How long after its event time a row without a created time is known. `None` if the definition does not say it (ADR 0065).
+    /// How long after its event time a row without a created time is known. `None` if the definition does not say it.
     pub fn known_after(&self) -> Option<KnownAfter> {
         let source = self.source_of(self.created_time.as_ref()?)?;
         source.strip_prefix(self.event_time.as_str())?.strip_prefix(" + ")?.parse().ok()

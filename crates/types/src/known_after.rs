@@ -1,4 +1,5 @@
-//! How long after its event time a row is known: the `1d` of `created_time: date + 1d` (ADR 0065).
+//! How long after its event time a row is known: the `1d` of `created_time: date + 1d`
+//! (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
 use std::{fmt, str::FromStr};
 

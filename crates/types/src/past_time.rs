@@ -8,7 +8,7 @@ pub struct PastTime {
     /// The point in time.
     pub time: TimestampUs,
     /// Which rows count. `None` asks for what the service answered then, as [`MatchMode::Served`]; or if it did not exist yet, for what
-    /// a training set has, with the default mode of each view (ADR 0040).
+    /// a training set has, with the default mode of each view.
     pub mode: Option<MatchMode>,
 }
 

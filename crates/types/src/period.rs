@@ -1,5 +1,5 @@
 //! Finds the period of the calendar that begins at each of some times. Rows with such times often have the values of a whole period
-//! (ADR 0065).
+//! (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
 use std::ops::AddAssign;
 

@@ -2,7 +2,7 @@
 
 Lookups must not return a row of a source before it is materialized. So the view of a feature view only gets the rows up
 to the end of its materializations. If historical features need later ones, they are read from its offline copy: a second
-view that no lookup reads, with the whole source and all rows of the first one (ADR 0079).
+view that no lookup reads, with the whole source and all rows of the first one (`docs/design/apis.md#feast`).
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ pub(super) fn ignored(tree: &Tree) -> Vec<Finding> {
     for file in tree.ending(".rs") {
         for (number, line) in file.lines() {
             if line.trim_start().starts_with("#[ignore") {
-                let message = "an ignored test; run it, or report a skip with an id of docs/skips.md";
+                let message = "an ignored test; run it, or report a skip with an id of docs/testing.md";
                 found.push(Finding::new(&file.path, number, message));
             }
         }

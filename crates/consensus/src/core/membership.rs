@@ -1,4 +1,4 @@
-//! The peers of a group, and how they change (ADR 0068).
+//! The peers of a group, and how they change (`docs/design/cluster.md#changing-the-voters`).
 //!
 //! One entry adds or removes at most one voter, and any number of learners. It can also plan other voters. The
 //! supervisor gets there through a joint configuration, on whichever peer leads.

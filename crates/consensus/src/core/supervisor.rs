@@ -1,4 +1,4 @@
-//! Finishes a change of the voters, on whichever peer leads (ADR 0068).
+//! Finishes a change of the voters, on whichever peer leads (`docs/design/cluster.md#changing-the-voters`).
 //!
 //! It has no state of its own: the next step follows from the members in the log.
 //! 1. When the planned voters have caught up, the leader enters a joint configuration of the old voters and these.

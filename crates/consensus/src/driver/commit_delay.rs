@@ -1,4 +1,5 @@
-//! Delays appends that only carry the commit index, because the next entry carries it too (ADR 0078).
+//! Delays appends that only carry the commit index, because the next entry carries it too
+//! (`docs/design/log-and-time.md#reads-on-followers`).
 //!
 //! Invariants:
 //! - messages keep their order, and none is delayed for longer than [`DELAY`];

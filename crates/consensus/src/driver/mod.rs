@@ -5,7 +5,7 @@
 //! see [`Handle::failed`].
 //!
 //! Each thread is a loop that waits for work and calls a `step` method. The steps make all decisions. They never wait for a channel or a
-//! timer, and take the time from the [`Clock`]. So a [`SteppedDriver`] can call them in one thread (ADR 0069).
+//! timer, and take the time from the [`Clock`]. So a [`SteppedDriver`] can call them in one thread (`docs/testing.md`).
 
 mod applier;
 mod budget;

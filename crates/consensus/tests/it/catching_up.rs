@@ -74,6 +74,7 @@ impl SlowFollower {
     }
 }
 
+/// If the leader truncated its log regardless, a slow follower could begin again from one checkpoint after the other.
 #[test]
 fn a_follower_that_lacks_many_entries_or_bytes_is_awaited() {
     for (commands, bytes) in [(2_100, 1), (10, 1024 * 1024)] {

@@ -143,6 +143,7 @@ async fn a_survey_is_used_for_the_state_it_is_of_alone() {
     }
 }
 
+/// A permit must be returned before the answer is sent. Otherwise a caller within its limit can be refused.
 #[tokio::test]
 async fn too_much_in_flight_is_refused_and_accepted_again() {
     let mut node = Node::start(Options { proposals_in_flight: 2, ..Options::default() });
@@ -160,6 +161,7 @@ async fn too_much_in_flight_is_refused_and_accepted_again() {
     node.shutdown().unwrap();
 }
 
+/// The entry of a caller that gave up still waits for the disk, so it must keep counting against the limit.
 #[tokio::test]
 async fn a_disk_that_hangs_holds_up_a_bounded_number_of_commands() {
     let patience = Duration::from_millis(50);

@@ -153,6 +153,7 @@ fn a_leader_leads_on_if_no_voter_can_write() {
     cluster.check();
 }
 
+/// A peer can catch up and truncate its log while it copies a checkpoint. That one must not replace its own then.
 #[test]
 fn a_checkpoint_that_is_no_longer_needed_replaces_nothing() {
     let mut cluster = Cluster::new(3, 1);
@@ -176,6 +177,7 @@ fn a_checkpoint_that_is_no_longer_needed_replaces_nothing() {
     assert!(cluster.peers[behind].core.install(late).is_none());
 }
 
+/// One message with an extremely high term would otherwise leave the group without a leader for ever.
 #[test]
 fn a_term_that_no_election_can_have_reached_is_refused() {
     let mut cluster = Cluster::new(3, 1);

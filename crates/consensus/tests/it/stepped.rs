@@ -148,6 +148,7 @@ fn a_frame_that_finds_the_queue_full_is_counted() {
     assert_eq!(driver.handle().counts().refused_messages, 1);
 }
 
+/// Until the end of the replacing write is reported, a message or a tick would make raft-rs read entries that are gone.
 #[test]
 fn the_core_is_not_run_while_its_log_is_replaced() {
     let mut drivers = [1, 2, 3].map(|peer| start_peer(peer, &[1, 2, 3]).0);

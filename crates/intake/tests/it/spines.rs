@@ -164,6 +164,7 @@ fn types_of_csv_spines_are_inferred_from_all_rows() {
         .assert_eq(&read("origin,fligth,at\nJFK,1,0us\n").expect_err("name"));
 }
 
+/// As texts, both `True` and `False` would count as true in Python.
 #[test]
 fn labels_of_a_data_frame_are_bools_also_in_csv() {
     let text = "origin,flight,at,late,code,due\nJFK,1,1us,True,007,2013-06-01\nJFK,2,1us,False,008,\n";

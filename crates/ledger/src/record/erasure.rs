@@ -29,7 +29,7 @@ pub struct Erasure {
     #[n(4)]
     pub order: Option<Commitment>,
     /// The number of rows that were erased from the load, sealed run or training set in `about`. `None` if only texts were
-    /// erased (ADR 0028).
+    /// erased.
     #[n(5)]
     pub rows: Option<u64>,
 }

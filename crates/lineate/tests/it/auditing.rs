@@ -1,4 +1,4 @@
-//! The twelve questions of an auditor (`docs/auditing.md`), each answered by one command.
+//! The twelve questions of an auditor (`docs/evidence.md`), each answered by one command.
 
 use std::fs;
 

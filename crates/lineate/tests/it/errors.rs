@@ -272,6 +272,7 @@ fn a_write_protected_file_is_not_replaced_even_with_force() {
     assert_eq!(place.json("dataset list")["datasets"], serde_json::json!([]));
 }
 
+/// gRPC sends errors in headers. Clients report headers above their limit as a lost connection.
 #[test]
 fn an_error_about_a_long_text_arrives() {
     let place = Place::new();

@@ -5,13 +5,12 @@
 //!
 //! Segments are ordered by size, and a group of neighbours is merged. It is the group with the greatest ratio of its
 //! total size to its largest segment. So rows always move to a much larger segment, and are rewritten only a few times.
-//! (Always merging the smallest segments would rewrite large ones for every small one. In a test with 4,096 equal
-//! segments, merged down to 8, each row was written 146 times instead of 6.)
+//! Always merging the smallest segments would rewrite large ones for every small one.
 //!
 //! A segment is full if it exceeds half of a size limit. Two segments that are not full always fit into one compaction,
 //! so at most [`CompactionBounds::segments`] of them remain. Full segments are never merged again.
 //!
-//! The output counts as new data, so it cannot use the reserved disk space (ADR 0009).
+//! The output counts as new data, so it cannot use the reserved disk space (`docs/design/storage.md#the-disk-reserve`).
 //!
 //! A segment that is lost on all nodes stays in the manifest, because it can come back from a backup. The others are merged without it.
 

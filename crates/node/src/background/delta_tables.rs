@@ -1,4 +1,5 @@
-//! Keeps Delta tables in the data directory up to date. Their files are hard links to segments (ADR 0083).
+//! Keeps Delta tables in the data directory up to date. Their files are hard links to segments
+//! (`docs/design/sql-and-exports.md#delta-tables-in-place`).
 //!
 //! Invariants:
 //! - a view version has a table if its directory exists. The state knows nothing of it, and without one this task only waits;

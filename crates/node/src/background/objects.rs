@@ -1,10 +1,10 @@
-//! Moves old files to an object store (ADR 0050).
+//! Moves old files to an object store (`docs/design/cluster.md#object-stores`).
 //!
 //! Only the leader uploads and deletes. It works in this order: it drops the objects of files that nothing refers to any more, deletes
 //! dropped ones that no node reads, looks for leftovers, and uploads old files. Each of these steps can be interrupted and
 //! repeated, by any leader:
 //! - a command announces the name of an object before it is uploaded. Objects with other names belong to a newer log, or to another copy of
-//!   the store, and are never deleted (ADR 0066);
+//!   the store, and are never deleted;
 //! - the command that records an object is proposed once, and only in the term in the name of the object. So an announced object that the
 //!   state does not have is left over as soon as an entry of a later term is applied;
 //! - the state never uses a dropped object again. So it can be deleted late, or more than once.
@@ -271,7 +271,7 @@ impl ObjectMover {
     }
 
     /// Whether a named file is on no node that can be reached, and not in the object store either. Then the log may be an older one, and what
-    /// it does not know may be needed (ADR 0020).
+    /// it does not know may be needed.
     fn lacks_files(&self) -> bool {
         // One that is removed meanwhile is not named any more.
         let is_missing =

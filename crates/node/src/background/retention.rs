@@ -1,8 +1,8 @@
-//! Removes the rows that are older than the retention of their view (ADR 0029).
+//! Removes the rows that are older than the retention of their view (`docs/design/storage.md#retention`).
 //!
 //! One command replaces all segments of a history that have such rows. If some of them followed later, a tombstone
 //! could be gone while the older row that it deletes is still there. Old rows that are written while this works stay
-//! until the next time (ADR 0041), so late rows never delay the removal of the others.
+//! until the next time, so late rows never delay the removal of the others.
 //!
 //! Most segments have newer rows, too, and must be rewritten without the old ones. So this waits until the oldest rows exceed the
 //! retention by a sixteenth, and late rows wait as long after each removal. Then a row is rewritten at most sixteen times while it is

@@ -1,4 +1,4 @@
-//! Erases the rows of entity keys (ADR 0028, ADR 0054).
+//! Erases the rows of entity keys (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! An erasure consists of steps, each a command. After the first one no command writes such rows, so each further step is done once:
 //! - one command replaces all segments of a history that have such rows. If some of them followed later, a tombstone could be gone while

@@ -1,4 +1,4 @@
-//! Reserves disk space, so that work in progress can be finished when the disk is nearly full (ADR 0009).
+//! Reserves disk space, so that work in progress can be finished when the disk is nearly full (`docs/design/storage.md#the-disk-reserve`).
 //!
 //! Invariants:
 //! - new data gets a grant for its bytes before it is written. A grant never touches the reserve or the space of other

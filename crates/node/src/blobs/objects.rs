@@ -1,4 +1,4 @@
-//! The files of a store that are in an object store (ADR 0050), as this node reads them.
+//! The files of a store that are in an object store (`docs/design/cluster.md#object-stores`), as this node reads them.
 //!
 //! Invariants:
 //! - which files are there follows from the applied commands alone. So opening one needs no request, and an object store that cannot be

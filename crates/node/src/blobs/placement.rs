@@ -1,4 +1,4 @@
-//! Which nodes of a cluster hold which files (ADR 0044).
+//! Which nodes of a cluster hold which files (`docs/design/cluster.md#where-files-are`).
 //!
 //! Every node computes this by itself from the members. While they learn of a change at different times, they can
 //! disagree. Nothing is lost by that: a node removes a file only if others confirm that they hold it.
@@ -23,7 +23,7 @@ pub(crate) enum Place {
     Hash(Hash),
     /// On every node.
     Everywhere,
-    /// In the object store, and on no node (ADR 0050).
+    /// In the object store, and on no node.
     Object,
 }
 

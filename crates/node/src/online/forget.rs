@@ -1,4 +1,4 @@
-//! Removes erased rows from the hot tables (ADR 0054).
+//! Removes erased rows from the hot tables (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! A node knows an erased key only by its tag, so it computes the tags of all keys in a table. It does this after every source is merged,
 //! because a source can be a copy of rows from before the erasure.

@@ -1,5 +1,5 @@
 //! Online lookups. They follow the point-in-time contract with T = S = `as_of`, and answer from the hot table if it knows all rows
-//! (`docs/adr/0031-hot-table.md`).
+//! (`docs/design/lookups.md#the-hot-table`).
 //!
 //! A lookup obtains its time ([`moment`]), resolves its plan ([`plan`]), encodes its keys ([`keys`]), and finds the row of each entity
 //! in the hot table ([`table`]). What the table does not know is read from runs and segments on a blocking thread ([`stored_rows`]). The
@@ -181,7 +181,7 @@ impl Online {
 
     /// Returns the plan of a service for a lookup at a [`Self::moment`], and the moment with the mode of the lookup. At a past time, the
     /// default is `served`: the answer of the version that the name referred to then. If there was none, the newest version is looked up in
-    /// the default modes of its views (ADR 0040).
+    /// the default modes of its views.
     ///
     /// # Errors
     /// Returns an error if the service does not exist, or if the version that answered then was removed.

@@ -228,6 +228,7 @@ impl Replica {
 mod tests {
     use super::*;
 
+    /// The name of the principal may have been erased while another node led.
     #[test]
     fn an_agent_is_looked_up_again_in_a_later_term() {
         let (agents, principal, agent) = (Agents::default(), Principal("p".into()), Hash::of(b"agent"));

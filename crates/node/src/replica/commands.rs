@@ -153,7 +153,7 @@ impl Commands {
         self.copy_files_within(lease, segments, None).await
     }
 
-    /// Like [`Self::copy_files`], for files that replace others (ADR 0063). A node removes the old ones soon after the command. So all nodes
+    /// Like [`Self::copy_files`], for files that replace others. A node removes the old ones soon after the command. So all nodes
     /// that are to hold the new ones get them first, and not only a majority, unless they fail or are slow.
     ///
     /// # Errors

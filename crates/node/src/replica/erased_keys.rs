@@ -1,4 +1,4 @@
-//! The rows that must not be written because their entity keys were erased (ADR 0054).
+//! The rows that must not be written because their entity keys were erased (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! The state knows an erased key only by its tag, a hash with the secret of the store. So every writer computes the tags of their
 //! keys, if anything was ever erased, and leaves those rows out. Its command says which erasures it knew, and is refused if there are

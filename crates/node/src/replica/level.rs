@@ -1,4 +1,4 @@
-//! Raises the level of the store when all nodes support a greater one (ADR 0042).
+//! Raises the level of the store when all nodes support a greater one (`docs/design/cluster.md#levels`).
 //!
 //! No node of a cluster is ever below the level of the store:
 //! - the leader asks all of them. It knows them when an entry of its term is applied, since the log has all earlier changes before that;

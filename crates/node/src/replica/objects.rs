@@ -1,4 +1,4 @@
-//! Which files are in the object store, and which belong there, as the applied commands say (ADR 0050).
+//! Which files are in the object store, and which belong there, as the applied commands say (`docs/design/cluster.md#object-stores`).
 
 use std::{collections::BTreeMap, sync::Arc};
 

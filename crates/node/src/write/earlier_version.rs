@@ -1,5 +1,5 @@
 //! Earlier versions of a view whose history is not shared, and that a service still reads: they keep receiving the rows that
-//! are written to the view (ADR 0026).
+//! are written to the view (`docs/design/definitions.md#versions-and-histories`).
 
 use lineate_intake::Reading;
 use lineate_segment::schema::ViewSchema;

@@ -1,10 +1,10 @@
 //! Fills a version of a view with rows that it lacks, from an earlier version or from another view.
 //!
 //! It is a bulk load whose rows come from segments instead of files: nothing of it is visible before its one command, all
-//! of it after. What the rows mean is in ADR 0040:
+//! of it after. Its rules (`docs/design/definitions.md#filling-a-version`):
 //! - event times and created times stay. If only the new version has created times, a row gets the time at which it was committed to
 //!   the earlier version: it was known from then on. But if the new version derives created times from event times, it does so for these
-//!   rows, too (ADR 0065);
+//!   rows, too (`docs/design/definitions.md#created-times-that-follow-from-event-times`);
 //! - all rows have the commit time of the load, since the version served none of them before;
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
 //!   that is not older, and filling can be repeated.

@@ -126,6 +126,7 @@ async fn texts_and_agents_survive_the_loss_of_the_stored_state() {
     close(node).await;
 }
 
+/// With another secret on each node or after each start, all principals would become new agents each time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_secret_is_replaced_by_the_same_one_each_time() {
     let place = tempfile::tempdir().expect("a directory");
@@ -377,7 +378,7 @@ async fn hashed_records(node: &Node) -> Vec<(Hash, Commitment, Vec<Hash>)> {
         let (commitment, count) = match record {
             Record::Load(load) => (load.hashes, 1),
             Record::Seal(seal) => (seal.hashes, 1),
-            // The hashes after those of the columns are names of blobs (ADR 0021).
+            // The hashes after those of the columns are names of blobs.
             Record::Dataset(dataset) => (dataset.hashes, dataset.columns.len()),
             _ => return None,
         };

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use crate::store::{line, open, tester, view};
 
+/// If a push kept its turn until its answer is read, one client could stop the large pushes of all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_push_whose_client_reads_no_answers_holds_up_no_other() {
     let directory = tempfile::tempdir().expect("a directory");

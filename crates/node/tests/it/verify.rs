@@ -38,6 +38,7 @@ pub(crate) fn tagged(view: &str, tags: u64) -> Definitions {
     .expect("valid definitions")
 }
 
+/// Verification reads the ledger in slices. If it locked the state for all of it, writes would time out.
 #[tokio::test(flavor = "multi_thread")]
 async fn verification_ignores_records_that_are_added_meanwhile() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -99,6 +100,7 @@ fn only_file(directory: &Path) -> PathBuf {
     file.clone()
 }
 
+/// Verification must read the files. The log and the state in memory would look intact.
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_under_a_running_node_is_reported() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! Runs the tasks of a join on other nodes, with `datafusion-distributed` (ADR 0082).
+//! Runs the tasks of a join on other nodes, with `datafusion-distributed` (`docs/design/training.md#tasks-on-other-nodes`).
 //!
 //! The [coordinator](run) makes a plan with one stage, which has a leaf for each task, and routes each to its node. The [worker](serve)
 //! there executes the leaf, and streams its output back.

@@ -1,9 +1,10 @@
 //! Membership changes of a running cluster: adds and removes nodes, changes voters, and transfers leadership. They run on the leader.
 //!
-//! A request writes one entry to the log, and can be repeated. Whichever node leads finishes what the entry plans (ADR 0068).
+//! A request writes one entry to the log, and can be repeated. Whichever node leads finishes what the entry plans
+//! (`docs/design/cluster.md#changing-the-voters`).
 //!
 //! Invariants:
-//! - a node that is let in supports every level of the store that this leader can raise it to (ADR 0042);
+//! - a node that is let in supports every level of the store that this leader can raise it to (`docs/design/cluster.md#levels`);
 //! - a node is only taken out when the others have all files, unless it cannot be reached any more.
 
 use std::{collections::BTreeMap, time::Duration};

@@ -1,4 +1,5 @@
-//! The tasks of joins that nodes run for each other (ADR 0082). A plug-in moves them as bytes, so that this crate links no query engine.
+//! The tasks of joins that nodes run for each other (`docs/design/training.md#tasks-on-other-nodes`). A plug-in moves them as bytes, so
+//! that this crate links no query engine.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! Serves connections on threads of their own, one for each core, and answers lookups there
-//! (`docs/adr/0046-serving-threads.md`).
+//! (`docs/design/lookups.md#serving-threads`).
 //!
 //! - [`ServingThreads`] take connections round-robin. A connection stays on its thread;
 //! - a [`RequestExecutor`] runs lookups on the thread of their connection, and all other requests over HTTP/2 on the runtime of the server;

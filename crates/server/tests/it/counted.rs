@@ -39,6 +39,7 @@ async fn a_request_with_a_wrong_deadline_is_counted_as_refused() {
     served.stop().await;
 }
 
+/// With a label for each path, any client could create unlimited metrics.
 #[tokio::test(flavor = "multi_thread")]
 async fn methods_that_strangers_make_up_are_counted_as_one() {
     let served = Served::start(Bounds::default()).await;

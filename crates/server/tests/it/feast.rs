@@ -207,6 +207,7 @@ async fn pulled_rows_are_those_that_a_lookup_would_choose() {
     served.stop().await;
 }
 
+/// Each spelling would be another copy of the values in the memory of the server.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_cannot_multiply_a_column_by_spelling_it_in_many_ways() {
     let served = with_rows().await;

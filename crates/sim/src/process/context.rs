@@ -125,7 +125,7 @@ pub(crate) struct Clock {
 const JUMP_US: i64 = 365 * 86_400_000_000;
 
 impl Clock {
-    /// Applies the rules of a real node (ADR 0019). `latest` is the latest time in the log.
+    /// Applies the rules of a real node. `latest` is the latest time in the log.
     pub(crate) fn fault(self, latest: TimestampUs) -> Option<ClockFault> {
         let Self { now, has_jumped } = self;
         if has_jumped {

@@ -1,4 +1,4 @@
-//! The process of a node: the real driver, consensus core and state machine, without threads (ADR 0069).
+//! The process of a node: the real driver, consensus core and state machine, without threads (`docs/testing.md`).
 //!
 //! It uses the driver as `lineate-node` does, through its handle. `threads` decides when each thread of the driver takes a step.
 

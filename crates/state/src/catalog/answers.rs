@@ -1,7 +1,7 @@
 //! Detects whether a new version of a service changes its answers.
 //!
 //! Callers that name no version get the newest one. So a new version changes the answers of a live service, unless it only
-//! adds columns behind those it had (ADR 0026).
+//! adds columns behind those it had (`docs/design/definitions.md#live-answers-change-only-when-confirmed`).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Which rows a new version of a view reads, and where rows that are written to the view go then.
 //!
 //! A version that only reads differently shares the history of the version before it. One that undoes an earlier change shares the
-//! history that the view had before that change. All others begin a history (ADR 0026, ADR 0040).
+//! history that the view had before that change. All others begin a history (`docs/design/definitions.md#versions-and-histories`).
 
 use std::collections::BTreeSet;
 

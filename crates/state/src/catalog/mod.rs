@@ -192,7 +192,7 @@ impl Catalog {
     }
 
     /// The view versions that get the rows written to a view: the named one, or the newest one. If no version is named, each
-    /// other history that a service still reads gets them, too, as the newest version that a service reads (ADR 0026).
+    /// other history that a service still reads gets them, too, as the newest version that a service reads.
     ///
     /// # Errors
     /// The view does not exist. The error suggests the most similar name.

@@ -1,7 +1,7 @@
 //! How long rows are kept, and what a plan changes about that.
 //!
 //! The retention of the newest version of a view applies to its history. But rows are never removed while a service can still
-//! return them. So a shorter retention only changes answers about the past (ADR 0029).
+//! return them. So a shorter retention only changes answers about the past (`docs/design/storage.md#retention`).
 
 use std::collections::BTreeMap;
 

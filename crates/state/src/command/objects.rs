@@ -1,4 +1,4 @@
-//! Changes of which files are in an object store (ADR 0050).
+//! Changes of which files are in an object store (`docs/design/cluster.md#object-stores`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

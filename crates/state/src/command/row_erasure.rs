@@ -1,4 +1,4 @@
-//! The steps that erase the rows of entity keys (ADR 0028, ADR 0054).
+//! The steps that erase the rows of entity keys (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! Each step can be repeated: it does nothing if its work is done, or it is refused because the state has changed since it was made.
 

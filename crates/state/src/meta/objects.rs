@@ -1,4 +1,4 @@
-//! The files of a store that are in an object store (ADR 0050).
+//! The files of a store that are in an object store (`docs/design/cluster.md#object-stores`).
 //!
 //! Invariants:
 //! - as long as the store refers to a file, its object stays. So a replica can remove its copy when it has applied the command that records

@@ -1,4 +1,4 @@
-//! Erasures of the rows of entity keys (ADR 0028, ADR 0054).
+//! Erasures of the rows of entity keys (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! A key is only known by its tag. Invariants:
 //! - a command that writes rows is refused if an erasure began after it was made, because its writer left out rows by an earlier state;

@@ -112,6 +112,7 @@ fn too_many_sessions_evict_the_oldest() {
     assert_eq!(refusal(forgotten), Refusal::UnknownSession { session: SessionId(1) });
 }
 
+/// Moving an alias back to an earlier model must not result in the same record as the first time.
 #[test]
 fn every_promotion_is_in_the_ledger() {
     let mut host = Host::new();

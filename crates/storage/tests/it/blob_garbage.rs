@@ -193,6 +193,7 @@ fn waiting_for_readers_ends_even_if_there_is_always_one() {
     assert!(collector.wait_for_readers(Duration::ZERO));
 }
 
+/// A command whose outcome is unknown can still be committed, and refer to its blobs after a restart.
 #[test]
 fn released_blobs_are_deleted_and_those_with_unknown_outcome_are_kept() {
     let blobs: Arc<dyn BlobStore> = Arc::new(MemBlobs::new());
@@ -233,6 +234,7 @@ fn failed_deletions_are_retried() {
     assert_eq!(list(blobs.as_ref()), []);
 }
 
+/// Blobs are named by their content, so cleaning up after a failed write could remove one that is in use.
 #[test]
 fn existing_blob_survives_any_failure_to_write_it_again() {
     for operation in 0..12 {

@@ -13,6 +13,7 @@ fn error(path: &Path, mode: OpenMode) -> Error {
     DataDir::open(path, mode).expect_err("is refused")
 }
 
+/// The empty directory of a mounted disk is usually open to other users, and a new node must start in it.
 #[test]
 fn open_directory_without_a_store_exposes_nothing() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! Whether all answers of a trial are right (ADR 0045).
+//! Whether all answers of a trial are right (`docs/testing.md`).
 //!
 //! The store says of every write when it was committed, and of every read up to which commit time it includes everything. So it names the
 //! order in which all operations took place. If that order explains all answers and agrees with real time, the history is strictly

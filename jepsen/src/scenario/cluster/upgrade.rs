@@ -1,4 +1,4 @@
-//! A rolling upgrade: the nodes of a cluster under load get the next release, one after the other (ADR 0042).
+//! A rolling upgrade: the nodes of a cluster under load get the next release, one after the other (`docs/design/cluster.md#levels`).
 
 use std::{
     path::Path,

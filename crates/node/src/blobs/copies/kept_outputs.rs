@@ -1,5 +1,5 @@
 //! The outputs of the tasks that this node ran for others, by the hash of what determines them. If a training set is begun again, for
-//! example by a new leader, these tasks are not repeated (ADR 0082).
+//! example by a new leader, these tasks are not repeated (`docs/design/training.md#tasks-on-other-nodes`).
 //!
 //! Invariants:
 //! - outputs are only in memory, and bounded in size and age;

@@ -1,4 +1,5 @@
-//! Decides which nodes match the labels of a training set, and runs their tasks again if they fail (ADR 0082).
+//! Decides which nodes match the labels of a training set, and runs their tasks again if they fail
+//! (`docs/design/training.md#tasks-on-other-nodes`).
 //!
 //! Invariants:
 //! - which node matches only decides how long it takes. If no other node answers, this one reads the segments over the network;

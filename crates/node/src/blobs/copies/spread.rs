@@ -35,7 +35,7 @@ const SPREADING: usize = 8;
 /// How many batches a node is sent at a time. Each has the files of one command.
 pub(super) const SENDING: usize = 8;
 
-/// The disk space that large files may use on other nodes (ADR 0009). Small ones, which belong on every node, may always use the reserve.
+/// The disk space that large files may use on other nodes. Small ones, which belong on every node, may always use the reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Space {
     /// What is not reserved, for new data.

@@ -279,6 +279,7 @@ fn a_leader_ends_its_own_promises_of_files_that_nothing_names() {
     assert_eq!(is_here, [false, true, true]);
 }
 
+/// If a new leader took the secret of the store for lost during a short outage, all principals would become new agents.
 #[test]
 fn a_blob_counts_as_lost_only_if_all_other_nodes_lack_it() {
     for (reachable, expected) in [(&[2, 3][..], ErrorKind::NotFound), (&[2], ErrorKind::Unavailable)] {

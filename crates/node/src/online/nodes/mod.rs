@@ -1,4 +1,4 @@
-//! The hot tables of the other nodes (ADR 0055).
+//! The hot tables of the other nodes (`docs/design/lookups.md#rows-on-other-nodes`).
 //!
 //! With more nodes than copies of a file, the tables of a node have the keys of those ranges of buckets whose segments it holds. A lookup
 //! [asks](ask) other nodes for the rest, and they [answer](answer).

@@ -8,8 +8,8 @@
 //!
 //! If a segment is lost, the table cannot answer for the ranges of its keys, except for entries that lookups have read since.
 //!
-//! In a large cluster, a table only has entries for the keys of some ranges of buckets (ADR 0055). When it is to have more ranges,
-//! all runs and segments become sources again, for their keys only.
+//! In a large cluster, a table only has entries for the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`). When
+//! it is to have more ranges, all runs and segments become sources again, for their keys only.
 
 use lineate_segment::run::UnsortedRun;
 use lineate_state::rows::{ErasedRows, History, OldRowsRemoval};

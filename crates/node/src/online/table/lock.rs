@@ -1,7 +1,7 @@
 //! The lock of a table. A thread that has to wait sleeps at once, and gets the lock before the writer gets it again.
 //!
 //! The locks of `parking_lot` yield the processor several times before they sleep. If all processors are busy, each yield costs a lookup a
-//! time slice, although the writer needs the table only for microseconds (`docs/speed.md`). Those of the standard library do not yield.
+//! time slice, although the writer needs the table only for microseconds. Those of the standard library do not yield.
 //! But they let a writer in again before the readers that it woke can run, so waiting threads hold a turnstile.
 //!
 //! Deliberately absent: poisoning, as in `parking_lot`.

@@ -2,7 +2,7 @@
 //!
 //! The apply thread offers it each row that it links, before the read point reaches the row's commit time. A background task merges the
 //! older rows, and bulk loads ([`coverage`]). A row that was replaced remains until no reader needs it ([`key_rows`]). In a large cluster,
-//! the tables of a node only have the keys of some ranges of buckets (ADR 0055).
+//! the tables of a node only have the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`).
 //!
 //! Invariants:
 //! - an answer is the winner among all rows that are visible at its time, or `Unknown`. What is unknown is read from runs and

@@ -1,5 +1,5 @@
 //! The clock of a store, which provides commit times and the time of answers
-//! (`docs/adr/0019-a-wrong-clock-writes-nothing.md`).
+//! (`docs/design/log-and-time.md#wrong-clocks`).
 //!
 //! A commit time cannot be taken back, but the system clock can be set to any value at any time. So the system clock is
 //! not used directly. The current time is *the boot time of the host plus its uptime*. The boot time is computed from

@@ -69,6 +69,7 @@ impl BlobStore for Filling {
     }
 }
 
+/// The Parquet writer turns some I/O errors into text, so a full disk could look like an invalid request.
 #[test]
 fn a_full_disk_is_reported_at_any_byte_of_a_segment() {
     let view = wide_view();

@@ -285,6 +285,7 @@ pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
 mod tests {
     use super::*;
 
+    /// A path with thousands of directories could take gigabytes of memory.
     #[test]
     fn a_file_has_a_short_path_without_dots() {
         for path in ["0/r/artifacts/a.b", "a", &"a".repeat(PATH_BYTES)] {

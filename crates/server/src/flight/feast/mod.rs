@@ -1,5 +1,5 @@
 //! Clients of Feast with `offline_store: {type: remote}`. A command is JSON, and rows follow it: an entity data frame, rows to write, or a
-//! placeholder. Reads are sent with `DoExchange`, everything else with `DoPut` (ADR 0076).
+//! placeholder. Reads are sent with `DoExchange`, everything else with `DoPut` (`docs/design/apis.md#feast`).
 //!
 //! Deliberately absent: files and databases that a command names. The server only has the rows of its views and training sets.
 

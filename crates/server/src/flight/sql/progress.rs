@@ -1,4 +1,5 @@
-//! The progress of a query, between the messages of its result. Drivers never get it, because they do not ask for it (ADR 0075).
+//! The progress of a query, between the messages of its result. Drivers never get it, because they do not ask for it
+//! (`docs/design/apis.md#every-request-has-an-end`).
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Spill files: the commitments to the texts of many blobs, in a temporary file instead of in memory (ADR 0071).
+//! Spill files: the commitments to the texts of many blobs, in a temporary file instead of in memory (`docs/design/ledger.md#spill-files`).
 //!
 //! A file has only the commitments, one blob after the other. It is not part of the state: each start makes new files from the stored
 //! pairs, and nodes differ in what they have spilled. A file is gone when no blob refers to it, or when the process ends.

@@ -1,7 +1,7 @@
 //! Long values, each in a file of its own. sled only has their names.
 //!
-//! sled writes a whole page again after a few changes. With long values in its pages, it wrote them several times, and its file grew to many
-//! times their size. Invariants:
+//! sled writes a whole page again after a few changes. With long values in its pages, it would write them several times, and its file would
+//! grow to many times their size. Invariants:
 //! - a file is durable before sled gets its name, and never changes;
 //! - a file is deleted only after the batch that dropped its name is durable.
 

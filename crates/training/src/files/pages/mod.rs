@@ -1,4 +1,4 @@
-//! Encodes columns of numbers, times and repeating texts as Parquet pages, a page at a time (ADR 0072).
+//! Encodes columns of numbers, times and repeating texts as Parquet pages, a page at a time (`docs/design/training.md#writing-little`).
 //!
 //! The Parquet library turns the validity bitmap into a level for each row, and passes levels and dictionary indexes through an
 //! encoder one by one. Here the bitmap is copied, and indexes are packed in one loop.

@@ -1,4 +1,4 @@
-//! Labels that are matched on other nodes (ADR 0082).
+//! Labels that are matched on other nodes (`docs/design/training.md#tasks-on-other-nodes`).
 //!
 //! A task has the labels of one range of buckets, for one view. The node that makes the training set [sends](ask) tasks to nodes that hold
 //! the segments, and these [run](answer) them. An output has the rows that answer the labels, and is used like a run in memory.
