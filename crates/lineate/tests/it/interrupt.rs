@@ -10,7 +10,7 @@ use std::{
 
 use lineate_harness::{Process, Signal, eventually};
 
-use crate::program::{Place, command, run_in, serve, spawn_in};
+use crate::program::{Place, command, run_in, serve, serve_with, spawn_in};
 
 /// Interrupts a command and returns its exit code.
 fn interrupt(command: &mut Process) -> Option<i32> {
