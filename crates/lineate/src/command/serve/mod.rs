@@ -42,13 +42,13 @@ Options override the environment, which overrides the file, which overrides the 
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
-  cluster:            node --node, nodes --nodes, listen, copies, remote_joins, spread_joins, election_timeout
+  cluster:            node --node, nodes --nodes, listen, copies, election_timeout,
+                      remote_joins, spread_joins
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
   objects:            url --objects (LINEATE_OBJECTS), after, cache_bytes
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout
-  telemetry:
-    endpoint          OTEL_EXPORTER_OTLP_ENDPOINT        traces and metrics, http://host:4317
-    log, log_format   LINEATE_LOG, LINEATE_LOG_FORMAT    info, text (or json)
+  telemetry:          endpoint (OTEL_EXPORTER_OTLP_ENDPOINT), such as http://host:4317,
+                      log (LINEATE_LOG) info, log_format (LINEATE_LOG_FORMAT) text or json
 
 One port serves gRPC, Arrow Flight and HTTP: / for an overview, /health and /health/ready for probes, /metrics for \
 Prometheus. Logs go to standard error. On Ctrl-C or SIGTERM the server finishes requests in flight, then exits.";
