@@ -1,9 +1,6 @@
 //! etcd, where it is installed.
 
-use std::{
-    io::Write,
-    time::{Duration, Instant},
-};
+use std::io::Write;
 
 use lineate_bench::peer::etcd::{self, Etcd};
 use lineate_harness::Deadline;

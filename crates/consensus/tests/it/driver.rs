@@ -1,13 +1,10 @@
 //! The driver of a lone node: commands, restarts, full disks, failures, cuts.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lineate_consensus::{Driver, Error, LogPosition, Options, Served, Survey, checkpoint};
-use lineate_harness::{DEADLINE, Deadline};
+use lineate_harness::Deadline;
 use lineate_storage::log::{LogFault, RaftLog};
 use lineate_types::{ErrorKind, GroupId, HasKind, limits};
 

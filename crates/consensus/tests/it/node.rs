@@ -1,10 +1,6 @@
 //! A lone node under test: a driver, a log that can be held up, a clock set by hand.
 
-use std::{
-    ops::Range,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use lineate_consensus::{Driver, Error, Handle, Options, Reply, Submitted};

@@ -1,14 +1,6 @@
 //! Who may connect, and what they may do: certificates, tokens and roles.
 
-use std::{
-    fs,
-    io::Write,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::Stdio,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, io::Write, os::unix::fs::PermissionsExt, path::Path, process::Stdio};
 
 use lineate_harness::{Cluster, Deadline, Serial, Server, eventually};
 use lineate_tls::{Connector, Identity};

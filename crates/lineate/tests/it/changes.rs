@@ -1,7 +1,5 @@
 //! Definitions that change while services are in use.
 
-use std::time::{Duration, Instant};
-
 use lineate_harness::eventually;
 use serde_json::{Value, json};
 

@@ -4,7 +4,6 @@ use std::{
     io::Write,
     path::Path,
     process::{Command, Output},
-    time::{Duration, Instant},
 };
 
 use lineate_harness::{Server, eventually};

@@ -1,10 +1,6 @@
 //! Delta tables of views. What other engines make of them is tested in `python/tests/test_delta.py`.
 
-use std::{
-    fs,
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{fs, path::PathBuf};
 
 use lineate_harness::Deadline;
 use serde_json::{Value, json};

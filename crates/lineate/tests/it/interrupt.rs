@@ -5,7 +5,7 @@ use std::{
     io::{PipeWriter, Write},
     net::TcpListener,
     process::Command,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use lineate_harness::{Process, Signal, eventually};

@@ -1,12 +1,6 @@
 //! `lineate ledger`: signed checkpoints and proofs, and what is never signed.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Command};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lineate_evidence::{Checkpoint, note::Verifier};

@@ -1,7 +1,5 @@
 //! Clients learn which node of a cluster to ask for lookups.
 
-use std::time::{Duration, Instant};
-
 use lineate_client::{
     Client,
     v1::{EntityColumn, EntityColumns, entity_column},

@@ -1,9 +1,6 @@
 //! `lineate sql`, embedded and on a server.
 
-use std::{
-    fs, thread,
-    time::{Duration, Instant},
-};
+use std::{fs, thread};
 
 use lineate_harness::eventually;
 

@@ -1,12 +1,6 @@
 //! Old files move to an object store, and nothing is lost by what happens to requests.
 
-use std::{
-    fs,
-    path::Path,
-    process::Command,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Command, sync::Arc, time::Duration};
 
 use lineate_harness::{Deadline, eventually_async};
 use lineate_node::{

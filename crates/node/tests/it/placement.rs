@@ -1,6 +1,6 @@
 //! Which nodes of a cluster have which files. Each is on two of four nodes.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc, time::Instant};
+use std::{collections::BTreeSet, fs, path::PathBuf, sync::Arc};
 
 use lineate_harness::{Deadline, eventually_async};
 use lineate_node::{CompactionBounds, Error, Node, peers::Members};
@@ -8,7 +8,7 @@ use lineate_storage::blob::{BlobStore, DirBlobs, Lease};
 use lineate_types::{Hash, PeerId};
 
 use crate::{
-    cluster::{Cluster, PATIENCE, until},
+    cluster::{Cluster, until},
     store::{blob_path, line, look, push_as, tester, values, view},
 };
 

@@ -1,10 +1,6 @@
 //! Training sets of clusters whose nodes hold some of the segments each, and match labels for each other.
 
-use std::{
-    fmt::Write as _,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fmt::Write as _, sync::Arc};
 
 use lineate_harness::Deadline;
 use lineate_ledger::Commitment;
@@ -15,7 +11,7 @@ use lineate_types::{DurationUs, ErrorKind, HasKind, Hash, MatchMode, VersionedNa
 use serde_json::json;
 
 use crate::{
-    cluster::{Cluster, Fault, PATIENCE},
+    cluster::{Cluster, Fault},
     store::{happened, line, load_request, push_as, tester, view, view_named},
 };
 

@@ -1,6 +1,6 @@
 //! The search for damaged files, and the hash of the state.
 
-use std::{fs, os::unix::fs::FileExt, time::Duration};
+use std::{fs, os::unix::fs::FileExt};
 
 use lineate_harness::Deadline;
 use lineate_node::{

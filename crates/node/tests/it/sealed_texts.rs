@@ -4,7 +4,6 @@ use std::{
     path::{Path, PathBuf},
     process::Command as Process,
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use futures::future::join_all;

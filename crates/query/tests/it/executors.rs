@@ -2,12 +2,7 @@
 //!
 //! These tests find the processes in `/proc`, so they need Linux.
 
-use std::{
-    env, fs, io,
-    process::Command,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{env, fs, io, process::Command, sync::Arc, time::Duration};
 
 use arrow::{
     array::{ArrayRef, DictionaryArray, Int32Array, RecordBatch, RunArray, StringArray},

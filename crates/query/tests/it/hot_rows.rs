@@ -1,6 +1,6 @@
 //! A selection by one key is answered from the hot table, with the same rows as from runs and segments.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;

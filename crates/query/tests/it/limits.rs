@@ -1,8 +1,9 @@
 //! A query ends when its result is dropped, its time is over, its client takes no rows, or its plan is too large.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
+use lineate_harness::DEADLINE;
 use lineate_node::sql::{Query, SqlTimeouts};
 use lineate_types::{ErrorKind, HasKind, limits};
 use tokio::time::timeout;

@@ -1,11 +1,8 @@
 //! Answers that are lost after the change was made: the client sends it again, and is told what it was told the first time.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use futures::TryStreamExt;
@@ -22,7 +19,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::Mutex,
     task::{JoinHandle, JoinSet},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use crate::served::{DEADLINE, Served, lines};

@@ -24,7 +24,7 @@ use tokio::{
     net::TcpStream,
     sync::oneshot,
     task::JoinHandle,
-    time::{sleep, timeout},
+    time::timeout,
 };
 use tonic::{Status, transport::Channel};
 

@@ -1,11 +1,11 @@
 //! Training sets whose tasks run on other nodes.
 
-use std::{fmt::Write as _, thread, time::Instant};
+use std::{fmt::Write as _, thread};
 
 use lineate_harness::{Deadline, Signal};
 use serde_json::Value;
 
-use super::{DEADLINE, Three, row};
+use super::{Three, row};
 use crate::program::run_in;
 
 const ROWS: u64 = 2_000;
