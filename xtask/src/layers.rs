@@ -48,6 +48,20 @@ const LAYERS: &[Layer] = &[
         may_import: &["types", "storage", "ledger", "state", "consensus", "node", "training"],
     },
     Layer {
+        name: "upgrade",
+        may_import: &[
+            "types",
+            "os",
+            "storage",
+            "ledger",
+            "segment",
+            "state",
+            "consensus",
+            "node",
+            "training",
+        ],
+    },
+    Layer {
         name: "server",
         may_import: &[
             "types",
@@ -83,6 +97,7 @@ const LAYERS: &[Layer] = &[
             "tls",
             "evidence",
             "backup",
+            "upgrade",
             "delta",
             "server",
             "client",

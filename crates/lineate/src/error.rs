@@ -81,6 +81,9 @@ pub(crate) enum Error {
     /// A backup cannot be made, read or restored.
     #[error(transparent)]
     Backup(#[from] lineate_backup::Error),
+    /// A store cannot be upgraded.
+    #[error(transparent)]
+    Upgrade(#[from] lineate_upgrade::Error),
     /// A Delta table cannot be read or written.
     #[error(transparent)]
     Delta(#[from] lineate_delta::Error),
@@ -199,6 +202,7 @@ impl HasKind for Error {
             Self::Server(error) => error.kind(),
             Self::Evidence(error) => error.kind(),
             Self::Backup(error) => error.kind(),
+            Self::Upgrade(error) => error.kind(),
             Self::Delta(error) => error.kind(),
             Self::Certificate(error) => error.kind(),
             Self::Storage(error) => error.kind(),

@@ -93,6 +93,7 @@ impl Unfinished {
             }
             Command::Backup(arguments) => always(arguments.if_interrupted()),
             Command::Restore(_) => always("no store was restored; run it again"),
+            Command::Upgrade(_) => always("nothing is lost; run it again, which completes the upgrade"),
             Command::Erase(_) => always("it may have taken effect; run it again to see what is left"),
             // The store completes a removal even if its caller disconnects.
             Command::Remove(_) => {

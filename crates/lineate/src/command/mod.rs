@@ -39,6 +39,7 @@ mod signals;
 mod sql;
 mod trace;
 mod tutorial;
+mod upgrade;
 mod verify;
 
 pub(crate) use interruption::INTERRUPTED;
@@ -130,6 +131,8 @@ pub(crate) enum Command {
     Backup(backup::Arguments),
     /// Make a new store from a backup, as it was at any time that the backup covers
     Restore(restore::Arguments),
+    /// Convert a store of an earlier release, and keep the original beside it
+    Upgrade(upgrade::Arguments),
     /// Run a cluster, and show the status of a store
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -204,6 +207,10 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
         Command::Restore(arguments) => {
             telemetry::quiet();
             interrupts.run(restore::run(arguments, &global, output)).await
+        }
+        Command::Upgrade(arguments) => {
+            telemetry::quiet();
+            interrupts.run(upgrade::run(arguments, &global, output)).await
         }
         other => run_in_session(other, global, output, interrupts).await,
     }
@@ -297,7 +304,8 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         | Command::Serve(_)
         | Command::Infer(_)
         | Command::Push(_)
-        | Command::Restore(_) => Ok(Outcome::Done),
+        | Command::Restore(_)
+        | Command::Upgrade(_) => Ok(Outcome::Done),
     }
 }
 

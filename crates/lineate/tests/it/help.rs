@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 65] = [
+const COMMANDS: [&str; 66] = [
     "demo",
     "tutorial",
     "init",
@@ -50,6 +50,7 @@ const COMMANDS: [&str; 65] = [
     "backup verify",
     "backup prune",
     "restore",
+    "upgrade",
     "ledger",
     "ledger checkpoint",
     "ledger prove",
@@ -100,6 +101,7 @@ fn commands_that_take_much_show_examples() {
         "evidence",
         "backup",
         "restore",
+        "upgrade",
         "serve",
         "access grant",
     ] {
