@@ -1,0 +1,202 @@
+//! What a release stored opens whole in every later one. `tests/fixtures` has stores of each format, and the answers of their release.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use lineate_harness::{Cluster, Deadline};
+use serde_json::Value;
+
+use crate::{
+    erase::is_kept,
+    program::{Place, Run, command, run_command, serve},
+};
+
+/// Texts that were erased from every fixture.
+pub(crate) const ERASED: [&str; 4] = ["erased-owner", "erased-path", "erased-code", "erased-row"];
+pub(crate) const EMBEDDED: &str = "--data-dir store";
+pub(crate) const NEW_ROW: &str = r#"{"id": 1, "at": "2024-05-01T00:00:00Z", "tier": "written later"}"#;
+
+/// An unpacked fixture.
+pub(crate) struct Fixture {
+    pub(crate) place: Place,
+}
+
+fn archive(format: u32) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/format-{format}.tar.gz"))
+}
+
+impl Fixture {
+    pub(crate) fn of(format: u32) -> Self {
+        let place = Place { directory: tempfile::tempdir().expect("temporary directory") };
+        let unpacked =
+            Command::new("tar").arg("-xmf").arg(archive(format)).arg("-C").arg(place.path()).status();
+        assert!(unpacked.expect("runs tar").success());
+        Self { place }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.place.path().join(name)
+    }
+
+    /// What the release said about `store` or `cluster`.
+    pub(crate) fn said(&self, about: &str) -> Value {
+        serde_json::from_str(&self.place.read(&format!("{about}.json"))).expect("JSON")
+    }
+
+    /// Runs a line of arguments. `target` names the store.
+    pub(crate) fn run(&self, target: &str, line: &str, input: &str) -> Run {
+        let arguments: Vec<&str> =
+            line.split(' ').chain(target.split(' ')).chain(["--format", "json"]).collect();
+        run_command(&mut command(self.place.path(), &arguments), input)
+    }
+
+    pub(crate) fn json(&self, target: &str, line: &str) -> Value {
+        self.run(target, line, "").json()
+    }
+
+    /// Asks what the release was asked. This adds training sets.
+    pub(crate) fn check_answers(&self, about: &str, target: &str) {
+        let said = self.said(about);
+        let questions = said["questions"].as_array().expect("questions");
+        assert!(questions.len() >= 10);
+        for question in questions {
+            let line = question["line"].as_str().expect("a line");
+            let answer = self.json(target, line);
+            match question["rows"].as_str() {
+                Some(rows) => {
+                    assert_eq!(self.place.read("out.ndjson"), rows, "{line}");
+                    fs::remove_file(self.path("out.ndjson")).expect("removes");
+                }
+                None => assert_has(&answer, &question["answer"], line),
+            }
+        }
+    }
+
+    /// Verifies a store, and that it takes new rows.
+    pub(crate) fn check_use(&self, target: &str) {
+        for line in ["verify", "verify model:shop/churn@v2"] {
+            assert_eq!(self.json(target, line)["verified"], true, "{line}");
+        }
+        self.run(target, "push shop/profile@v2", NEW_ROW).json();
+        let found = self.json(target, "get shop/churn --entity id=1");
+        assert_eq!(found["entities"][0]["features"]["profile__tier"]["value"], "written later");
+    }
+
+    /// Checks that a directory has the texts that were kept, and none that was erased.
+    pub(crate) fn check_erased(&self, directory: &str) {
+        for text in ["kept-owner", "new-owner", "kept-code"] {
+            assert!(is_kept(&self.path(directory), text), "{text}");
+        }
+        for text in ERASED {
+            assert!(!is_kept(&self.path(directory), text), "{text}");
+        }
+    }
+}
+
+/// Checks that an answer has all that an earlier one had. A later release may add fields.
+fn assert_has(answer: &Value, earlier: &Value, path: &str) {
+    match (answer, earlier) {
+        (Value::Object(answer), Value::Object(earlier)) => {
+            for (name, earlier) in earlier {
+                let answer = answer.get(name).unwrap_or_else(|| panic!("{path}: `{name}` is missing"));
+                assert_has(answer, earlier, &format!("{path} .{name}"));
+            }
+        }
+        (Value::Array(answer), Value::Array(earlier)) if answer.len() == earlier.len() => {
+            for (place, (answer, earlier)) in answer.iter().zip(earlier).enumerate() {
+                assert_has(answer, earlier, &format!("{path}[{place}]"));
+            }
+        }
+        _ => assert_eq!(answer, earlier, "{path}"),
+    }
+}
+
+#[test]
+fn the_current_format_has_a_fixture() {
+    let place = Place::new();
+    place.json("init");
+    let written = place.read("store/FORMAT");
+    let line = written.lines().nth(1).expect("a second line");
+    let format = line.strip_prefix("format ").and_then(|number| number.parse().ok()).expect("a number");
+    assert!(
+        archive(format).exists(),
+        "write the fixture of format {format} with tests/fixtures/make.py, and test it here"
+    );
+    assert_eq!(Fixture::of(format).place.read("store/FORMAT").lines().nth(1), Some(line));
+}
+
+#[test]
+fn store_of_format_4_answers_signs_and_guards_as_it_did() {
+    let fixture = Fixture::of(4);
+    let said = fixture.said("store");
+    let mut signing =
+        command(fixture.place.path(), &["ledger", "checkpoint", "--data-dir", "store", "--format", "json"]);
+    let signed = run_command(signing.env("LINEATE_SIGNING_KEY", "keys/lineate.pem"), "").json();
+    assert_has(&signed, &said["signed"], "ledger checkpoint");
+
+    let server = serve(fixture.place.path());
+    let anonymous = format!("--addr {}", server.address);
+    let caller =
+        |name: &str| format!("{anonymous} --token {}", said["tokens"][name].as_str().expect("a token"));
+    let lookup = "get shop/churn --entity id=1";
+    fixture.json(&caller("reader"), lookup);
+    assert_eq!(fixture.run(&anonymous, lookup, "").error().0, "unauthenticated");
+    assert_eq!(fixture.run(&caller("revoked"), lookup, "").error().0, "unauthenticated");
+    assert_eq!(
+        fixture.run(&caller("reader"), "push shop/profile@v2", NEW_ROW).error().0,
+        "permission_denied"
+    );
+    assert_eq!(fixture.run(&caller("reader"), "show view:types/all", "").error().0, "permission_denied");
+
+    fixture.check_answers("store", &caller("admin"));
+    fixture.check_use(&caller("admin"));
+    let erased = r#"{"id": 99, "at": "2024-01-01T00:00:00Z", "tier": "erased-row"}"#;
+    assert_eq!(fixture.run(&caller("admin"), "push shop/profile@v2", erased).json()["rows"], 0);
+    server.process.stop().expect("stops");
+    fixture.check_erased("store");
+}
+
+#[test]
+fn backup_of_format_4_is_restored_with_the_same_answers() {
+    let fixture = Fixture::of(4);
+    let verifier = fixture.said("store")["signed"]["verifier"].as_str().expect("a key").to_owned();
+    fs::remove_dir_all(fixture.path("store")).expect("removes");
+    assert_eq!(fixture.json(&format!("--verifier {verifier}"), "backup verify backup")["verified"], true);
+    let restored =
+        fixture.json(EMBEDDED, &format!("restore backup --no-later-erasures --verifier {verifier}"));
+    assert_eq!(restored["verifier"], verifier);
+    fixture.check_erased("store");
+    let server = serve(fixture.place.path());
+    let token = fixture.said("store")["tokens"]["admin"].as_str().expect("a token").to_owned();
+    let admin = format!("--addr {} --token {token}", server.address);
+    fixture.check_answers("store", &admin);
+    fixture.check_use(&admin);
+}
+
+#[test]
+fn cluster_of_format_4_starts_answers_and_takes_writes() {
+    let fixture = Fixture::of(4);
+    let program = Path::new(env!("CARGO_BIN_EXE_lineate"));
+    let mut cluster = Cluster::new(program, fixture.place.path(), 3).expect("free ports");
+    for number in cluster.numbers() {
+        assert!(cluster.data_dir(number).join("MEMBER").exists());
+        cluster.start(number).expect("starts");
+    }
+    let deadline = Deadline::start();
+    for number in cluster.numbers() {
+        while cluster.server(number).expect("runs").get("/health/ready").expect("answers").status != 200 {
+            deadline.pause(format!("node {number} is not ready"));
+        }
+    }
+    let all = format!("--addr {}", cluster.addresses());
+    fixture.check_answers("cluster", &all);
+    fixture.check_use(&all);
+    fixture.json(&all, "cluster compare");
+    for number in cluster.numbers() {
+        cluster.stop(number).expect("stops");
+        fixture.check_erased(&format!("node-{number}"));
+    }
+}
