@@ -207,7 +207,7 @@ def test_predictions_are_found_after_definitions_have_changed(opened, client, tm
     assert files_with(tmp_path / "store", ADA, SECRET) == []
 
 
-def test_queries_of_runs_and_of_other_systems_are_erased(tmp_path, server, remote):
+def test_queries_of_runs_are_erased_but_no_sentences_or_foreign_events(tmp_path, server, remote):
     client = server.client
     prepare(remote)
     remote.apply(View("visits", Entity("guest", {"guest_no": "int64"}), {"x": "int64"}), quiet=True)
@@ -216,6 +216,7 @@ def test_queries_of_runs_and_of_other_systems_are_erased(tmp_path, server, remot
         "other": f"SELECT * FROM t WHERE email = '{BOB}'",
         "number": "DELETE FROM t WHERE guest_no = 17",
         "amount": "SELECT * FROM sales WHERE amount > 17",
+        "sentence": "Update for 17 guest segments",
     }
     for job, query in queries.items():
         with remote.run(job, parameters={"query": query, "depth": "wv-deep"}):
@@ -224,14 +225,15 @@ def test_queries_of_runs_and_of_other_systems_are_erased(tmp_path, server, remot
             "eventType": "COMPLETE",
             "eventTime": START.isoformat(),
             "run": {"runId": str(uuid.uuid4())},
-            "job": {"namespace": "prod", "name": f"dbt_{job}", "facets": {"sql": {"query": query}}},
+            "job": {"namespace": "prod", "name": f"dbt_{job}", "facets": {"sql": {"query": query.lower()}}},
         }
         url, headers = f"http://{server.address}/api/v1/lineage", {"Content-Type": "application/json"}
         urllib.request.urlopen(urllib.request.Request(url, json.dumps(event).encode(), headers), timeout=60).close()
     erased = erase(client, f"user={ADA}", "guest=17")
-    assert erased["queries"] == [f"run:main/{job}@v1" for job in ("dbt_number", "dbt_text", "number", "text")]
+    assert erased["queries"] == [f"run:main/{job}@v1" for job in ("number", "text")]
     kept = [job for job, query in queries.items() if files_with(tmp_path / "store", query)]
-    assert kept == ["other", "amount"] and files_with(tmp_path / "store", ADA) == []
+    assert kept == ["other", "amount", "sentence"]
+    assert all(files_with(tmp_path / "store", query.lower()) for query in queries.values())
     assert "wv-deep" in client.run("show", "run:text").stdout
     client.verified()
 

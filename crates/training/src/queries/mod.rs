@@ -1,8 +1,11 @@
 //! Finds the recorded queries that are erased with the rows of some entity keys.
 //!
-//! A query is a sealed text: the name of labels or of another source, a parameter of a run, or a string in an event of another system.
+//! A query is a sealed text: the name of labels or of another source, or a parameter of a run.
 //! It is erased if it has a key as a literal. The query for the labels of a training set is also erased if the set has lost rows, because
 //! it can select the person in other ways.
+//!
+//! Records with an event of another system are not searched. Erasing any of their texts makes MLflow and OpenLineage forget the whole
+//! event, with the metrics, outputs or model files that it names.
 
 mod query;
 mod tokens;
@@ -129,12 +132,12 @@ impl QuerySearch<'_> {
     fn search_record(&mut self, id: Hash) -> Result<()> {
         let Some(record) = self.record(&id)?.filter(|_| !self.labels.contains(&id)) else { return Ok(()) };
         let Some(project) = record.project() else { return Ok(()) };
-        let mut texts: Vec<Commitment> =
-            record.foreign().iter().flat_map(|foreign| foreign.commitments()).collect();
+        let mut texts: Vec<Commitment> = Vec::new();
         match &record {
             Record::Dataset(dataset) => {
                 return dataset.spine.source.map_or(Ok(()), |source| self.search_labels(id, source, project));
             }
+            _ if record.foreign().is_some_and(|foreign| foreign.event.is_some()) => {}
             Record::Source(source) => texts.push(source.path),
             Record::Run(run) => texts.extend(run.parameters.values()),
             Record::RunEvent(event) => texts.extend(event.parameters.values()),
@@ -145,7 +148,7 @@ impl QuerySearch<'_> {
                 self.entities.iter().any(|entity| {
                     // Small numbers are in many queries of a warehouse, and most are not about this entity.
                     let literals = if entity.is_named_in(query) { Literals::All } else { Literals::Quoted };
-                    entity.has_key_in(query, project, literals)
+                    query.names_a_table() && entity.has_key_in(query, project, literals)
                 })
             };
             if self.text(text)?.is_some_and(|text| queries_in(&text).iter().any(has_key)) {

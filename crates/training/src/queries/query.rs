@@ -83,6 +83,18 @@ impl Query {
         &self.words
     }
 
+    /// Whether it has the keywords of a statement about a table. A sentence can begin like a statement, too.
+    pub(super) fn names_a_table(&self) -> bool {
+        const PAIRS: [[&str; 2]; 5] = [
+            ["select", "from"],
+            ["delete", "from"],
+            ["insert", "into"],
+            ["merge", "into"],
+            ["update", "set"],
+        ];
+        PAIRS.iter().any(|pair| pair.iter().all(|word| self.words.contains(*word)))
+    }
+
     /// Whether all values of one of these encoded keys are among the literals.
     pub(super) fn has_any_of<'k>(
         &self,
