@@ -98,6 +98,8 @@ def as_json(value, of_feast: bool = False) -> str:
             return f"{value:f}"
         case bytes():
             return json.dumps(base64.b64encode(value).decode())
+        case datetime.datetime() if 5138 <= value.year < 9999:
+            return json.dumps(value.isoformat())  # As a number, it would be read as milliseconds.
         case datetime.datetime() if of_feast and value.tzinfo and not value.microsecond:
             return str((value - EPOCH) // datetime.timedelta(seconds=1))
         case datetime.date():

@@ -175,6 +175,8 @@ CASES = [
     Case("instant", NOON.astimezone(datetime.timezone(datetime.timedelta(hours=9))), NOON),
     Case("instant", "2024-01-01T12:00:00.0000001Z"),
     Case("instant", 1_704_110_400_000, NOON),
+    Case("instant", 157_766_400_000, datetime.datetime(1975, 1, 1, tzinfo=UTC)),
+    Case("instant", 202_401_131_000),
     Case("instant", 1_704_110_400.5, NOON.replace(microsecond=500_000)),
     Case("birthday", NOON),
     Case("birthday", NOON.replace(hour=0), NOON.date(), unlike=("feast write",)),

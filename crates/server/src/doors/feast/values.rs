@@ -11,8 +11,10 @@ use serde_json::{Value, value::RawValue};
 
 use super::name;
 
-/// The years 1 to 9999, which are all that Python has, in seconds since 1970.
-const SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+/// The numbers that are seconds since 1970: the years 1 to 5138, and 9999, which stands for "never". Those between are more likely the
+/// milliseconds of another client, for the years 1973 to 1977.
+const SECONDS: [RangeInclusive<i64>; 2] =
+    [-62_135_596_800..=99_999_999_999, 253_370_764_800..=253_402_300_799];
 /// What Feast writes for a missing time.
 const NO_TIME: i64 = i64::MIN;
 
@@ -85,7 +87,9 @@ impl Decoder {
         match json.parse::<i64>() {
             Ok(NO_TIME) => Ok(Some("null".to_owned())),
             _ if !(is_number && self.are_seconds) => Ok(None),
-            Ok(seconds) if SECONDS.contains(&seconds) => Ok(Some(format!("\"{}us\"", seconds * 1_000_000))),
+            Ok(seconds) if SECONDS.iter().any(|range| range.contains(&seconds)) => {
+                Ok(Some(format!("\"{}us\"", seconds * 1_000_000)))
+            }
             _ => Err(NotSeconds),
         }
     }
@@ -147,6 +151,8 @@ mod tests {
     fn times_are_seconds_unless_a_number_of_the_column_cannot_be() {
         check("timestamp", "[-1,253402300799,null]", r#"["-1000000us","253402300799000000us",null]"#);
         check("list<timestamp>", "[[1,-9223372036854775808]]", r#"[["1000000us",null]]"#);
+        check("timestamp", "[157766400000]", "[157766400000]");
+        check("timestamp", "[202401131000]", "[202401131000]");
         check("timestamp", "[200000000000,1700000000000]", "[200000000000,1700000000000]");
     }
 
