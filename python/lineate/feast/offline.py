@@ -128,7 +128,7 @@ class OfflineStore(feast.OfflineStore):  # type: ignore
                 f"logs go to files, not to a {type(destination).__name__}; use FileLoggingDestination"
             )
         ds.write_dataset(
-            pq.read_table(data) if isinstance(data, Path) else data,
+            pq.read_table(data, coerce_int96_timestamp_unit="us") if isinstance(data, Path) else data,
             FileSource.get_uri_for_file_path(config.repo_path, destination.path),
             format="parquet",
             basename_template=f"{uuid.uuid4().hex}-{{i}}.parquet",

@@ -34,6 +34,9 @@ _REMEMBERED_FILES = 4096
 _ENDINGS = (".parquet", ".parq", ".pq")
 """Of the files that Feast reads in a directory."""
 
+_PARQUET = ds.ParquetFileFormat(read_options=ds.ParquetReadOptions(coerce_int96_timestamp_unit="us"))
+"""As nanoseconds, the times of Spark would wrap outside of the years 1677 to 2262."""
+
 _loading = threading.Lock()
 _loaded: weakref.WeakKeyDictionary[Store, dict[tuple[str, str], tuple[View, _Part, datetime | None]]]
 _loaded = weakref.WeakKeyDictionary()
@@ -49,7 +52,7 @@ class _Part:
     """The modification time and the size of a file on this machine."""
 
     def open(self) -> ds.Dataset:
-        return ds.dataset(self.path, format="parquet")
+        return ds.dataset(self.path, format=_PARQUET)
 
 
 def materialize(store: Store, config: Any, feature_view: Any, view: View, end: datetime) -> None:
@@ -88,7 +91,7 @@ def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
 def dataset(config: Any, source: Any) -> ds.Dataset:
     """All files of a source."""
     paths = [part.path for part in _parts(config, source, may_be_empty=False)]
-    return ds.dataset(paths[0] if "://" in paths[0] else paths, format="parquet")
+    return ds.dataset(paths[0] if "://" in paths[0] else paths, format=_PARQUET)
 
 
 def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
@@ -109,7 +112,9 @@ def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
 def _files(path: Path, *, is_named: bool) -> list[Path]:
     """The files in a directory, or a file itself. One that a pattern matches may be a marker, such as `_SUCCESS`."""
     if path.is_dir():
-        return [file for file in path.rglob("*") if file.suffix in _ENDINGS and file.is_file()]
+        # Spark keeps unfinished copies in `_temporary`, and Delta its log in `_delta_log`.
+        files = (file for file in path.rglob("*") if file.suffix in _ENDINGS and file.is_file())
+        return [file for file in files if not any(part.startswith(("_", ".")) for part in file.relative_to(path).parts)]
     return [path] if is_named or path.suffix in _ENDINGS or not path.name.startswith(("_", ".")) else []
 
 

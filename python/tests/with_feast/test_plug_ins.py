@@ -354,6 +354,15 @@ def test_historical_features_follow_a_changed_feature_view(repository, caplog):
     assert "cannot be filled" not in caplog.text
 
 
+def test_a_directory_of_spark_keeps_its_late_times_and_has_no_hidden_rows(repository, tmp_path):
+    never = pa.table({"until": pa.array([datetime.datetime(9999, 12, 31)], pa.timestamp("us"))})
+    for folder in (tmp_path, tmp_path / "_temporary"):
+        folder.mkdir(exist_ok=True)
+        pq.write_table(never, folder / "part.parquet", use_deprecated_int96_timestamps=True, store_schema=False)
+    source = FileSource(path=str(tmp_path), timestamp_field="until")
+    assert sources.dataset(repository.config, source).to_table() == never
+
+
 def test_a_source_without_times_is_refused(repository):
     view = parquet(repository, "benches", seats=(3, Int64))
     for column, error in (("at", lineate.MissingColumnError), ("event_timestamp", lineate.WrongTypeError)):
