@@ -21,6 +21,8 @@ from .errors import WrongTypeError
 MISSING_TYPES = ("NoneType", "NaTType", "NAType")
 """The names of the types of None and of the missing values of pandas."""
 _LINE_MARK = "\f"
+_TAGS_MARK = "\v"
+"""Ends a line with tags. A server that does not know them refuses it, instead of storing them as JSON."""
 _TAG = "__lineate"
 _AS_THEY_ARE = frozenset({type(None), bool, int, str})
 _PLAIN = _AS_THEY_ARE | {float, datetime.datetime, datetime.date}
@@ -37,7 +39,8 @@ _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
 def typed_lines(rows: Iterable[Mapping[str, Any]]) -> bytes:
     """Rows as lines of typed JSON."""
     try:
-        return "".join([f"{_LINE_MARK}{_encode(_typed(row, False))}\n" for row in rows]).encode()
+        lines = [_encode(_typed(row, False)) for row in rows]
+        return "".join([f"{_LINE_MARK}{line}{_TAGS_MARK if _TAG in line else ''}\n" for line in lines]).encode()
     except WrongTypeError:
         raise
     except (ValueError, RecursionError) as error:

@@ -11,7 +11,7 @@ use lineate_types::{DataType, limits};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{Builder, Json, Lines, TYPED_LINE, lines::utf8};
+use super::{Builder, Json, Lines, TYPED_LINE, lines::utf8, typed::TAGS_MARK};
 use crate::{
     Error, Intake, Result,
     conversion_error::{RowNumbers, excerpt, hint},
@@ -96,6 +96,7 @@ impl NdjsonTable {
             let text = utf8(line, number)?;
             let json = if text.starts_with(TYPED_LINE) { Json::Typed } else { Json::Plain };
             let text = text.trim_ascii();
+            let text = text.strip_suffix(TAGS_MARK).filter(|_| json == Json::Typed).unwrap_or(text);
             if text.is_empty() {
                 continue;
             }
