@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import uvicorn
 from feast import (
@@ -33,7 +35,7 @@ from feast.repo_config import RepoConfig
 from feast.types import Float64, Int32, Int64, Map, String
 
 import lineate
-from lineate.feast import views
+from lineate.feast import sources, views
 
 CONFIGURATION = """
 project: shop
