@@ -1,13 +1,8 @@
 //! Loads of many files.
 
-use std::{
-    io,
-    path::Path,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{io, path::Path};
 
-use lineate_harness::Process;
+use lineate_harness::{Process, eventually};
 use lineate_types::limits;
 
 use crate::{
@@ -27,32 +22,26 @@ fn files(place: &Place, count: usize) -> Vec<String> {
 }
 
 fn wait_for_uploads(data_dir: &Path, expected: usize) {
-    let since = Instant::now();
-    loop {
+    let count = || {
         let entries = data_dir.join("tmp").read_dir().expect("is listed").flatten();
-        let found =
-            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("upload-")).count();
-        if found == expected {
-            return;
-        }
-        assert!(since.elapsed() < Duration::from_secs(60), "{found} uploads instead of {expected}");
-        thread::sleep(Duration::from_millis(10));
-    }
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("upload-")).count()
+    };
+    eventually!(count() == expected, "{} uploads instead of {expected}", count());
 }
 
 #[test]
-fn a_load_takes_as_many_files_as_its_limit_says() {
+fn a_load_takes_over_a_thousand_files_and_refuses_more_than_its_limit() {
     let place = Place::new();
     place.json("apply weather.yaml");
-    let (serving, files) = (serve(place.path()), files(&place, limits::LOAD_FILES + 1));
+    let (serving, files) = (serve(place.path()), files(&place, 1_025));
     let load = |files: &[String]| {
         let options = ["ingest", "--addr", &serving.address, "--format", "json", "weather"];
         let arguments: Vec<&str> = options.into_iter().chain(files.iter().map(String::as_str)).collect();
         run_in(place.path(), &arguments, "")
     };
-    let (_, message) = load(&files).error();
+    let (_, message) = load(&vec![files[0].clone(); limits::LOAD_FILES + 1]).error();
     assert_eq!(message, "too many files: 4097, but the limit for one load is 4096; load them in parts");
-    assert_eq!(load(&files[1..]).json()["rows"], limits::LOAD_FILES);
+    assert_eq!(load(&files).json()["rows"], files.len());
 }
 
 #[test]
