@@ -15,6 +15,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "only the time tells the short keep-alive of a cluster from the long one",
     ),
     ("crates/lineate/tests/it/cluster/disks.rs", "an age in the metrics is at most the time that has passed"),
+    ("crates/lineate/tests/it/erase.rs", "it watches the disk without a pause, to kill a server in time"),
     ("crates/node/tests/it/cut_off.rs", "work is cancelled at a random moment"),
     ("crates/node/tests/it/store.rs", "the clock must pass a point in time; longer does no harm"),
     ("crates/query/tests/it/random.rs", "a long run lasts as long as it is told to"),

@@ -7,9 +7,9 @@ use std::{
     process::Command,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     thread,
-    time::Duration,
 };
 
+use lineate_harness::eventually;
 use serde_json::{Value, json};
 
 use crate::{
@@ -58,9 +58,7 @@ fn a_backup_during_writes_has_everything_that_was_acknowledged_before() {
                 pushed.fetch_add(1, Ordering::Relaxed);
             }
         });
-        while pushed.load(Ordering::Relaxed) < 3 && !pushing.is_finished() {
-            thread::sleep(Duration::from_millis(1));
-        }
+        eventually!(pushed.load(Ordering::Relaxed) >= 3 || pushing.is_finished(), "no row is pushed");
         let acknowledged = pushed.load(Ordering::Relaxed);
         let backup = run(&place, &format!("backup backups --addr {}", serving.address));
         is_over.store(true, Ordering::Relaxed);
