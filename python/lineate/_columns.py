@@ -115,7 +115,7 @@ def to_keep(values: Any, *, nan_is_null: bool) -> Any:
     Raises:
         ValueError: There is no such type. PyArrow also raises the other `CONVERSION_ERRORS`.
     """
-    return _array(*_surveyed(values), nan_is_null)
+    return _kept(*_surveyed(values), nan_is_null)
 
 
 def to_keep_or_json(values: Any, *, is_sample: bool = False) -> Any:
@@ -128,13 +128,18 @@ def to_keep_or_json(values: Any, *, is_sample: bool = False) -> Any:
     try:
         values, survey = _surveyed(values)
         if not (is_sample and (survey.has_lists or survey.has_dictionaries)):
-            return _array(values, survey, False)
+            return _kept(values, survey, False)
     except MixedZonesError:
         raise
     except CONVERSION_ERRORS:
         pass
     texts = pa.array([plain_json(value) for value in values], pa.string())
     return (pa.json_() if hasattr(pa, "json_") else _JsonType()).wrap_array(texts)
+
+
+def is_json(column: Any) -> bool:
+    """Whether a column has the type of Arrow for JSON."""
+    return getattr(column.type, "extension_name", None) == "arrow.json"
 
 
 def has_nan(column: Any) -> bool:
@@ -180,6 +185,16 @@ def _as_json_if_possible(values: Any, survey: _Survey, nan_is_null: bool) -> Any
         return _as_json(values, nan_is_null)
     except WrongTypeError:
         return _array(values, survey, nan_is_null)
+
+
+def _kept(values: Any, survey: _Survey, nan_is_null: bool) -> Any:
+    """Like `_array`. Hashes are often beyond int64, for which PyArrow does not try uint64."""
+    try:
+        return _array(values, survey, nan_is_null)
+    except OverflowError:
+        if not all(value is None or type(value) is int for value in values):
+            raise
+        return pa.array(values, pa.uint64())
 
 
 def _array(values: Any, survey: _Survey, nan_is_null: bool) -> Any:

@@ -149,6 +149,9 @@ def labels_source(data: Any, name: str, is_converted: IsConverted) -> Source:
         kept = [name for name in table.column_names if _columns.has_nan(table[name]) and not _is_arrow(data, name)]
         advice = "NaN is kept, although it is a missing value in a pandas data frame; write None for one"
         warn((), [f"column `{name}`: {advice}" for name in kept])
+        if is_rows(data):
+            mixed = [name for name in table.column_names if _columns.is_json(table[name])]
+            warn((), [f"column `{name}`: its values have no common type, so each is kept as JSON" for name in mixed])
     return TableSource(name, table)
 
 

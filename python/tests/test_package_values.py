@@ -185,7 +185,11 @@ def test_labels_in_dictionaries_keep_their_types_as_in_a_frame(shared):
     columns = {"raw": [b"gold", None], "city": ["Oslo", math.nan], "cost": [Decimal("1.10"), None], "seen": [[1], []]}
     found = [shared.training_set(timed(form, **columns), view).to_arrow(columns=list(columns)) for form in FORMS]
     assert found == [pa.table(columns | {"city": ["Oslo", None]})] * len(FORMS)
-    assert shared.training_set(timed("rows", any=[1, "a"]), view).to_arrow()["any"].to_pylist() == ["1", '"a"']
+    with pytest.warns(lineate.DataWarning, match="`any`: its values have no common type"):
+        assert shared.training_set(timed("rows", any=[1, "a"]), view).to_arrow()["any"].to_pylist() == ["1", '"a"']
+    for form in FORMS:
+        hashes = shared.training_set(timed(form, hash=[2**63 + 5, 1]), view).to_arrow()["hash"]
+        assert hashes == pa.chunked_array([[2**63 + 5, 1]], pa.uint64())
     with pytest.raises(lineate.WrongTypeError, match="`at`: it has dates and times"):
         shared.training_set(timed("frame", at=[NOON.date(), NAIVE]), view)
 
