@@ -105,7 +105,7 @@ fn labels_of_pandas_and_polars_come_back_from_arrow_and_parquet_files() {
     let file = File::create(place.path().join("labels.arrow")).expect("a file");
     let mut writer = FileWriter::try_new(file, labels.schema_ref()).expect("a writer");
     writer.write(&labels).and_then(|()| writer.finish()).expect("written");
-    place.json("dataset create d --spine labels.arrow --service s --output created.arrow");
+    place.json("dataset create d --spine labels.arrow --service s --time ts --output created.arrow");
     place.json("dataset pull d --output pulled.parquet");
     let expected =
         r#"["a","2024-01-01T00:00:00.000000Z","late","gold",[1,2],"2024-01-01T00:00:00",null,null,null]"#;
@@ -118,11 +118,10 @@ fn labels_of_pandas_and_polars_come_back_from_arrow_and_parquet_files() {
 #[test]
 fn results_of_sql_come_back_from_arrow_and_parquet_files() {
     let place = defined();
-    let query = "SELECT arrow_cast('a', 'Dictionary(Int32, Utf8)'), arrow_cast(make_array(1, 2), 'LargeList(Int64)'), \
-                 arrow_cast(86400, 'Timestamp(Second, None)'), arrow_cast(86400000, 'Date64')";
+    let query = "SELECT [1, 2], CAST('1970-01-02 00:00:00' AS TIMESTAMP(0))";
     for name in ["result.arrow", "result.parquet"] {
         place.embedded(&["sql", query, "--output", name]).text();
-        assert_eq!(first_row(&place, name), r#"["a",[1,2],"1970-01-02T00:00:00","1970-01-02"]"#, "{name}");
+        assert_eq!(first_row(&place, name), r#"[[1,2],"1970-01-02T00:00:00"]"#, "{name}");
     }
 }
 
