@@ -296,3 +296,10 @@ def test_floats_are_rounded_with_a_notice_and_never_for_another_version(shared):
     for write in (shared.push, shared.ingest):
         with pytest.raises(lineate.InvalidError, match="does not fit float32"):
             write("rounded", third)
+
+
+def test_json_that_an_export_has_quoted_is_reported_when_it_is_loaded(shared, tmp_path):
+    view, file = define(shared, "json"), tmp_path / "rows.ndjson"
+    file.write_text(json.dumps({"id": 1, "event_timestamp": NOON.isoformat(), "x": '{"a": 1}'}))
+    with pytest.warns(lineate.DataWarning, match="spells a JSON document stays a string"):
+        shared.ingest(view, file)

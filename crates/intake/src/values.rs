@@ -5,6 +5,7 @@
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, FixedSizeBinaryArray, MapArray, StructArray},
+    compute::cast,
     datatypes::{
         DataType, Date32Type, Date64Type, Decimal128Type, Decimal256Type, Field, Float32Type, Float64Type,
         Int8Type, Int16Type, Int32Type, Int64Type, TimeUnit, TimestampMicrosecondType,
@@ -147,7 +148,24 @@ fn map(array: &MapArray, row: usize) -> Value {
 
 fn display(array: &ArrayRef, row: usize) -> String {
     ArrayFormatter::try_new(array, &FormatOptions::default())
-        .map_or_else(|cause| cause.to_string(), |formatter| formatter.value(row).to_string())
+        .and_then(|formatter| formatter.value(row).try_to_string())
+        .unwrap_or_else(|cause| with_unit(array, row).unwrap_or_else(|| cause.to_string()))
+}
+
+/// A time that is outside of the calendar, such as `infinity` of DuckDB, as a number with its unit.
+fn with_unit(array: &ArrayRef, row: usize) -> Option<String> {
+    let (DataType::Timestamp(unit, _) | DataType::Time32(unit) | DataType::Time64(unit)) = array.data_type()
+    else {
+        return None;
+    };
+    let number = cast(&array.slice(row, 1), &DataType::Int64).ok()?.as_primitive::<Int64Type>().value(0);
+    let unit = match unit {
+        TimeUnit::Second => "s",
+        TimeUnit::Millisecond => "ms",
+        TimeUnit::Microsecond => "us",
+        TimeUnit::Nanosecond => "ns",
+    };
+    Some(format!("{number}{unit}"))
 }
 
 #[cfg(test)]
@@ -194,6 +212,7 @@ mod tests {
             column(StringArray::from(vec![Some("a\"b"), None])),
             column(BinaryArray::from(vec![b"\x00\xff".as_slice()])),
             column(TimestampMicrosecondArray::from(vec![1, i64::MAX]).with_timezone("UTC")),
+            column(TimestampMicrosecondArray::from(vec![1, i64::MAX])),
             column(arrow::array::Date32Array::from(vec![15_857])),
             column(arrow::array::Date64Array::from(vec![15_857 * 86_400_000, i64::MAX])),
             column_of(uuid, Arc::new(uuids)),
@@ -210,6 +229,7 @@ mod tests {
             ["a\"b",null]
             ["AP8="]
             ["1970-01-01T00:00:00.000001Z","9223372036854775807us"]
+            ["1970-01-01T00:00:00.000001","9223372036854775807us"]
             ["2013-06-01"]
             ["2013-06-01","106751991167d"]
             ["30313233-3435-3637-3839-616263646566"]

@@ -12,6 +12,9 @@ use super::{
 };
 use crate::conversion_error::{excerpt, hint};
 
+/// The notice about an object or an array inside a string, which is how a file of `lineate export` has them.
+const QUOTED_DOCUMENT: &str = "a string that spells a JSON document stays a string; write the document without quotes, or use CSV or Parquet";
+
 impl Builder {
     /// Appends a JSON value.
     pub(crate) fn push_json(&mut self, raw: &RawValue) -> Result<(), ValueError> {
@@ -44,7 +47,12 @@ impl Builder {
                 values.append_value(options.float(float(text, "float64")?, "float64")?)
             }
             Column::String(values) => values.append_value(string(text, "string")?),
-            Column::Json(values) => values.append_value(text),
+            Column::Json(values) => {
+                if is_quoted_document(text) {
+                    options.note(QUOTED_DOCUMENT);
+                }
+                values.append_value(text);
+            }
             Column::Bytes(values) => values.append_value(value::bytes(&string(text, "bytes as base64")?)?),
             Column::Timestamp(values) => {
                 let time = match number(text, "") {
@@ -190,4 +198,10 @@ fn object<'a>(text: &'a str, expected: &str, visit: impl FnMut(&str, Raw<'a>)) -
         true => visit_object(text, visit).map_err(|cause| cause.to_string().into()),
         false => Err(unlike(expected, text)),
     }
+}
+
+/// Whether a JSON value is a string whose text is an object or an array.
+fn is_quoted_document(json: &str) -> bool {
+    (json.starts_with("\"{") || json.starts_with("\"["))
+        && string(json, "json").is_ok_and(|text| value::check_json(&text).is_ok())
 }
