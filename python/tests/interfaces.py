@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from program import ROOT, Lineate, Server
+from program import ROOT, Lineate, Server, environment
 
 METHODS = ["GET", "POST", "PUT", "PATCH", "DELETE"]
 PACKAGE_MODULES = ["lineate", "lineate.aio", "lineate.flight", "lineate.inference"]
@@ -31,10 +31,10 @@ def commands(program: Lineate, words: tuple[str, ...] = (), inherited: frozenset
     """Commands, their flags, and the values of flags that take one of a few. Global flags are listed once."""
     command = " ".join(("lineate", *words))
     yield command
-    text = program.run(*words, "-h").stdout
+    text = program.run(*words, "-h", env=environment(COLUMNS="200")).stdout
     flags = set()
-    without_examples = re.sub(r"^  .*lineate .*\\\n(?:.*\\\n)*.*", "", text, flags=re.MULTILINE)
-    for entry in re.findall(r"^ {2,6}(-.*(?:\n {8,}.*)*)", without_examples, re.MULTILINE):
+    options = "\n".join(part for part in text.split("\n\n") if re.match(r"[\w ]+:\n +-", part))
+    for entry in re.findall(r"^ {2,6}(-.*(?:\n {8,}.*)*)", options, re.MULTILINE):
         usage, _, about = " ".join(entry.splitlines()).partition("  ")
         choices = re.search(r"\[possible\s+values:([^\]]*)\]", about)
         for flag in re.findall(r"(?<!\S)--?[A-Za-z][\w-]*", usage):

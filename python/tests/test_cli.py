@@ -114,7 +114,7 @@ def test_all_formats_of_a_trace_show_the_same_sources(prepared):
         "dataset create x --service shelf",
         "dataset create x --spine a --service shelf --mode best",
         "dataset list --addr 127.0.0.1:1",
-        "init --shards 2",
+        "init --shards many",
         "cluster status --format dot",
         "model register m --dataset labels --metric auc=good",
     ],

@@ -33,7 +33,7 @@ view are skipped and reported, so `ingest weather 2013/*.csv` loads only new one
 
 Other columns are left out. Values may have another type if nothing is lost: whole numbers for floats and \
 the reverse, dates and numbers since 1970 for times. Whatever is left out, renamed or converted is reported, and no \
-value changes.";
+value changes without a notice.";
 
 /// Loads files into a feature view, atomically
 ///

@@ -152,7 +152,10 @@ fn an_interrupted_query_leaves_the_server_as_it_was() {
     place.prepare();
     // No timeout ends the query.
     place.write("patient.yaml", "bounds: {send_timeout: 1h, query_timeout: 1h, idle_timeout: 1h}\n");
-    let server = serve_with(place.path(), &["--config", "patient.yaml"]);
+    let server = serve_with(
+        place.path(),
+        &["--data-dir", "store", "--listen", "127.0.0.1:0", "--config", "patient.yaml"],
+    );
     let endless = "SELECT value FROM generate_series(1, 1000000000000000)";
     let mut child = spawn_in(place.path(), &["--addr", &server.address, "sql", endless, "--csv"]);
     child.wait_until(|text| text.lines().nth(10).map(|_| ())).expect("prints rows");
