@@ -345,8 +345,10 @@ async fn what_a_browser_sends_ends_the_connection() {
         stream.write_all(request.as_bytes()).await.expect("sends");
         let mut answer = String::new();
         timeout(DEADLINE, stream.read_to_string(&mut answer)).await.expect("in time").expect("receives");
-        assert!(answer.lines().all(|line| line.starts_with('-')), "{answer}");
-        let last = answer.lines().last().unwrap_or_default();
+        // `PING` echoes the path.
+        let errors = answer.strip_prefix("$1\r\n/\r\n").unwrap_or(&answer);
+        assert!(errors.lines().all(|line| line.starts_with('-')), "{answer}");
+        let last = errors.lines().last().unwrap_or_default();
         assert!(last.starts_with(&format!("-ERR unknown command '{unknown}'")), "{answer}");
     }
     served.stop().await;
