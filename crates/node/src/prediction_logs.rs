@@ -202,7 +202,8 @@ fn column_name(text: &str, is_taken: impl Fn(&str) -> bool) -> String {
     }
     name.truncate(NAME_BYTES - HASH_DIGITS - 1);
     let digest = Sha256::digest(text.as_bytes());
-    let digits: String = digest.iter().take(HASH_DIGITS / 2).map(|byte| format!("{byte:02x}")).collect();
+    let mut digits = hex::encode(digest);
+    digits.truncate(HASH_DIGITS);
     format!("{}_{digits}", name.trim_end_matches('_'))
 }
 

@@ -4,10 +4,11 @@
 //! for the first time enters a small probationary queue. If it is needed again after it was evicted from there, it enters the main LRU
 //! cache. This is the idea of 2Q (Johnson and Shasha, VLDB 1994).
 
+use std::{hash::Hash, num::NonZero};
+
 use bytes::{Bytes, BytesMut};
 use lineate_storage::{Error as StorageError, Result as StorageResult};
-
-use super::lru_cache::LruCache;
+use lru::LruCache;
 
 /// The size of a block. The last one of a file can be smaller.
 pub(super) const BLOCK_BYTES: u64 = 256 * 1024;
@@ -52,15 +53,11 @@ pub(super) struct BlockCache<K, V> {
     seen: LruCache<K, ()>,
 }
 
-impl<K: Copy + Ord, V: Clone> BlockCache<K, V> {
+impl<K: Copy + Hash + Eq, V: Clone> BlockCache<K, V> {
     /// At most `capacity` blocks.
     pub(super) fn new(capacity: usize) -> Self {
         let first = capacity / 4;
-        Self {
-            first: LruCache::new(first),
-            again: LruCache::new(capacity - first),
-            seen: LruCache::new(4 * capacity),
-        }
+        Self { first: cache_of(first), again: cache_of(capacity - first), seen: cache_of(4 * capacity) }
     }
 
     pub(super) fn get(&mut self, key: &K) -> Option<V> {
@@ -73,18 +70,23 @@ impl<K: Copy + Ord, V: Clone> BlockCache<K, V> {
             return;
         }
         if self.seen.get(&key).is_some() {
-            self.again.get_or_insert(key, value);
+            self.again.put(key, value);
         } else {
-            self.seen.get_or_insert(key, ());
-            self.first.get_or_insert(key, value);
+            self.seen.put(key, ());
+            self.first.put(key, value);
         }
     }
 
     pub(super) fn retain(&mut self, wanted: impl Fn(&K) -> bool) {
-        self.first.retain(&wanted);
-        self.again.retain(&wanted);
-        self.seen.retain(&wanted);
+        self.first.retain(|key, _| wanted(key));
+        self.again.retain(|key, _| wanted(key));
+        self.seen.retain(|key, _| wanted(key));
     }
+}
+
+/// An empty cache with room for at least one entry.
+fn cache_of<K: Hash + Eq, V>(capacity: usize) -> LruCache<K, V> {
+    LruCache::sparse(NonZero::new(capacity).unwrap_or(NonZero::<usize>::MIN))
 }
 
 #[cfg(test)]

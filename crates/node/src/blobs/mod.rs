@@ -9,7 +9,6 @@ mod block_cache;
 mod copies;
 mod disk_reserve;
 mod disk_use;
-mod lru_cache;
 mod objects;
 mod open_files;
 mod placement;

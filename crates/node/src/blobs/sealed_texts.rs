@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZero,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -18,9 +19,10 @@ use lineate_storage::{
     blob::{BlobStore, Lease},
 };
 use lineate_types::{Hash, limits};
+use lru::LruCache;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, oneshot};
 
-use super::{Blobs, lru_cache::LruCache};
+use super::Blobs;
 use crate::{Error, Result};
 
 /// Writes and reads sealed texts. Clones share them.
@@ -43,7 +45,7 @@ struct Inner {
 type Texts = BTreeMap<Hash, SealedText>;
 
 /// The number of blobs whose texts are cached.
-const BLOBS_IN_MEMORY: usize = 16;
+const BLOBS_IN_MEMORY: NonZero<usize> = NonZero::new(16).expect("invariant: 16 is not 0");
 
 /// The texts of one command that wait for the next blob.
 struct Waiting {
@@ -156,7 +158,7 @@ impl SealedTexts {
             Some(texts) => texts,
             None => {
                 let texts = Arc::new(self.read_blob(blob)?.into_iter().map(named).collect());
-                self.read().get_or_insert(*blob, texts).clone()
+                self.read().get_or_insert(*blob, || texts).clone()
             }
         };
         texts
@@ -219,7 +221,7 @@ impl SealedTexts {
 
     /// Removes rewritten blobs from the cache.
     pub(crate) fn forget(&self, blobs: &[Hash]) {
-        self.read().retain(|known| !blobs.contains(known));
+        self.read().retain(|known, _| !blobs.contains(known));
     }
 
     fn read_blob(&self, blob: &Hash) -> Result<Vec<SealedText>> {
@@ -396,7 +398,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_sealed_texts() {
-        let hex: String = bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(bytes());
         expect_test::expect!["4c494e4554455854010000002b000000a30002015820010101010101010101010101010101010101010101010101010101010101010102436f6e652b000000a300020158200202020202020202020202020202020202020202020202020202020202020202024374776f2d000000a30002015820030303030303030303030303030303030303030303030303030303030303030302457468726565"].assert_eq(&hex);
     }
 }

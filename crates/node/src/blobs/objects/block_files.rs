@@ -5,14 +5,16 @@
 
 use std::{
     fs,
+    num::NonZero,
     path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
 use lineate_types::Hash;
+use lru::LruCache;
 
-use crate::blobs::{block_cache::BLOCK_BYTES, disk_reserve::DiskReserve, lru_cache::LruCache};
+use crate::blobs::{block_cache::BLOCK_BYTES, disk_reserve::DiskReserve};
 
 /// A file, and the number of a block of it.
 type Key = (Hash, u64);
@@ -30,7 +32,8 @@ impl BlockFiles {
     /// At most `bytes`, in a directory that does not exist yet.
     pub(super) fn new(directory: PathBuf, bytes: u64, reserve: DiskReserve) -> Self {
         let capacity = usize::try_from(bytes / BLOCK_BYTES).unwrap_or(usize::MAX);
-        Self { directory, capacity, reserve, kept: Mutex::new(LruCache::new(capacity)) }
+        let kept = LruCache::sparse(NonZero::new(capacity).unwrap_or(NonZero::<usize>::MIN));
+        Self { directory, capacity, reserve, kept: Mutex::new(kept) }
     }
 
     /// Returns a block if it is there.
@@ -56,17 +59,16 @@ impl BlockFiles {
             return self.remove(&key);
         }
         let mut kept = self.kept();
-        if kept.get(&key).is_none() {
-            while let Some(oldest) = kept.evict_for_one() {
-                self.remove(&oldest);
-            }
-            kept.get_or_insert(key, ());
+        if kept.get(&key).is_none()
+            && let Some((oldest, ())) = kept.push(key, ())
+        {
+            self.remove(&oldest);
         }
     }
 
     /// Removes all other blocks.
     pub(super) fn retain(&self, is_wanted: impl Fn(&Key) -> bool) {
-        self.kept().retain(|key| {
+        self.kept().retain(|key, ()| {
             let is_wanted = is_wanted(key);
             if !is_wanted {
                 self.remove(key);

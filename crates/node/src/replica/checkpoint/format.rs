@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn golden_bytes_of_a_checkpoint() {
         let bytes = encoded(&[(b"key".to_vec(), b"value".to_vec()), (vec![], vec![])]);
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(bytes);
         expect!["4c494e45434b505403000000020100000103006b65790500000076616c756501000000000000000102000000000000030000000000000009090909090909090909090909090909090909090909090909090909090909090200000000000000"].assert_eq(&hex);
     }
 
