@@ -511,7 +511,7 @@ pub enum Imported {
 pub struct SourceRequest {
     /// The project; none means the default one.
     pub project: Option<Name>,
-    /// Where it is. Sealed in the ledger.
+    /// Where it is. An erasable text in the ledger.
     pub location: String,
     /// The run that wrote it.
     pub run: Option<RunRef>,
@@ -577,9 +577,9 @@ pub struct StoreCheck {
     pub blobs: u64,
     /// The size of these blobs.
     pub bytes: u64,
-    /// Checked sealed texts.
+    /// Checked erasable texts.
     pub texts: u64,
-    /// Sealed texts that were erased.
+    /// Erasable texts that were erased.
     pub texts_gone: u64,
     /// Training sets, models, services and views that were removed. Their records are checked like all others.
     pub removed: u64,

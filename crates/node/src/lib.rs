@@ -18,6 +18,7 @@
 pub mod api;
 mod background;
 mod blobs;
+mod deprecated;
 mod error;
 pub mod expressions;
 mod foreign_keys;
@@ -41,6 +42,8 @@ pub use background::{
     WantedKeys,
 };
 pub use blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk};
+#[allow(deprecated)]
+pub use deprecated::Caller;
 pub use error::{Error, Result};
 pub use foreign_keys::ForeignKey;
 pub use low_priority::{lower_priority, spawn_computation, spawn_low_priority};
@@ -56,7 +59,7 @@ pub use read::{
 };
 pub use replica::{ErasedEntities, ErasedKeys, HostClock, Shared, StoreCopy, SystemClock, notice_of_erased};
 pub use running::{Listed, RunningWork};
-pub use work::Caller;
+pub use work::Cancellation;
 pub use write::{InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, Written};
 
 /// The stored state of a replica, for the simulation and for restoring a backup, which open it as a node does.

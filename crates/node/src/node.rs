@@ -45,8 +45,8 @@ use crate::{
     read::Snapshot,
     replica::{CurrentCallers, ErasedKeys, Membership, Replica, Shared, StoredFiles},
     running::{Listed, RunningWork, WorkList},
-    work::{Caller, Work},
-    write::{RecentNotices, Turns, Uploads},
+    work::{Cancellation, Work},
+    write::{FairQueue, RecentNotices, Uploads},
 };
 
 pub use recovery::Recovery;
@@ -65,7 +65,7 @@ struct Inner {
     online: Online,
     uploads: Arc<Uploads>,
     notices: RecentNotices,
-    turns: Turns,
+    fair_queue: FairQueue,
     files: StoredFiles,
     work: Work,
     running: Arc<WorkList>,
@@ -161,11 +161,14 @@ impl Node {
         let progress = self.list_work("verification", None, "the store".to_owned()).following(progress);
         let (replica, files) = (self.inner.replica.clone(), self.inner.files.clone());
         let (peer, scrubber) = (self.peer(), self.inner.background.scrubber.clone());
-        let verify = move |caller: Caller| {
-            meta::verify_store(&replica, peer, &files, &caller, &progress)
+        let verify = move |cancellation: Cancellation| {
+            meta::verify_store(&replica, peer, &files, &cancellation, &progress)
                 .inspect(|check| scrubber.report(&check.repairing))
         };
-        self.work(|caller| async move { tokio::task::spawn_blocking(move || verify(caller)).await? }).await
+        self.work(
+            |cancellation| async move { tokio::task::spawn_blocking(move || verify(cancellation)).await? },
+        )
+        .await
     }
 
     /// The long requests that this node is working on, oldest first.
@@ -194,21 +197,21 @@ impl Node {
         self.inner.replica.open_text(commitment)
     }
 
-    /// Returns the salt of a sealed text, from which a reader can compute the commitment. `None` if the text was erased, and always
+    /// Returns the salt of an erasable text, from which a reader can compute the commitment. `None` if the text was erased, and always
     /// for the secret of the store.
     ///
     /// # Errors
     /// Returns an error if the text is lost or damaged.
     pub fn salt(&self, commitment: Commitment) -> Result<Option<[u8; 32]>> {
-        Ok(self.sealed_text(commitment)?.map(|sealed| *sealed.salt()))
+        Ok(self.sealed_text(commitment)?.map(|text| *text.salt()))
     }
 
-    /// Returns a sealed text with its salt. `None` if it was erased, and always for the secret of the store.
+    /// Returns an erasable text with its salt. `None` if it was erased, and always for the secret of the store.
     ///
     /// # Errors
     /// Returns an error if the text is lost or damaged.
     pub fn sealed_text(&self, commitment: Commitment) -> Result<Option<SealedText>> {
-        self.inner.replica.sealed_text(commitment)
+        self.inner.replica.erasable_text(commitment)
     }
 
     /// Returns the hashes of data behind a commitment, or `None` if they were erased.
@@ -241,11 +244,14 @@ impl Node {
         Ok(self.inner.replica.commands.propose(principal, None, command).await?.reply)
     }
 
-    /// Runs long work in its own task. Dropping the returned future cancels the [`Caller`].
+    /// Runs long work in its own task. Dropping the returned future cancels the [`Cancellation`].
     ///
     /// # Errors
     /// Returns the error of the work, or [`Error::Cancelled`] if the node is stopping.
-    pub async fn work<T, E, Running>(&self, work: impl FnOnce(Caller) -> Running) -> std::result::Result<T, E>
+    pub async fn work<T, E, Running>(
+        &self,
+        work: impl FnOnce(Cancellation) -> Running,
+    ) -> std::result::Result<T, E>
     where
         T: Send + 'static,
         E: From<Error> + Send + 'static,
@@ -276,7 +282,7 @@ impl Node {
         self.inner.replica.blobs.new_blobs(lease)
     }
 
-    /// Seals `texts`, then proposes the command that `command` builds from their commitments. The command creates a
+    /// Stores `texts` as erasable texts, then proposes the command that `command` builds from their commitments. The command creates a
     /// version and references `blobs`. If it is rejected or was already applied, these blobs become garbage. If its
     /// outcome is unknown, they remain until the store is reopened; in a cluster, until it is known. `erased` is what
     /// [`Self::erased_keys`] returned before the blobs were written.
@@ -294,10 +300,10 @@ impl Node {
     ) -> Result<Versioned> {
         let replica = &self.inner.replica;
         replica.commands.copy_files(blobs, &[]).await?;
-        let texts = replica.commands.seal(&requester.principal, texts).await?.with(blobs);
+        let texts = replica.commands.store_texts(&requester.principal, texts).await?.with(blobs);
         let texts = texts.knowing(erased.erasures().changes());
         let command = command(texts.commitments());
-        let made = replica.commands.propose_sealed(texts, requester.position, command).await?;
+        let made = replica.commands.propose_with_texts(texts, requester.position, command).await?;
         meta::versioned(replica, &made)
     }
 

@@ -16,8 +16,11 @@ use crate::{
     replica::{State, keeps_up},
 };
 
-/// An answer of another node.
-pub type Answer<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
+#[allow(deprecated)]
+pub use crate::deprecated::Answer;
+
+/// The result of a request to another node.
+pub type PeerFuture<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// Reaches the other nodes of a cluster.
 ///
@@ -31,13 +34,13 @@ pub trait Peers: Send + Sync {
     fn attach(&self, inbox: Inbox);
 
     /// Copies a blob to a peer, which promises to keep it ([`Inbox::promise`]). Does nothing if it has it.
-    fn send_blob(&self, to: PeerId, promised: PromisedBlob, file: Arc<dyn BlobFile>) -> Answer<()>;
+    fn send_blob(&self, to: PeerId, promised: PromisedBlob, file: Arc<dyn BlobFile>) -> PeerFuture<()>;
 
     /// Asks the leader of a term which of some blobs none of its commands will name ([`Inbox::void_promises`]).
-    fn void_promises(&self, leader: PeerId, term: u64, blobs: Vec<Hash>) -> Answer<Vec<Hash>>;
+    fn void_promises(&self, leader: PeerId, term: u64, blobs: Vec<Hash>) -> PeerFuture<Vec<Hash>>;
 
     /// Asks a peer what it supports, and which nodes belong to the cluster. Fails if its node has another disk by now.
-    fn view_of(&self, peer: PeerId) -> Answer<PeerView>;
+    fn view_of(&self, peer: PeerId) -> PeerFuture<PeerView>;
 
     /// Reads a blob of a peer, piece by piece. The error is [`Error::NotFound`](crate::Error::NotFound) if the peer says
     /// that it does not have it.
@@ -45,13 +48,13 @@ pub trait Peers: Send + Sync {
 
     /// Reads a part of a blob of a peer. It is shorter than `length` only at the end of the blob. The error is
     /// [`Error::NotFound`](crate::Error::NotFound) if the peer says that it does not have it.
-    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> Answer<BlobPart>;
+    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> PeerFuture<BlobPart>;
 
     /// Asks a peer how it uses some files ([`Inbox::file_uses`]), at most 1,024.
-    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> Answer<FileUses>;
+    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> PeerFuture<FileUses>;
 
     /// Asks a peer for rows that it has in memory ([`Node::look_up_part`](crate::Node::look_up_part)).
-    fn look_up(&self, on: PeerId, part: LookupPart) -> Answer<Vec<Bytes>>;
+    fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>>;
 
     /// Runs tasks on peers, all at the same time. Returns the parts of their outputs as they arrive, each with the position of its task.
     /// The output of a task that fails is incomplete. The others continue.

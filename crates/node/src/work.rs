@@ -12,11 +12,11 @@ use crate::{Error, Result};
 
 /// Cancelled when the caller disconnects or the node stops.
 #[derive(Debug, Clone)]
-pub struct Caller {
+pub struct Cancellation {
     gone: CancellationToken,
 }
 
-impl Caller {
+impl Cancellation {
     /// Returns an error if the work was cancelled. Long work calls this at points where it can stop.
     ///
     /// # Errors
@@ -37,23 +37,23 @@ pub(crate) struct Work {
 }
 
 impl Work {
-    /// Runs `work` in its own task. Dropping the returned future cancels the [`Caller`].
+    /// Runs `work` in its own task. Dropping the returned future cancels the [`Cancellation`].
     ///
     /// # Errors
     /// Returns the error of the work, or [`Error::Cancelled`] if the node is stopping.
     pub(crate) async fn run<T, E, Running>(
         &self,
-        work: impl FnOnce(Caller) -> Running,
+        work: impl FnOnce(Cancellation) -> Running,
     ) -> std::result::Result<T, E>
     where
         T: Send + 'static,
         E: From<Error> + Send + 'static,
         Running: Future<Output = std::result::Result<T, E>> + Send + 'static,
     {
-        let caller = Caller { gone: self.stop.child_token() };
-        caller.check()?;
-        let _leaving = caller.gone.clone().drop_guard();
-        let working = self.tasks.spawn(work(caller).in_current_span());
+        let cancellation = Cancellation { gone: self.stop.child_token() };
+        cancellation.check()?;
+        let _leaving = cancellation.gone.clone().drop_guard();
+        let working = self.tasks.spawn(work(cancellation).in_current_span());
         working.await.map_err(Error::from)?
     }
 

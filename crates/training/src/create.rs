@@ -6,7 +6,7 @@ use arrow::datatypes::Field;
 use lineate_intake::{ForeignFile, SpineIntake};
 use lineate_ledger::document::ContentHashes;
 use lineate_node::{
-    Caller, NewBlobs, Node, ServicePlan, Snapshot, Upload,
+    Cancellation, NewBlobs, Node, ServicePlan, Snapshot, Upload,
     api::{Notice, OnProgress, Progress, Versioned},
     notice_of_erased, removed_rows,
 };
@@ -84,10 +84,10 @@ pub async fn create(
     let project = node.meta().read().catalog().project(request.project.as_ref()).ok();
     let progress = node.list_work("training set", project, request.name.to_string()).following(progress);
     let (maker, requester) = (node.clone(), requester.into());
-    let making = |caller| async move {
+    let making = |cancellation| async move {
         let (versioned, costs) = match maker.version_if_repeated(&requester).await? {
             Some(versioned) => (versioned, Vec::new()),
-            None => make(&maker, &requester, request, progress, caller).await?,
+            None => make(&maker, &requester, request, progress, cancellation).await?,
         };
         report(&maker, versioned, costs)
     };
@@ -107,7 +107,7 @@ async fn make(
     requester: &Requester,
     mut request: DatasetRequest,
     progress: OnProgress,
-    caller: Caller,
+    cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
     let plan = node.service_plan(request.project.as_ref(), &request.service)?;
     // Resolve it once, here: later, another run may be the newest of its job.
@@ -122,7 +122,7 @@ async fn make(
     }
     loop {
         let (request, inputs) = (request.clone(), inputs.clone());
-        match make_of(node, requester, request, inputs, progress.clone(), caller.clone()).await {
+        match make_of(node, requester, request, inputs, progress.clone(), cancellation.clone()).await {
             // The snapshot may have rows that were erased since.
             Err(Error::Node(lineate_node::Error::Refused(Refusal::RowsErased))) => {}
             made => return made,
@@ -146,7 +146,7 @@ async fn make_of(
     request: DatasetRequest,
     inputs: Inputs,
     progress: OnProgress,
-    caller: Caller,
+    cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
     let Inputs { plan, run, upload, chosen_time } = inputs;
     let intake = spine_intake(&plan, &request.time_column)?;
@@ -156,14 +156,15 @@ async fn make_of(
     let snapshot = node.snapshot(request.snapshot, &histories(&plan)).await?;
     let (mode, labels) = (request.mode, ErasedLabels::erased(&plan, &erased));
     let (node, corrections) = (node.clone(), node.clock_corrections());
-    let worker = Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, caller };
+    let worker =
+        Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let working = tokio::task::spawn_blocking(move || {
         let blobs = worker.node.lease_blobs();
         let draft = worker.draft(request, &intake, &upload, labels, &worker.node.new_blobs(&blobs))?;
         Ok::<_, Error>((draft, blobs, worker))
     });
     let (draft, blobs, worker) = working.await??;
-    worker.caller.check()?;
+    worker.cancellation.check()?;
     (worker.progress)(Progress { phase: "recording", done: 0, total: None, unit: "", rows: 0 });
     let Drafted {
         mut draft,
@@ -266,7 +267,7 @@ pub(crate) struct Worker {
     /// Whether a training set is verified. Then nothing is used that was computed before.
     pub(crate) is_verification: bool,
     pub(crate) progress: OnProgress,
-    pub(crate) caller: Caller,
+    pub(crate) cancellation: Cancellation,
 }
 
 impl Worker {
@@ -366,7 +367,7 @@ impl Worker {
     /// # Errors
     /// The caller has disconnected.
     pub(crate) fn report(&self, phase: &'static str, done: u64, total: u64) -> Result<()> {
-        self.caller.check()?;
+        self.cancellation.check()?;
         (self.progress)(Progress { phase, done, total: Some(total), unit: "rows", rows: 0 });
         Ok(())
     }

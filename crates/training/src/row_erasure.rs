@@ -12,7 +12,7 @@ use std::{
 use arrow::buffer::BooleanBuffer;
 use lineate_ledger::{Commitment, Record, record};
 use lineate_node::{
-    Caller, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
+    Cancellation, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
     api::{CountedRows, EntityKeys, OnProgress, Progress, RowsOfView},
     spawn_low_priority,
 };
@@ -77,7 +77,7 @@ pub async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> 
 /// A segment or the labels of a training set are damaged.
 pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<ErasureReport> {
     let counter = node.clone();
-    let counting = |caller: Caller| async move {
+    let counting = |cancellation: Cancellation| async move {
         progress(Progress { phase: "counting rows", done: 0, total: None, unit: "", rows: 0 });
         let CountedRows { views, lost } = counter.row_eraser().count(&keys).await?;
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
@@ -85,7 +85,7 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
         for (step, dataset) in with_progress("searching training sets", datasets(&counter, TimestampUs::MAX))
         {
-            caller.check()?;
+            cancellation.check()?;
             progress(step);
             let Some(others) = search.others(&dataset).await? else { continue };
             let rows = (others.len() - others.count_set_bits()) as u64;
@@ -95,7 +95,8 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let models: BTreeSet<String> =
             losing.iter().flat_map(|record| models_of(&counter, *record)).collect();
         found.models = models.into_iter().collect();
-        let FoundQueries { texts, damaged } = queries(&counter, wanted, losing, &progress, &caller).await?;
+        let FoundQueries { texts, damaged } =
+            queries(&counter, wanted, losing, &progress, &cancellation).await?;
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         Ok::<_, Error>(ErasureReport { rows: found, queries, unsearched })
     };
@@ -129,13 +130,13 @@ pub async fn erase_entities(
     progress: OnProgress,
 ) -> Result<ErasureReport> {
     let (eraser, requester) = (node.clone(), requester.into());
-    let erasing = |caller: Caller| async move {
+    let erasing = |cancellation: Cancellation| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
         let _turn = eraser.row_eraser().turn().await;
         let erasure = eraser.row_eraser().begin(&requester, &keys, &order).await?;
         // If the request is a retry, the erasure may be complete already.
         let damaged = match eraser.row_eraser().unfinished().contains(&erasure) {
-            true => complete(&eraser, erasure, Some(&keys), &progress, &caller).await?,
+            true => complete(&eraser, erasure, Some(&keys), &progress, &cancellation).await?,
             false => BTreeSet::new(),
         };
         let reporting = tokio::task::spawn_blocking(move || {
@@ -157,11 +158,11 @@ pub async fn erase_entities(
 /// As [`erase_rows`].
 pub async fn finish_row_erasures(node: &Node) -> Result<()> {
     let eraser = node.clone();
-    let finishing = |caller: Caller| async move {
+    let finishing = |cancellation: Cancellation| async move {
         let _turn = eraser.row_eraser().turn().await;
         let progress: OnProgress = Arc::new(|_| ());
         for erasure in eraser.row_eraser().unfinished() {
-            complete(&eraser, erasure, None, &progress, &caller).await?;
+            complete(&eraser, erasure, None, &progress, &cancellation).await?;
         }
         Ok::<_, Error>(())
     };
@@ -207,7 +208,7 @@ async fn complete(
     erasure: u64,
     keys: Option<&EntityKeys>,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<BTreeSet<Hash>> {
     let eraser = node.row_eraser();
     if eraser.only_waits(erasure).await? {
@@ -222,22 +223,23 @@ async fn complete(
         }
     }
     for (step, dataset) in with_progress("erasing joined predictions", joined) {
-        caller.check()?;
+        cancellation.check()?;
         progress(step);
         erase_from_dataset(node, erasure, dataset, &mut search).await?;
     }
-    let segments = eraser.erase_from_segments(erasure, keys, progress, caller).await?;
+    let segments = eraser.erase_from_segments(erasure, keys, progress, cancellation).await?;
     // Later training sets were made without the rows.
     let datasets = datasets(node, rows_gone(node, segments.ending()).unwrap_or(TimestampUs::MAX));
     for (step, dataset) in with_progress("erasing from training sets", datasets) {
-        caller.check()?;
+        cancellation.check()?;
         progress(step);
         erase_from_dataset(node, erasure, dataset, &mut search).await?;
     }
-    let FoundQueries { texts, damaged } = queries(node, wanted, BTreeSet::new(), progress, caller).await?;
+    let FoundQueries { texts, damaged } =
+        queries(node, wanted, BTreeSet::new(), progress, cancellation).await?;
     let total = Some(texts.len() as u64);
     for (done, (record, texts)) in (0..).zip(texts) {
-        caller.check()?;
+        cancellation.check()?;
         progress(Progress { phase: "erasing queries", done, total, unit: "records", rows: 0 });
         eraser.erase_texts(erasure, record, &texts).await?;
     }
@@ -273,11 +275,12 @@ async fn queries(
     wanted: WantedKeys,
     losing: BTreeSet<Hash>,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<FoundQueries> {
-    let (node, progress, caller) = (node.clone(), progress.clone(), caller.clone());
+    let (node, progress, cancellation) = (node.clone(), progress.clone(), cancellation.clone());
     // Not with low priority, because it locks the records.
-    tokio::task::spawn_blocking(move || find_queries(&node, &wanted, &losing, &progress, &caller)).await?
+    tokio::task::spawn_blocking(move || find_queries(&node, &wanted, &losing, &progress, &cancellation))
+        .await?
 }
 
 /// Copies the marked rows of a training set.

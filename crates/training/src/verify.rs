@@ -1,7 +1,7 @@
 //! Verifies training sets: repeats the join from the segments and compares every hash.
 
 use lineate_ledger::{Record, merkle::TreeHash};
-use lineate_node::{Caller, Node, api::OnProgress};
+use lineate_node::{Cancellation, Node, api::OnProgress};
 use lineate_state::{
     command::CreateDataset,
     meta::{CONTRACT_VERSION, DatasetState},
@@ -79,7 +79,7 @@ pub async fn verify(
     let title = format!("{}@v{}", dataset.draft.name, dataset.version);
     let progress = node.list_work("verification", Some(project), title).following(progress);
     let verifier = node.clone();
-    node.work(|caller| async move { check(&verifier, dataset, progress, caller).await }).await
+    node.work(|cancellation| async move { check(&verifier, dataset, progress, cancellation).await }).await
 }
 
 /// Rejects a training set with another version of the contract, because the current rules could return other values.
@@ -97,7 +97,7 @@ async fn check(
     node: &Node,
     dataset: DatasetState,
     progress: OnProgress,
-    caller: Caller,
+    cancellation: Cancellation,
 ) -> Result<VerifyReport> {
     let project = dataset.draft.project.clone();
     let service =
@@ -119,7 +119,7 @@ async fn check(
         corrections,
         is_verification: true,
         progress,
-        caller,
+        cancellation,
     };
     tokio::task::spawn_blocking(move || {
         let (recorded, files_recorded) = recorded_hashes(&worker.node, &dataset)?;
@@ -144,7 +144,7 @@ async fn check(
             .iter()
             .zip(files_recorded)
             .map(|(file, recorded)| {
-                worker.caller.check()?;
+                worker.cancellation.check()?;
                 let fault = match recorded == file.physical {
                     true => worker.node.blobs().verify(&file.physical).err().map(|error| error.to_string()),
                     false => Some(format!("the ledger commits to {recorded}")),

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::replica::LongReads;
 
 /// How long a compaction waits before it begins, and then again while it merges.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The interval between two checks for reads in progress.
 const LOOK: Duration = Duration::from_millis(10);
 /// The number of merged rows between two checks.
@@ -28,7 +28,7 @@ pub(super) struct Pause {
 impl Pause {
     /// The pauses of a compaction in the background.
     pub(super) fn new(reads: LongReads, stop: CancellationToken) -> Self {
-        let looks = PATIENCE.as_millis() / LOOK.as_millis();
+        let looks = PAUSE_MAX.as_millis() / LOOK.as_millis();
         Self {
             reads,
             stop,
@@ -52,7 +52,7 @@ impl Pause {
         };
         tokio::select! {
             () = stop.cancelled() => {}
-            _ = tokio::time::timeout(PATIENCE, finished) => {}
+            _ = tokio::time::timeout(PAUSE_MAX, finished) => {}
         }
     }
 

@@ -239,7 +239,7 @@ impl OldRowRemover {
 
         commands.copy_replacements(&lease, &outputs).await?;
         let text = format!("{removed} rows with an event time before {before} were removed");
-        let texts = commands.seal(&system(), &[text.as_bytes()]).await?.with(&lease);
+        let texts = commands.store_texts(&system(), &[text.as_bytes()]).await?.with(&lease);
         let [note] = *texts.commitments() else {
             return Err(Error::Internal("a text has no commitment".into()));
         };
@@ -247,7 +247,7 @@ impl OldRowRemover {
         let retired = blobs.retire(replaced).await?;
         let command =
             Command::RemoveOldRows(RemoveOldRows { history, before, inputs: old.numbers, outputs, note });
-        let answer = commands.propose_sealed(texts, None, command).await;
+        let answer = commands.propose_with_texts(texts, None, command).await;
         retired.release(&answer);
         if let Err(Error::Refused(Refusal::SegmentsReplaced { .. })) = &answer {
             // Another leader has changed the segments.

@@ -49,7 +49,7 @@ use crate::{
     low_priority::spawn_low_priority,
     meta::{ERASED_BEFORE, OtherBlobs, erase_from_blobs},
     replica::{Replica, system},
-    work::Caller,
+    work::Cancellation,
 };
 
 /// The placeholder tag of an erasure without keys. No key has this tag.
@@ -217,12 +217,12 @@ impl RowEraser {
         order: &str,
     ) -> Result<u64> {
         let commands = &self.replica.commands;
-        let texts = commands.seal(&requester.principal, &[order.as_bytes()]).await?;
+        let texts = commands.store_texts(&requester.principal, &[order.as_bytes()]).await?;
         let [order] = *texts.commitments() else {
             return Err(Error::Internal("a text has no commitment".into()));
         };
         let begin = Command::EraseRows(RowErasureStep::Begin { keys, order });
-        match commands.propose_sealed(texts, requester.position, begin).await?.reply {
+        match commands.propose_with_texts(texts, requester.position, begin).await?.reply {
             Reply::RowErasureBegun { erasure } => Ok(erasure),
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }
@@ -237,7 +237,7 @@ impl RowEraser {
         erasure: u64,
         keys: Option<&EntityKeys>,
         progress: &OnProgress,
-        caller: &Caller,
+        cancellation: &Cancellation,
     ) -> Result<SegmentsErased> {
         let erased = self.replica.erased_keys().await?;
         let mut outcome = SegmentsErased { erasure, ending: erasure, lost: Vec::new() };
@@ -249,7 +249,8 @@ impl RowEraser {
         let keys = WantedKeys::of_erasure(erased.clone(), erasure, keys);
         for view in to_search {
             let Some(wanted) = WantedInView::of(&self.replica, &view, &keys) else { continue };
-            let lost = self.erase_from_history(erasure, view.history, &wanted, progress, caller).await?;
+            let lost =
+                self.erase_from_history(erasure, view.history, &wanted, progress, cancellation).await?;
             outcome.lost.extend(lost.into_iter().map(|info| {
                 tracing::warn!(erasure, segment = %info.segment, "a segment is lost, so the erasure waits for it");
                 LostSegment { title: title_of(&info, &view), info }
@@ -270,18 +271,18 @@ impl RowEraser {
         history: HistoryId,
         wanted: &WantedInView,
         progress: &OnProgress,
-        caller: &Caller,
+        cancellation: &Cancellation,
     ) -> Result<Vec<SegmentInfo>> {
         let mut attempt = 1;
         loop {
             let _alone = self.compactor.lock().await;
             // Rows that are written from now on are not erased.
             self.sealer.seal(&[history], TimestampUs::MAX).await?;
-            let Searched { affected, lost } = self.find(history, wanted, progress, caller).await?;
+            let Searched { affected, lost } = self.find(history, wanted, progress, cancellation).await?;
             if affected.is_empty() {
                 return Ok(lost);
             }
-            match self.replace(erasure, history, affected, progress, caller).await {
+            match self.replace(erasure, history, affected, progress, cancellation).await {
                 // Another leader has changed the segments.
                 Err(Error::Refused(Refusal::SegmentsReplaced { .. })) if attempt < ATTEMPTS => attempt += 1,
                 outcome => return outcome.map(|()| lost),
@@ -295,7 +296,7 @@ impl RowEraser {
         history: HistoryId,
         wanted: &WantedInView,
         progress: &OnProgress,
-        caller: &Caller,
+        cancellation: &Cancellation,
     ) -> Result<Searched> {
         let segments: Vec<(u64, SegmentInfo)> = {
             let rows = self.replica.rows();
@@ -305,7 +306,7 @@ impl RowEraser {
         let mut searched = Searched::default();
         let total = Some(segments.len() as u64);
         for (done, (number, info)) in (0_u64..).zip(segments) {
-            caller.check()?;
+            cancellation.check()?;
             progress(Progress { phase: "searching segments", done, total, unit: "segments", rows: 0 });
             let (blobs, reader, opening) = (self.replica.blobs.clone(), wanted.clone(), info.clone());
             let finding = spawn_low_priority(move || -> Result<Option<RowsOfKeys>> {
@@ -328,14 +329,14 @@ impl RowEraser {
         history: HistoryId,
         affected: Vec<Affected>,
         progress: &OnProgress,
-        caller: &Caller,
+        cancellation: &Cancellation,
     ) -> Result<()> {
         // Keeps the new segments until the command is answered.
         let lease = self.replica.blobs.lease();
         let mut outputs = Vec::new();
         let total = Some(affected.len() as u64);
         for (done, segment) in (0_u64..).zip(&affected) {
-            caller.check()?;
+            cancellation.check()?;
             progress(Progress { phase: "rewriting segments", done, total, unit: "segments", rows: 0 });
             outputs.extend(self.rewrite(history, segment, &lease).await?);
         }
@@ -514,9 +515,9 @@ mod tests {
 
     async fn complete(node: &Node, erasure: u64, keys: Option<EntityKeys>) {
         let eraser = node.row_eraser().clone();
-        let erasing = |caller: Caller| async move {
+        let erasing = |cancellation: Cancellation| async move {
             let progress: OnProgress = Arc::new(|_| ());
-            let erased = eraser.erase_from_segments(erasure, keys.as_ref(), &progress, &caller).await?;
+            let erased = eraser.erase_from_segments(erasure, keys.as_ref(), &progress, &cancellation).await?;
             eraser.finish(erased).await
         };
         node.work::<_, Error, _>(erasing).await.expect("erases");

@@ -41,12 +41,12 @@ const LISTED: usize = 10;
 pub(crate) struct Scrubber {
     replica: Replica,
     files: StoredFiles,
-    found: Arc<Mutex<Found>>,
+    found: Arc<Mutex<ScrubFindings>>,
     has_reports: Arc<Notify>,
 }
 
 #[derive(Default)]
-struct Found {
+struct ScrubFindings {
     /// What is wrong with damaged blobs; `None` is the Raft log.
     damage: BTreeMap<Option<Hash>, String>,
     /// Blobs that were reported as damaged, and wait for their repair. Each named blob is here at most once.
@@ -254,7 +254,7 @@ impl Scrubber {
         }
     }
 
-    fn found(&self) -> MutexGuard<'_, Found> {
+    fn found(&self) -> MutexGuard<'_, ScrubFindings> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

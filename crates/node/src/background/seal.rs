@@ -142,12 +142,12 @@ impl Sealer {
         let span = tracing::Span::current();
         span.record("rows", segment.rows.cast_signed()).record("bytes", segment.segment_bytes.cast_signed());
         tracing::debug!(%history, %number, rows = segment.rows, "run sealed");
-        let texts = commands.seal(&system(), &[&ContentHashes::new([hash]).encode()]).await?;
+        let texts = commands.store_texts(&system(), &[&ContentHashes::new([hash]).encode()]).await?;
         let [hashes] = *texts.commitments() else {
             return Err(Error::Internal("a text has no commitment".into()));
         };
         let seal = Command::Seal(Seal { run: key, segment, hashes });
-        match commands.propose_sealed(texts.with(&lease), None, seal).await {
+        match commands.propose_with_texts(texts.with(&lease), None, seal).await {
             // Another task sealed it meanwhile.
             Err(Error::Refused(Refusal::RunNotFrozen { .. })) => Ok(()),
             other => other.map(|_| ()),

@@ -1,4 +1,4 @@
-//! The files beside the log: blobs, among them segments and sealed texts. Also keeps disk space in reserve.
+//! The files beside the log: blobs, among them segments and erasable texts. Also keeps disk space in reserve.
 //!
 //! A blob is durable before a command references it, and is removed only when nothing references it
 //! ([`lineate_storage::blob::GarbageCollector`] explains why this is safe). After a crash, only blobs that are known to be
@@ -9,10 +9,10 @@ mod block_cache;
 mod copies;
 mod disk_reserve;
 mod disk_use;
+mod erasable_texts;
 mod objects;
 mod open_files;
 mod placement;
-mod sealed_texts;
 mod segments;
 
 use std::{
@@ -37,10 +37,10 @@ pub use copies::{KeptOutputs, OutputCounts};
 pub(crate) use disk_reserve::DiskReserve;
 pub use disk_reserve::{DiskSpace, NewBlobs, SystemDisk};
 pub(crate) use disk_use::DiskUse;
+pub use erasable_texts::OpenedText;
+pub(crate) use erasable_texts::{ErasableTexts, NewTexts, RewriteOutcome, random_salt};
 pub(crate) use objects::{AllBlobs, ObjectFiles};
 pub(crate) use placement::{Place, PlacedFile, PlacedFiles, Placement};
-pub use sealed_texts::OpenedText;
-pub(crate) use sealed_texts::{NewTexts, RewriteOutcome, SealedTexts, random_salt};
 use segments::Segments;
 
 use crate::{
@@ -205,7 +205,7 @@ impl Blobs {
     }
 
     /// Copies files of this node to a majority of the nodes that are to hold them, while their command is not ready yet.
-    /// [`Self::spread`] then has little left to do. With a `patience`, also waits for the remaining nodes ([`Copies::spread_ahead`]). Does
+    /// [`Self::spread`] then has little left to do. With a `grace_period`, also waits for the remaining nodes ([`Copies::spread_ahead`]). Does
     /// nothing if the store is not a cluster.
     ///
     /// # Errors
@@ -214,10 +214,10 @@ impl Blobs {
         &self,
         files: &BTreeMap<Hash, Place>,
         term: u64,
-        patience: Option<Duration>,
+        grace_period: Option<Duration>,
     ) -> Result<()> {
         match &self.copies {
-            Some(copies) => copies.spread_ahead(term, files, patience).await,
+            Some(copies) => copies.spread_ahead(term, files, grace_period).await,
             None => Ok(()),
         }
     }

@@ -113,7 +113,7 @@ async fn change(replica: &Replica, requester: &Requester, change: AccessChange) 
     replica.commands.propose(&requester.principal, requester.position, command).await.map(drop)
 }
 
-/// The agent of a caller. Names are sealed texts, so that this reads from disk.
+/// The agent of a caller. Names are erasable texts, so that this reads from disk.
 fn find(replica: &Replica, wanted: &str) -> Result<Hash> {
     let callers = replica.meta().callers().clone();
     let names = callers.keys().map(|agent| (*agent, replica.text(Commitment(*agent))));

@@ -186,7 +186,7 @@ pub(crate) fn assertions(
         name: change.name.clone(),
         predicate: change.predicate.clone(),
         // An assertion without a value withdraws the previous one.
-        value: change.text.as_ref().map(|_| values.next().expect("invariant: every text was sealed")),
+        value: change.text.as_ref().map(|_| values.next().expect("invariant: every text was stored")),
         replaces: change.replaces,
     });
     drafts.collect()

@@ -29,12 +29,12 @@ pub(crate) async fn approve(
         match replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Recorded { .. })).await? {
             Some(answered) => answered,
             None => {
-                let texts = replica.commands.seal(&requester.principal, &[note.as_bytes()]).await?;
+                let texts = replica.commands.store_texts(&requester.principal, &[note.as_bytes()]).await?;
                 let [note] = *texts.commitments() else {
                     return Err(Error::Internal("a text has no commitment".into()));
                 };
                 let approve = Command::Approve { about: node, note };
-                replica.commands.propose_sealed(texts, requester.position, approve).await?
+                replica.commands.propose_with_texts(texts, requester.position, approve).await?
             }
         };
     match answered.reply {

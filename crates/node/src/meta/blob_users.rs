@@ -16,7 +16,7 @@ pub(super) struct BlobUsers {
     pub(super) titles: Vec<String>,
 }
 
-/// Looks up a referenced blob that does not contain sealed texts. Locks the state only for one node of the graph at a
+/// Looks up a referenced blob that does not contain erasable texts. Locks the state only for one node of the graph at a
 /// time, so that commands can be applied in between.
 pub(super) fn users_of(replica: &Replica, blob: &Hash) -> BlobUsers {
     let (what, records) = match segment(replica, blob) {

@@ -80,10 +80,10 @@ pub(crate) async fn apply(
         replica.commands.check_space()?;
         let texts: Vec<&[u8]> =
             updates.iter().filter_map(|change| Some(change.text.as_deref()?.as_bytes())).collect();
-        let texts = replica.commands.seal(&requester.principal, &texts).await?;
+        let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
         let assertions = assertions(&file.project, &updates, texts.commitments());
         let define = Define { catalog_version: plan.catalog_version, resolved: plan.resolved, assertions };
-        match replica.commands.propose_sealed(texts, requester.position, Command::Define(define)).await {
+        match replica.commands.propose_with_texts(texts, requester.position, Command::Define(define)).await {
             Ok(answered) if answered.repeated => {
                 return Ok(DefinitionChanges {
                     applied: true,

@@ -264,7 +264,7 @@ pub(crate) async fn erase_from_blobs(
         let written = tokio::task::spawn_blocking(move || {
             // If the command is refused, only this lease ends.
             named.into_iter().try_for_each(|blob| target.hold(blob))?;
-            let order = order.map(|order| writing.commands.texts().seal_alone(&target, order.as_bytes()));
+            let order = order.map(|order| writing.commands.texts().store_alone(&target, order.as_bytes()));
             Ok::<_, Error>((rewrite_blobs(&writing, &erasing, &target)?, order.transpose()?.unzip()))
         });
         let (rewritten, (order, texts)) = written.await??;

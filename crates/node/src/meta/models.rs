@@ -60,23 +60,23 @@ pub(crate) async fn register_model(
     let texts = manifest.iter().map(Vec::as_slice);
     let texts = texts.chain(request.code.iter().chain(parameters).map(String::as_bytes));
     let texts: Vec<&[u8]> = texts.chain(request.foreign.texts()).collect();
-    let texts = replica.commands.seal(&requester.principal, &texts).await?;
-    let mut sealed = Commitments::of(&texts);
-    let artifact = manifest.as_ref().map(|_| ArtifactDraft { manifest: sealed.next(), files });
+    let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
+    let mut commitments = Commitments::of(&texts);
+    let artifact = manifest.as_ref().map(|_| ArtifactDraft { manifest: commitments.next(), files });
     let command = Command::RegisterModel(RegisterModel {
         project,
         name: request.name,
         datasets,
         run: *uuid::Uuid::new_v4().as_bytes(),
-        code: sealed.of_text(request.code.as_ref()),
-        parameters: sealed.of_parameters(request.parameters),
+        code: commitments.of_text(request.code.as_ref()),
+        parameters: commitments.of_parameters(request.parameters),
         metrics: request.metrics,
         artifact,
         made_by,
-        foreign: sealed.of_foreign(&request.foreign),
+        foreign: commitments.of_foreign(&request.foreign),
     });
     let texts = texts.with(&lease);
-    versioned(replica, &replica.commands.propose_sealed(texts, requester.position, command).await?)
+    versioned(replica, &replica.commands.propose_with_texts(texts, requester.position, command).await?)
 }
 
 /// Points an alias at a model version.
@@ -99,11 +99,11 @@ pub(crate) async fn promote(
             None => {
                 let project = replica.meta().catalog().project(project.as_ref())?;
                 let texts: Vec<&[u8]> = foreign.texts().collect();
-                let texts = replica.commands.seal(&requester.principal, &texts).await?;
+                let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
                 let foreign = Commitments::of(&texts).of_foreign(&foreign);
                 let promote = Promote { project, model: model.clone(), version, alias, foreign };
                 let command = Command::Promote(promote);
-                replica.commands.propose_sealed(texts, requester.position, command).await?
+                replica.commands.propose_with_texts(texts, requester.position, command).await?
             }
         };
     match answered.reply {

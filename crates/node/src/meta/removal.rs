@@ -125,7 +125,7 @@ async fn propose(
             Some(_) => format!("{} {reason}", titles.concat()).trim_end().to_owned(),
             None => reason.to_owned(),
         };
-        let texts = replica.commands.seal(&requester.principal, &[reason.as_bytes()]).await?;
+        let texts = replica.commands.store_texts(&requester.principal, &[reason.as_bytes()]).await?;
         let [note] = *texts.commitments() else {
             return Err(Error::Internal("a text has no commitment".into()));
         };
@@ -140,7 +140,7 @@ async fn propose(
             Some(entity) => Command::RemoveEntity(RemoveEntity { project, entity, note }),
             None => Command::Remove(Remove { project, records, note, histories }),
         };
-        let removed = replica.commands.propose_sealed(texts, requester.position, command).await;
+        let removed = replica.commands.propose_with_texts(texts, requester.position, command).await;
         retiring.release(&removed);
         match removed {
             Err(Error::Refused(Refusal::SegmentsReplaced { .. } | Refusal::CatalogChanged))

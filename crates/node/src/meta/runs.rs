@@ -38,8 +38,8 @@ async fn run_command(
     let RunRequest { code, environment, parameters, foreign, .. } = request;
     let texts = code.iter().chain(&environment).chain(parameters.iter().map(|(_, value)| value));
     let texts: Vec<&[u8]> = texts.map(String::as_bytes).chain(foreign.texts()).collect();
-    let texts = replica.commands.seal(&requester.principal, &texts).await?;
-    let mut sealed = Commitments::of(&texts);
+    let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
+    let mut commitments = Commitments::of(&texts);
     let start = StartRun {
         project,
         job: request.job,
@@ -47,10 +47,10 @@ async fn run_command(
         parent,
         state: request.state,
         inputs,
-        code: sealed.of_text(code.as_ref()),
-        environment: sealed.of_text(environment.as_ref()),
-        parameters: sealed.of_parameters(parameters),
-        foreign: sealed.of_foreign(&foreign),
+        code: commitments.of_text(code.as_ref()),
+        environment: commitments.of_text(environment.as_ref()),
+        parameters: commitments.of_parameters(parameters),
+        foreign: commitments.of_foreign(&foreign),
     };
     Ok((texts, Command::StartRun(start)))
 }
@@ -86,19 +86,19 @@ async fn event_command(
     let RunEventRequest { state, code, environment, parameters, foreign, .. } = request;
     let texts = code.iter().chain(&environment).chain(parameters.iter().map(|(_, value)| value));
     let texts: Vec<&[u8]> = texts.map(String::as_bytes).chain(foreign.texts()).collect();
-    let texts = replica.commands.seal(&requester.principal, &texts).await?;
-    let mut sealed = Commitments::of(&texts);
+    let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
+    let mut commitments = Commitments::of(&texts);
     let event = RunEventDraft {
         run,
         state,
         inputs,
         outputs,
         parent,
-        code: sealed.of_text(code.as_ref()),
-        environment: sealed.of_text(environment.as_ref()),
-        parameters: sealed.of_parameters(parameters),
+        code: commitments.of_text(code.as_ref()),
+        environment: commitments.of_text(environment.as_ref()),
+        parameters: commitments.of_parameters(parameters),
         metrics,
-        foreign: sealed.of_foreign(&foreign),
+        foreign: commitments.of_foreign(&foreign),
     };
     Ok((texts, Command::RecordRunEvent(event)))
 }
@@ -120,7 +120,7 @@ async fn link_command(
     let LinkRequest { from, role, to, columns, certainty, foreign } = request;
     let (from, to) = (record_of(replica, &from)?, record_of(replica, &to)?);
     let texts: Vec<&[u8]> = foreign.texts().collect();
-    let texts = replica.commands.seal(&requester.principal, &texts).await?;
+    let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
     let foreign = Commitments::of(&texts).of_foreign(&foreign);
     let link = LinkDraft { from, role, to, columns, certainty, foreign };
     Ok((texts, Command::Link(link)))
@@ -136,9 +136,10 @@ async fn source_command(
     let project = replica.meta().catalog().project(project.as_ref())?;
     let run = run.map(|run| replica.run(&run)).transpose()?;
     let texts: Vec<&[u8]> = std::iter::once(location.as_bytes()).chain(foreign.texts()).collect();
-    let texts = replica.commands.seal(&requester.principal, &texts).await?;
-    let mut sealed = Commitments::of(&texts);
-    let source = RecordSource { project, path: sealed.next(), run, foreign: sealed.of_foreign(&foreign) };
+    let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
+    let mut commitments = Commitments::of(&texts);
+    let source =
+        RecordSource { project, path: commitments.next(), run, foreign: commitments.of_foreign(&foreign) };
     Ok((texts, Command::RecordSource(source)))
 }
 
@@ -228,7 +229,7 @@ async fn record(
     texts: CommandTexts,
     command: Command,
 ) -> Result<Hash> {
-    recorded(replica.commands.propose_sealed(texts, requester.position, command).await?.reply)
+    recorded(replica.commands.propose_with_texts(texts, requester.position, command).await?.reply)
 }
 
 fn recorded(reply: Reply) -> Result<Hash> {
@@ -257,13 +258,13 @@ fn inputs(replica: &Replica, wanted: &[(NodeRef, InputRole)]) -> Result<BTreeSet
 }
 
 impl ForeignMetadata {
-    /// Returns the texts to seal, in the order that [`Commitments::of_foreign`] expects.
+    /// Returns the texts to store, in the order that [`Commitments::of_foreign`] expects.
     pub(super) fn texts(&self) -> impl Iterator<Item = &[u8]> {
         self.name.iter().map(String::as_bytes).chain(self.event.iter().map(Vec::as_slice))
     }
 }
 
-/// Iterates over the commitments to sealed texts, in the order in which the texts were sealed.
+/// Iterates over the commitments to erasable texts, in the order in which the texts were stored.
 pub(super) struct Commitments<'a>(std::slice::Iter<'a, Hash>);
 
 impl<'a> Commitments<'a> {

@@ -20,10 +20,10 @@ use crate::{
     Error, Result,
     api::{Fault, OnProgress, Progress, StoreCheck},
     replica::{Replica, StoredFiles},
-    work::Caller,
+    work::Cancellation,
 };
 
-/// The owner of each sealed text: the first record that commits to it. For an assertion, the record it is about.
+/// The owner of each erasable text: the first record that commits to it. For an assertion, the record it is about.
 type Committed = BTreeMap<Commitment, Hash>;
 
 /// Reads all files of the store again, and compares their hashes with what references them. Checks the ledger up to its
@@ -35,14 +35,14 @@ pub(crate) fn verify_store(
     replica: &Replica,
     peer: PeerId,
     files: &StoredFiles,
-    caller: &Caller,
+    cancellation: &Cancellation,
     progress: &OnProgress,
 ) -> Result<StoreCheck> {
-    let (mut check, committed) = verify_ledger(replica, caller, progress)?;
+    let (mut check, committed) = verify_ledger(replica, cancellation, progress)?;
     check.node = (peer != PeerId::LONE).then_some(peer.node());
-    verify_files(files, &mut check, caller, progress)?;
+    verify_files(files, &mut check, cancellation, progress)?;
     find_texts(replica, &mut check, &committed)?;
-    verify_blobs(replica, &mut check, &committed, caller, progress)?;
+    verify_blobs(replica, &mut check, &committed, cancellation, progress)?;
     if let Err(error) = count_unnamed(replica, &mut check) {
         check.faults.push(unreadable("blobs", &error));
     }
@@ -52,7 +52,7 @@ pub(crate) fn verify_store(
 /// Hashes the entries and records of the ledger. Returns the texts that they commit to.
 fn verify_ledger(
     replica: &Replica,
-    caller: &Caller,
+    cancellation: &Cancellation,
     progress: &OnProgress,
 ) -> Result<(StoreCheck, Committed)> {
     let (entries, root, removed) = {
@@ -63,7 +63,7 @@ fn verify_ledger(
     let (mut faults, mut lost, mut first_error) = (Vec::new(), Vec::new(), None);
     for (done, found) in (0..entries).zip(ledger_entries(replica, 0..entries)) {
         if done.is_multiple_of(REPORTED) {
-            caller.check()?;
+            cancellation.check()?;
             let phase = "hashing ledger entries";
             progress(Progress { phase, done, total: Some(entries), unit: "entries", rows: 0 });
         }
@@ -113,11 +113,11 @@ fn lost_records(replica: &Replica, records: Vec<Hash>, first: &Error) -> Fault {
 fn verify_files(
     files: &StoredFiles,
     check: &mut StoreCheck,
-    caller: &Caller,
+    cancellation: &Cancellation,
     progress: &OnProgress,
 ) -> Result<()> {
     let began = |phase| progress(Progress { phase, done: 0, total: None, unit: "files", rows: 0 });
-    caller.check()?;
+    cancellation.check()?;
     if let Err(error) = files.verify_identity() {
         check.faults.push(unreadable("the data directory", &error));
     }
@@ -126,7 +126,7 @@ fn verify_files(
         Ok(read) => (check.log_files, check.log_bytes) = (read.files, read.bytes),
         Err(error) => check.faults.push(unreadable("the Raft log", &error)),
     }
-    caller.check()?;
+    cancellation.check()?;
     began("reading the stored state");
     match files.verify_state() {
         Ok(pairs) => check.state_pairs = Some(pairs),
@@ -160,7 +160,7 @@ fn find_texts(replica: &Replica, check: &mut StoreCheck, committed: &Committed) 
 struct Damaged {
     blob: Hash,
     error: Option<StorageError>,
-    /// For a blob of sealed texts, those that it lacks.
+    /// For a blob of erasable texts, those that it lacks.
     texts: Option<BTreeSet<Hash>>,
 }
 
@@ -168,14 +168,14 @@ fn verify_blobs(
     replica: &Replica,
     check: &mut StoreCheck,
     committed: &Committed,
-    caller: &Caller,
+    cancellation: &Cancellation,
     progress: &OnProgress,
 ) -> Result<()> {
     let named = replica.named_blobs();
     let total = Some(named.len() as u64);
     let mut damaged = Vec::new();
     for (done, blob) in (0..).zip(&named) {
-        caller.check()?;
+        cancellation.check()?;
         progress(Progress { phase: "hashing blobs", done, total, unit: "files", rows: 0 });
         match verify_blob(replica, check, *blob)? {
             Some(found) => damaged.push(found),
@@ -190,7 +190,7 @@ fn verify_blobs(
     // Compaction or an erasure may have replaced and removed some of them in the meantime.
     let named = replica.named_blobs();
     for found in damaged.into_iter().filter(|found| named.contains(&found.blob)) {
-        caller.check()?;
+        cancellation.check()?;
         check.blobs += 1;
         let repairing_node = check.node.filter(|_| found.error.is_some() && is_held(replica, &found.blob));
         let mut fault = match found.texts {
@@ -220,7 +220,7 @@ fn is_held(replica: &Replica, blob: &Hash) -> bool {
     replica.blobs.open_here(blob).is_ok() || !replica.blobs.may_lack(blob)
 }
 
-/// Checks the hash of a blob. A blob of sealed texts must also contain all texts that are referenced.
+/// Checks the hash of a blob. A blob of erasable texts must also contain all texts that are referenced.
 fn verify_blob(replica: &Replica, check: &mut StoreCheck, blob: Hash) -> Result<Option<Damaged>> {
     let verified = replica.blobs.verify(&blob);
     let texts = replica.meta().texts().referenced_in(&blob)?.map(BTreeSet::<Hash>::from_iter);

@@ -37,7 +37,7 @@ use crate::{
         fetch_ledger_files,
     },
     work::Work,
-    write::{RecentNotices, Turns, Uploads},
+    write::{FairQueue, RecentNotices, Uploads},
 };
 
 /// The maximum number of attempts to wait for the log. Each one lasts as long as consensus waits.
@@ -348,7 +348,7 @@ impl Inner {
             online: Online::new(replica.clone(), caches, peers),
             uploads: Arc::new(Uploads::new(dir.tmp_dir(), reserve)),
             notices: RecentNotices::default(),
-            turns: Turns::default(),
+            fair_queue: FairQueue::default(),
             files,
             work,
             running: Arc::default(),

@@ -7,7 +7,7 @@ use lineate_segment::segment::ReadCounts;
 use lineate_types::{EntityKey, HistoryId, TimestampUs, ViewDefinition};
 
 use super::Node;
-use crate::{Result, RowRange, ViewRows, WantedRows, read::count_rows, work::Caller};
+use crate::{Result, RowRange, ViewRows, WantedRows, read::count_rows, work::Cancellation};
 
 impl Node {
     /// The version of the current catalog. Takes no lock. It includes all definitions up to an earlier [`Node::lookup_time`].
@@ -64,7 +64,10 @@ impl Node {
     /// Returns an error if a segment is missing or damaged.
     pub async fn count_rows(&self, history: HistoryId, ranges: Vec<RowRange>) -> Result<Vec<u64>> {
         let replica = self.inner.replica.clone();
-        let count = move |caller: Caller| count_rows(&replica, history, &ranges, &caller);
-        self.work(|caller| async move { tokio::task::spawn_blocking(move || count(caller)).await? }).await
+        let count = move |cancellation: Cancellation| count_rows(&replica, history, &ranges, &cancellation);
+        self.work(
+            |cancellation| async move { tokio::task::spawn_blocking(move || count(cancellation)).await? },
+        )
+        .await
     }
 }

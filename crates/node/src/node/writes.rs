@@ -7,7 +7,7 @@ use super::{Inner, Node};
 use crate::{
     Error, Result,
     api::{Filled, LoadReport, LoadRequest, OnProgress, Reading},
-    work::Caller,
+    work::Cancellation,
     write::{self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, Versions},
 };
 
@@ -45,9 +45,9 @@ impl Node {
         let project = self.meta().read().catalog().project(request.project.as_ref()).ok();
         let progress = self.list_work("load", project, request.view.to_string()).following(progress);
         let (node, requester) = (self.clone(), requester.into());
-        let load = |caller: Caller| async move {
+        let load = |cancellation: Cancellation| async move {
             let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
-            write::ingest(replica, uploads, notices, &requester, &request, &progress, &caller).await
+            write::ingest(replica, uploads, notices, &requester, &request, &progress, &cancellation).await
         };
         self.work(load).await
     }
@@ -77,8 +77,9 @@ impl Node {
             let snapshot = self.snapshot(None, &[from.history, to.history]).await?;
             let versions = Versions { from, to: to.clone() };
             let (node, principal, progress) = (self.clone(), principal.clone(), progress.clone());
-            let copying = |caller: Caller| async move {
-                write::fill(&node.inner.replica, &principal, versions, snapshot, &progress, &caller).await
+            let copying = |cancellation: Cancellation| async move {
+                write::fill(&node.inner.replica, &principal, versions, snapshot, &progress, &cancellation)
+                    .await
             };
             let (source, notices) = self.work(copying).await?;
             filled.sources.push(source);
@@ -107,10 +108,10 @@ impl Node {
 
     /// Writes rows of a view version.
     pub fn pusher(&self, principal: &Principal, view: &ViewDefinition) -> Pusher {
-        let Inner { replica, turns, .. } = self.inner.as_ref();
+        let Inner { replica, fair_queue, .. } = self.inner.as_ref();
         let receiver = Receiver { view: view.clone(), earlier: None };
-        let (turns, reading) = (turns.clone(), Reading::default());
-        Pusher::new(replica.clone(), turns, principal.clone(), vec![receiver], &reading)
+        let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
+        Pusher::new(replica.clone(), fair_queue, principal.clone(), vec![receiver], &reading)
     }
 
     /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still
@@ -125,8 +126,8 @@ impl Node {
         view: &VersionedName,
         reading: &Reading,
     ) -> Result<Pusher> {
-        let Inner { replica, turns, .. } = self.inner.as_ref();
+        let Inner { replica, fair_queue, .. } = self.inner.as_ref();
         let receivers = write::receivers(replica, project, view)?;
-        Ok(Pusher::new(replica.clone(), turns.clone(), principal.clone(), receivers, reading))
+        Ok(Pusher::new(replica.clone(), fair_queue.clone(), principal.clone(), receivers, reading))
     }
 }

@@ -17,7 +17,7 @@ use super::{
     Online,
     found_rows::value_column,
     row::{PackedRow, RowLayout},
-    table::Found,
+    table::CachedRow,
 };
 use crate::{Error, Result, read::history_schema};
 
@@ -44,9 +44,9 @@ impl Online {
                 return Ok(None);
             }
             match table.find(key.as_bytes(), self.hot().hash(key.as_bytes()), at) {
-                Found::Row(row) => Some(row.clone()),
-                Found::Nothing => None,
-                Found::Unknown => return Ok(None),
+                CachedRow::Row(row) => Some(row.clone()),
+                CachedRow::Nothing => None,
+                CachedRow::Unknown => return Ok(None),
             }
         };
         self.counts.hits.fetch_add(1, Ordering::Relaxed);

@@ -55,7 +55,7 @@ use crate::{
 use nodes::Nodes;
 use plan::Plans;
 use row::PackedRow;
-use table::{Found, HotHistory, HotTable};
+use table::{CachedRow, HotHistory, HotTable};
 
 pub use found_rows::{EncodedFeatures, FeatureValue, FoundRows};
 pub use keys::LookupKeys;
@@ -453,9 +453,9 @@ impl Online {
         let table = history.read();
         for (position, (key, hash)) in keys.iter().enumerate() {
             rows.push(match table.find(key, *hash, moment.at) {
-                Found::Row(row) => Some(row.clone()),
-                Found::Nothing => None,
-                Found::Unknown => {
+                CachedRow::Row(row) => Some(row.clone()),
+                CachedRow::Nothing => None,
+                CachedRow::Unknown => {
                     unknown.push(position);
                     None
                 }

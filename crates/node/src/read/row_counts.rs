@@ -8,7 +8,7 @@ use lineate_segment::{
 };
 use lineate_types::{HistoryId, TimestampUs, limits};
 
-use crate::{Result, replica::Replica, work::Caller};
+use crate::{Result, replica::Replica, work::Cancellation};
 
 /// Rows whose keys and times are read at a time, roughly.
 const STEP_ROWS: u64 = 1024 * 1024;
@@ -32,7 +32,7 @@ pub(crate) fn count_rows(
     replica: &Replica,
     history: HistoryId,
     ranges: &[RowRange],
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<Vec<u64>> {
     let mut counted = CountedRanges { ranges, rows: vec![0; ranges.len()] };
     // Only needed while opening: open segments remain readable.
@@ -53,11 +53,11 @@ pub(crate) fn count_rows(
     drop(opening);
     for segment in to_read {
         for buckets in steps(segment.info()) {
-            counted.add(&*segment.keys_in(buckets.clone())?, buckets, caller)?;
+            counted.add(&*segment.keys_in(buckets.clone())?, buckets, cancellation)?;
         }
     }
     for run in unsealed {
-        counted.add(&*run.sort()?.keys()?, 0..limits::BUCKETS, caller)?;
+        counted.add(&*run.sort()?.keys()?, 0..limits::BUCKETS, cancellation)?;
     }
     Ok(counted.rows)
 }
@@ -106,7 +106,7 @@ impl CountedRanges<'_> {
     ///
     /// # Errors
     /// The work is cancelled.
-    fn add(&mut self, run: &RunKeys, buckets: Range<u16>, caller: &Caller) -> Result<()> {
+    fn add(&mut self, run: &RunKeys, buckets: Range<u16>, cancellation: &Cancellation) -> Result<()> {
         for bucket in buckets {
             let keys = run.keys().first_of_bucket(bucket)..run.keys().first_of_bucket(bucket + 1);
             if keys.is_empty() {
@@ -116,7 +116,7 @@ impl CountedRanges<'_> {
             let mut here: Vec<(&RowRange, &mut u64)> =
                 ranges.filter(|(range, _)| range.buckets.contains(&bucket)).collect();
             for key in keys {
-                caller.check()?;
+                cancellation.check()?;
                 for entry in run.rows_of(key) {
                     let committed = run.commit_time(entry);
                     for (range, rows) in &mut here {

@@ -1,7 +1,7 @@
 //! Maps principals to agents, the commitments to their names.
 //!
 //! A principal is the same agent on all nodes. The state finds the agent by a tag, which is a hash of the name with a
-//! secret of the store. This secret is the salt of a sealed text that the first record of the ledger commits to.
+//! secret of the store. This secret is the salt of an erasable text that the first record of the ledger commits to.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +39,7 @@ struct Known {
 }
 
 /// How long a request waits for a new leader to read the secret.
-const SECRET_PATIENCE: Duration = Duration::from_secs(5);
+const SECRET_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Derives a secret from the commitment to the one that was lost.
 const LOST_SECRET_DOMAIN: &str = "lineate 2026 lost secret of a store v1";
@@ -83,7 +83,7 @@ impl Agents {
     /// This node is not the leader, or has only just become it.
     pub(super) async fn secret(&self) -> Result<[u8; 32]> {
         let mut secret = self.secret.subscribe();
-        let known = tokio::time::timeout(SECRET_PATIENCE, secret.wait_for(Option::is_some)).await;
+        let known = tokio::time::timeout(SECRET_READ_TIMEOUT, secret.wait_for(Option::is_some)).await;
         let known = known.ok().and_then(|known| known.ok().and_then(|secret| *secret));
         known.ok_or(Error::NotReady)
     }
@@ -103,13 +103,13 @@ impl Replica {
     /// Returns an error if the record cannot be committed, or if the secret cannot be read at the moment.
     pub(crate) async fn initialize_ledger(&self, store: Uuid, signing_key: Option<[u8; 32]>) -> Result<()> {
         if self.meta().ledger().size() == 0 {
-            let texts = self.commands.texts().seal(&[b""]).await?;
+            let texts = self.commands.texts().store(&[b""]).await?;
             let [secret] = texts.commitments[..] else {
                 return Err(Error::Internal("a text has no commitment".into()));
             };
             let signing_key = signing_key.map(Into::into);
             let found = Command::CreateGenesis { identity: store.into_bytes(), signing_key };
-            self.commands.propose_sealed(CommandTexts::new(secret, texts), None, found).await?;
+            self.commands.propose_with_texts(CommandTexts::new(secret, texts), None, found).await?;
         }
         let replica = self.clone();
         let secret = tokio::task::spawn_blocking(move || replica.secret()).await??;
@@ -150,7 +150,7 @@ impl Replica {
             let blob = replica.meta().texts().blob_of(&secret.0).ok()??;
             // A leader also looks for it on the other nodes.
             replica.blobs.open_here(&blob).ok()?;
-            replica.open_sealed(secret).ok()?.map(|sealed| *sealed.salt())
+            replica.open_erasable(secret).ok()?.map(|erasable| *erasable.salt())
         });
         if let Ok(Some(secret)) = reading.await {
             self.commands.agents.secret.send_replace(Some(secret));
@@ -188,7 +188,7 @@ impl Replica {
         let secret = self.meta().ledger().genesis().map(|genesis| genesis.secret);
         let secret = secret.ok_or_else(|| Error::Corrupt("the ledger has no genesis record".into()))?;
         match self.open_or_repair(secret) {
-            Ok(Some(sealed)) => return Ok(*sealed.salt()),
+            Ok(Some(erasable)) => return Ok(*erasable.salt()),
             Ok(None) => {}
             // Other errors may be temporary, and the secret may still be readable later.
             Err(error) if !matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::NotFound) => {
@@ -202,12 +202,12 @@ impl Replica {
         Ok(*Hash::in_domain(LOST_SECRET_DOMAIN, secret.0.as_bytes()).as_bytes())
     }
 
-    /// Reads a sealed text. If it is damaged here, the copy of another node replaces it first.
+    /// Reads an erasable text. If it is damaged here, the copy of another node replaces it first.
     ///
     /// # Errors
     /// [`ErrorKind::Corrupt`] and [`ErrorKind::NotFound`] only if no node has an intact copy. Otherwise a retry may help.
     fn open_or_repair(&self, text: Commitment) -> Result<Option<SealedText>> {
-        let damage = match self.open_sealed(text) {
+        let damage = match self.open_erasable(text) {
             Err(error) if error.kind() == ErrorKind::Corrupt => error,
             opened => return opened,
         };
@@ -215,7 +215,7 @@ impl Replica {
         match self.blobs.repair(&blob) {
             Ok(()) => {
                 self.commands.texts().forget(&[blob]);
-                self.open_sealed(text)
+                self.open_erasable(text)
             }
             // There is no other node, or none has a copy.
             Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::NotFound) => Err(damage),

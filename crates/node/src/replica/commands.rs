@@ -30,19 +30,19 @@ use super::{
 use crate::{
     Error, Result,
     api::{Answered, ClockStatus, Freshness, LogCounts},
-    blobs::{Blobs, DiskReserve, NewTexts, SealedTexts},
+    blobs::{Blobs, DiskReserve, ErasableTexts, NewTexts},
     peers::Members,
 };
 
 /// How long a node that does not lead waits until it can be read at a time that has already passed.
-const TIME_PATIENCE: Duration = Duration::from_secs(5);
+const READ_AT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between two attempts.
 const TIME_PAUSE: Duration = Duration::from_millis(5);
 /// How long a node waits until it has applied what another one has applied, and how often it looks.
-const LOG_PATIENCE: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 const LOG_PAUSE: Duration = Duration::from_millis(1);
 /// How long a command that replaces files waits at least for the last nodes to get the new ones, after a majority has them.
-const REPLACING_PATIENCE: Duration = Duration::from_secs(1);
+const LAST_COPIES_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Proposes commands and obtains read times. Clones share it.
 #[derive(Clone)]
@@ -51,13 +51,13 @@ pub(crate) struct Commands {
     release: Release,
     clock: Arc<StoreClock>,
     blobs: Blobs,
-    texts: SealedTexts,
+    texts: ErasableTexts,
     pub(super) agents: Agents,
     meta: Shared<Meta>,
     reserve: DiskReserve,
 }
 
-/// Sealed texts of a command, and the agent that proposes it.
+/// Erasable texts of a command, and the agent that proposes it.
 pub(crate) struct CommandTexts {
     agent: Hash,
     texts: NewTexts,
@@ -98,7 +98,7 @@ impl Commands {
         meta: Shared<Meta>,
         reserve: DiskReserve,
     ) -> Self {
-        let (texts, agents) = (SealedTexts::new(blobs.clone()), Agents::default());
+        let (texts, agents) = (ErasableTexts::new(blobs.clone()), Agents::default());
         Self { consensus, release, clock, blobs, texts, agents, meta, reserve }
     }
 
@@ -144,8 +144,8 @@ impl Commands {
     }
 
     /// Copies the files of a lease to the other nodes of a cluster, among them those of some segments. To be called before the texts of
-    /// their command are sealed: this can take minutes, and while sealed texts wait for their command, no text can be erased, and then no
-    /// further ones can be sealed.
+    /// their command are stored: this can take minutes, and while erasable texts wait for their command, no text can be erased, and then no
+    /// further ones can be stored.
     ///
     /// # Errors
     /// Too many nodes cannot be reached, or their disks are full.
@@ -159,41 +159,41 @@ impl Commands {
     /// # Errors
     /// As [`Self::copy_files`].
     pub(crate) async fn copy_replacements(&self, lease: &Lease, segments: &[SegmentInfo]) -> Result<()> {
-        self.copy_files_within(lease, segments, Some(REPLACING_PATIENCE)).await
+        self.copy_files_within(lease, segments, Some(LAST_COPIES_WAIT_MIN)).await
     }
 
     async fn copy_files_within(
         &self,
         lease: &Lease,
         segments: &[SegmentInfo],
-        patience: Option<Duration>,
+        grace_period: Option<Duration>,
     ) -> Result<()> {
         self.blobs.set_members(&self.members());
         let places = places_of(lease.blobs(), segments);
-        self.blobs.spread_ahead(&places, self.status().term, patience).await
+        self.blobs.spread_ahead(&places, self.status().term, grace_period).await
     }
 
-    /// Seals texts for a command ([`Self::propose_sealed`]).
+    /// Stores erasable texts for a command ([`Self::propose_with_texts`]).
     ///
     /// # Errors
     /// Returns an error if a text is too long, or if it cannot be written.
-    pub(crate) async fn seal(&self, principal: &Principal, texts: &[&[u8]]) -> Result<CommandTexts> {
-        // This may seal the name of the principal. It must come first, since `SealedTexts::seal` must not be nested.
+    pub(crate) async fn store_texts(&self, principal: &Principal, texts: &[&[u8]]) -> Result<CommandTexts> {
+        // This may store the name of the principal. It must come first, since `ErasableTexts::store` must not be nested.
         let agent = self.agent(principal).await?;
-        Ok(CommandTexts::new(agent, self.texts.seal(texts).await?))
+        Ok(CommandTexts::new(agent, self.texts.store(texts).await?))
     }
 
-    /// Like [`Self::propose`], for a command with sealed texts. If the command is rejected, its texts become garbage.
+    /// Like [`Self::propose`], for a command with erasable texts. If the command is rejected, its texts become garbage.
     ///
     /// # Errors
     /// Returns the errors of [`Self::propose`].
-    pub(crate) async fn propose_sealed(
+    pub(crate) async fn propose_with_texts(
         &self,
-        sealed: CommandTexts,
+        stored: CommandTexts,
         position: Option<SessionPosition>,
         command: Command,
     ) -> Result<Answered> {
-        let CommandTexts { agent, texts, mut leases, erasures } = sealed;
+        let CommandTexts { agent, texts, mut leases, erasures } = stored;
         leases.extend(texts.lease().cloned());
         let erasures = Some(erasures).filter(|known| *known > 0);
         self.send(Request { agent, position, command, texts: texts.blob(), erasures }, leases).await
@@ -241,7 +241,7 @@ impl Commands {
         let agent = match known {
             Some(agent) => agent,
             None => {
-                // Not cancelled if the caller disconnects, so that the sealed name is either committed or removed.
+                // Not cancelled if the caller disconnects, so that the erasable name is either committed or removed.
                 let (commands, principal) = (self.clone(), principal.clone());
                 tokio::spawn(async move { commands.introduce(&principal, tag).await }).await??
             }
@@ -256,12 +256,12 @@ impl Commands {
     /// Creates the agent of a principal. If a concurrent request on any node was faster, returns the agent that it
     /// created.
     async fn introduce(&self, principal: &Principal, tag: Hash) -> Result<Hash> {
-        let texts = self.texts.seal(&[principal.0.as_bytes()]).await?;
+        let texts = self.texts.store(&[principal.0.as_bytes()]).await?;
         let [agent] = texts.commitments[..] else {
             return Err(Error::Internal("a text has no commitment".into()));
         };
         let introduce = Command::RegisterAgent { tag };
-        match self.propose_sealed(CommandTexts::new(agent, texts), None, introduce).await {
+        match self.propose_with_texts(CommandTexts::new(agent, texts), None, introduce).await {
             Ok(_) => Ok(agent),
             Err(Error::Refused(Refusal::AgentExists { agent })) => Ok(agent),
             Err(error) => Err(error),
@@ -381,7 +381,7 @@ impl Commands {
             if as_of >= wanted {
                 return Ok(as_of);
             }
-            if since.elapsed() > TIME_PATIENCE {
+            if since.elapsed() > READ_AT_TIMEOUT {
                 let waited_for = "the clock of the leader to reach the time of a read";
                 return Err(consensus::Error::NoQuorum { waited_for }.into());
             }
@@ -402,7 +402,7 @@ impl Commands {
     pub(crate) async fn apply_to(&self, index: u64) -> Result<()> {
         let since = Instant::now();
         while self.applied_index() < index {
-            if since.elapsed() > LOG_PATIENCE {
+            if since.elapsed() > CATCH_UP_TIMEOUT {
                 return Err(
                     consensus::Error::NoQuorum { waited_for: "this node to catch up with the log" }.into()
                 );
@@ -513,8 +513,8 @@ impl Commands {
         }
     }
 
-    /// The sealed texts.
-    pub(crate) fn texts(&self) -> &SealedTexts {
+    /// The erasable texts.
+    pub(crate) fn texts(&self) -> &ErasableTexts {
         &self.texts
     }
 

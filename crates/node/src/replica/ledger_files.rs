@@ -5,7 +5,7 @@
 //! - a file that the stored state does not name is marked as pending, and removed by the next start;
 //! - as soon as the stored state names a file, it has no pairs of its entries. Both happen in one atomic batch.
 //!
-//! The commitments to sealed texts leave the memory at the same opportunity. Their files are temporary, so a crash leaves nothing of them.
+//! The commitments to erasable texts leave the memory at the same opportunity. Their files are temporary, so a crash leaves nothing of them.
 
 use lineate_state::{
     files::ledger_file_of_pair,
@@ -68,7 +68,7 @@ impl LedgerFiles {
         }
     }
 
-    /// Writes spill files while enough commitments to sealed texts are in memory. If that fails, the next call tries again.
+    /// Writes spill files while enough commitments to erasable texts are in memory. If that fails, the next call tries again.
     pub(super) fn spill_commitments(&self) {
         loop {
             let writer = SpillWriter::begin(self.meta.read().texts());

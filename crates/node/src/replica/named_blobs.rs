@@ -78,7 +78,7 @@ impl Replica {
     }
 }
 
-/// Sealed texts and checkpoints. Every node needs them, and they are small.
+/// Erasable texts and checkpoints. Every node needs them, and they are small.
 const ON_EVERY_NODE: PlacedFile = PlacedFile { place: Place::Everywhere, bytes: 0 };
 
 /// The files that a command adds to the state, if they do not belong on every node.

@@ -33,7 +33,7 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 /// How often a copy may begin while the store drops files.
 const ATTEMPTS: usize = 20;
 /// How long this node may take to apply what is committed, and how often it is asked.
-const PATIENCE: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A copy of the store. While it exists, its files stay on their nodes even if they become garbage, unless the disk of a node is nearly
@@ -199,7 +199,7 @@ async fn until_current<T: Send + 'static>(
 fn wait_until_applied(replica: &Replica, index: u64) -> Result<()> {
     let since = Instant::now();
     while replica.commands.status().applied < index {
-        if since.elapsed() > PATIENCE {
+        if since.elapsed() > APPLY_TIMEOUT {
             let waited_for = "this node to apply its log";
             return Err(lineate_consensus::Error::NoQuorum { waited_for }.into());
         }

@@ -1,4 +1,4 @@
-//! Reads sealed texts. The ledger knows which ones are erased, and the state knows the blobs of the others.
+//! Reads erasable texts. The ledger knows which ones are erased, and the state knows the blobs of the others.
 
 use lineate_ledger::{Commitment, SealedText, document::ContentHashes, render::sealed_text};
 use lineate_state::meta::Meta;
@@ -13,8 +13,8 @@ impl Replica {
     /// # Errors
     /// Returns an error if the text is lost or damaged.
     pub(crate) fn open_text(&self, commitment: Commitment) -> Result<OpenedText> {
-        let opened = self.open_sealed(commitment)?;
-        Ok(opened.map_or(OpenedText::Erased, |sealed| OpenedText::Text(sealed.text().to_vec())))
+        let opened = self.open_erasable(commitment)?;
+        Ok(opened.map_or(OpenedText::Erased, |erasable| OpenedText::Text(erasable.text().to_vec())))
     }
 
     /// Returns the text behind a commitment with its salt, for readers outside. `None` if it was erased, and always for the secret of
@@ -22,16 +22,16 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if the text is lost or damaged.
-    pub(crate) fn sealed_text(&self, commitment: Commitment) -> Result<Option<SealedText>> {
+    pub(crate) fn erasable_text(&self, commitment: Commitment) -> Result<Option<SealedText>> {
         let is_secret = self.meta().ledger().genesis().is_some_and(|genesis| genesis.secret == commitment);
-        if is_secret { Ok(None) } else { self.open_sealed(commitment) }
+        if is_secret { Ok(None) } else { self.open_erasable(commitment) }
     }
 
     /// Returns the text behind a commitment with its salt, or `None` if it was erased.
     ///
     /// # Errors
     /// Returns an error if the text is lost or damaged.
-    pub(super) fn open_sealed(&self, commitment: Commitment) -> Result<Option<SealedText>> {
+    pub(super) fn open_erasable(&self, commitment: Commitment) -> Result<Option<SealedText>> {
         let _pin = self.blobs.pin();
         let blob = {
             let meta = self.meta();
@@ -49,8 +49,8 @@ impl Replica {
     /// # Errors
     /// Returns an error if they are lost or damaged.
     pub(crate) fn open_hashes(&self, commitment: Commitment) -> Result<Option<Vec<Hash>>> {
-        let Some(sealed) = self.open_sealed(commitment)? else { return Ok(None) };
-        Ok(Some(ContentHashes::decode(sealed.text())?.hashes))
+        let Some(erasable) = self.open_erasable(commitment)? else { return Ok(None) };
+        Ok(Some(ContentHashes::decode(erasable.text())?.hashes))
     }
 
     /// Returns the text behind a commitment, or `None` if it is erased, damaged or not UTF-8.

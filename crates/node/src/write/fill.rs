@@ -47,7 +47,7 @@ use crate::{
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
     read::{HistoryRuns, Snapshot},
     replica::{ErasedEntities, ErasedKeys, Replica},
-    work::Caller,
+    work::Cancellation,
 };
 
 /// How many features without values a notice names.
@@ -83,7 +83,7 @@ pub(crate) async fn fill(
     versions: Versions,
     snapshot: Snapshot,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<(FilledSource, Vec<Notice>)> {
     replica.commands.check_space()?;
     let (view, up_to) = (versions.from.id, snapshot.at());
@@ -95,17 +95,17 @@ pub(crate) async fn fill(
         .map(|history| history.sealed.values().map(|sealed| sealed.segment.rows).sum());
     let erased = replica.erased_keys().await?;
     let reader = Reader::new(versions, replica, &erased);
-    let (segments, written) = write(replica, &lease, reader, snapshot, total, progress, caller).await?;
+    let (segments, written) = write(replica, &lease, reader, snapshot, total, progress, cancellation).await?;
     replica.written.add_new(&segments);
     let Rows { logical, rows, left_out, notices } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 {
         return Ok((source, notices));
     }
-    caller.check()?;
+    cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
     replica.commands.copy_files(&lease, &segments).await?;
-    let texts = replica.commands.seal(principal, &[&ContentHashes::new([logical]).encode()]).await?;
+    let texts = replica.commands.store_texts(principal, &[&ContentHashes::new([logical]).encode()]).await?;
     let texts = texts.knowing(erased.erasures().begun());
     let [hashes] = *texts.commitments() else {
         return Err(Error::Internal("the hash of the rows has no commitment".into()));
@@ -113,7 +113,7 @@ pub(crate) async fn fill(
     let filled_from = Some(FilledFrom { view, up_to });
     let (sources, run) = (Vec::new(), None);
     let load = Load { view: to, sources, again: false, hashes, segments, run, filled_from };
-    match replica.commands.propose_sealed(texts.with(&lease), None, Command::Load(load)).await?.reply {
+    match replica.commands.propose_with_texts(texts.with(&lease), None, Command::Load(load)).await?.reply {
         Reply::Loaded { commit_time, record, .. } => {
             Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
         }
@@ -128,9 +128,10 @@ async fn write(
     snapshot: Snapshot,
     total: Option<u64>,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<(Vec<SegmentInfo>, Rows)> {
-    let (blobs, progress, caller) = (replica.blobs.new_blobs(lease), progress.clone(), caller.clone());
+    let (blobs, progress, cancellation) =
+        (replica.blobs.new_blobs(lease), progress.clone(), cancellation.clone());
     let writing = tokio::task::spawn_blocking(move || {
         let to = &reader.versions.to;
         let schema = ViewSchema::of(to);
@@ -141,7 +142,7 @@ async fn write(
             let (mut left_out, mut without_created) = (0, 0);
             for range in BucketRange::all() {
                 left_out += reader.read(&snapshot, range, |batch| {
-                    caller.check()?;
+                    cancellation.check()?;
                     without_created += without_created_time(&schema, batch);
                     hasher.update(batch)?;
                     writer.push(batch)?;
@@ -154,7 +155,7 @@ async fn write(
             writer.finish(|written| {
                 let (done, total) = (written.segments as u64, Some(written.of as u64));
                 progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
-                caller.check()
+                cancellation.check()
             })?;
             let notices = reader.notices(without_created, rows);
             Ok(Rows { logical: hasher.finish(), rows, left_out, notices })

@@ -31,7 +31,7 @@ use crate::{
     Error, Result,
     api::{Answered, LoadFile, LoadReport, LoadRequest, OnProgress, Progress, UploadInfo},
     replica::{ErasedEntities, ErasedKeys, Replica, notice_of_erased},
-    work::Caller,
+    work::Cancellation,
 };
 
 /// A file to load.
@@ -52,7 +52,7 @@ struct Loading<'a> {
     /// Erased keys, whose rows must not be written.
     erased: ErasedKeys,
     progress: &'a OnProgress,
-    caller: &'a Caller,
+    cancellation: &'a Cancellation,
 }
 
 /// The rows of a load for one version of the view. They are written, but not committed.
@@ -90,7 +90,7 @@ pub(crate) async fn ingest(
     requester: &Requester,
     request: &LoadRequest,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<LoadReport> {
     let repeated = report_if_repeated(replica, notices, requester, request).await?;
     // All are taken at once, so that none is left behind however the load ends.
@@ -108,15 +108,15 @@ pub(crate) async fn ingest(
     };
     // Each round but the last skips a file that another load added meanwhile, or follows an erasure of rows. So the loop ends.
     loop {
-        caller.check()?;
+        cancellation.check()?;
         let erased = replica.erased_keys().await?;
-        let loading = Loading { replica, notices, requester, request, run, erased, progress, caller };
+        let loading = Loading { replica, notices, requester, request, run, erased, progress, cancellation };
         // All is written before anything is committed: files that do not fit one of the versions are loaded into none.
         let mut written = Vec::with_capacity(receivers.len());
         for receiver in &receivers {
             written.extend(loading.write(receiver, &sources).await?);
         }
-        caller.check()?;
+        cancellation.check()?;
         if !written.is_empty() {
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
             let is_new = written.first().is_some_and(|written| written.view.id == asked_for.view.id);
@@ -234,7 +234,7 @@ impl Loading<'_> {
         Ok(Some(Written { view, read, again, lease, segments, rows }))
     }
 
-    /// Commits and records the written rows, with the sealed paths and hashes of the files. Returns `None` if another
+    /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
     /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed.
     async fn commit(
         &self,
@@ -248,7 +248,7 @@ impl Loading<'_> {
         }
         let of_versions: Vec<Vec<u8>> = written.iter().flat_map(|written| written.texts()).collect();
         let of_versions: Vec<&[u8]> = of_versions.iter().map(Vec::as_slice).collect();
-        let texts = commands.seal(&self.requester.principal, &of_versions).await?;
+        let texts = commands.store_texts(&self.requester.principal, &of_versions).await?;
         let mut texts = texts.knowing(self.erased.erasures().begun());
         let mut commitments = texts.commitments().to_vec().into_iter();
         let mut loads = Vec::with_capacity(written.len());
@@ -263,7 +263,7 @@ impl Loading<'_> {
             Ok([load]) => Command::Load(load),
             Err(loads) => Command::LoadAll(loads),
         };
-        match commands.propose_sealed(texts, position, command).await {
+        match commands.propose_with_texts(texts, position, command).await {
             Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),
             answered => answered.map(Some),
         }
@@ -297,7 +297,7 @@ impl Loading<'_> {
         sources: &[&Source],
     ) -> Result<(Vec<SegmentInfo>, LoadedRows)> {
         let Receiver { view, earlier } = receiver.clone();
-        let (caller, progress) = (self.caller.clone(), self.progress.clone());
+        let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let blobs = self.replica.blobs.new_blobs(lease);
         let erased = self.erased.of_view(self.replica, &view);
@@ -309,7 +309,7 @@ impl Loading<'_> {
             let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
             SegmentPool::run(&target, SegmentPool::threads(), |pool| {
                 let writer = RangeWriter::new(pool, &schema);
-                fill(writer, &schema, &intake, &erased, &files, &progress, &caller)
+                fill(writer, &schema, &intake, &erased, &files, &progress, &cancellation)
             })
         });
         writing.await?
@@ -334,7 +334,7 @@ fn fill(
     erased: &ErasedEntities,
     files: &[(String, Arc<Upload>)],
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<LoadedRows> {
     let mut hasher = TableHasher::new(schema.arrow())?;
     let total = Some(files.iter().map(|(_, upload)| upload.info.bytes).sum());
@@ -352,7 +352,7 @@ fn fill(
             Ok(rows)
         };
         let noticed = read_ahead(batches, hash, |batch, bytes_read| {
-            caller.check()?;
+            cancellation.check()?;
             untimed += without_created_time(schema, &batch);
             writer.push(&batch)?;
             progress(Progress {
@@ -373,7 +373,7 @@ fn fill(
     let replaced = writer.finish(|written| {
         let (done, total) = (written.segments as u64, Some(written.of as u64));
         progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
-        caller.check()
+        cancellation.check()
     })?;
     notices.extend(replaced_rows(replaced));
     Ok(LoadedRows { source_rows, logical: hasher.finish(), notices })

@@ -4,6 +4,7 @@
 //! state.
 
 mod earlier_version;
+mod fair_queue;
 mod fill;
 mod ingest;
 mod known_files;
@@ -12,13 +13,12 @@ mod push;
 mod range_writer;
 mod recent_notices;
 mod segment_pool;
-mod turns;
 mod uploads;
 
 pub(crate) use earlier_version::{Receiver, receivers};
+pub(crate) use fair_queue::FairQueue;
 pub(crate) use fill::{Versions, fill};
 pub(crate) use ingest::ingest;
 pub use push::{InputRows, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
-pub(crate) use turns::Turns;
 pub use uploads::{Upload, UploadSink, Uploads};

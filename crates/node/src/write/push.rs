@@ -1,6 +1,6 @@
 //! Pushes of streamed rows. Each batch is one command, and is acknowledged when it is durable and applied.
 //!
-//! Batches are prepared concurrently, and then queued in the log when it is their [turn](super::turns).
+//! Batches are prepared concurrently, and then queued in the log when the [fair queue](super::fair_queue) admits them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ use tracing::Instrument;
 
 use super::{
     earlier_version::{EarlierVersion, Receiver},
-    turns::Turns,
+    fair_queue::FairQueue,
 };
 use crate::{
     Error, Result,
@@ -62,7 +62,7 @@ pub enum InputRows {
 #[derive(Clone)]
 pub struct Pusher {
     replica: Replica,
-    turns: Turns,
+    fair_queue: FairQueue,
     principal: Principal,
     history: HistoryId,
     /// The view version that was asked for, then those that get its rows, too.
@@ -103,14 +103,14 @@ impl Pusher {
     /// says.
     pub(crate) fn new(
         replica: Replica,
-        turns: Turns,
+        fair_queue: FairQueue,
         principal: Principal,
         receivers: Vec<Receiver>,
         reading: &Reading,
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading)).collect();
-        Self { replica, turns, principal, history, targets }
+        Self { replica, fair_queue, principal, history, targets }
     }
 
     /// Validates and encodes rows. `first_row` is the number of rows that the caller sent before these. It is only used
@@ -158,7 +158,7 @@ impl Pusher {
         if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
     }
 
-    /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits for their turn, and
+    /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits for a permit, and
     /// while there are too many unsealed rows.
     ///
     /// # Errors
@@ -166,9 +166,9 @@ impl Pusher {
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
         let Push { command, write, notices } = push;
-        let answered = if Turns::is_needed(command.len()) {
-            // A caller is not polled while its client reads no answers. In a task of its own, the push cannot keep its turn for so long.
-            let queuing = tokio::spawn(self.clone().queue_in_turn(command, write).in_current_span());
+        let answered = if FairQueue::is_needed(command.len()) {
+            // Spawned so that a stalled client cannot hold the permit.
+            let queuing = tokio::spawn(self.clone().queue_with_permit(command, write).in_current_span());
             let answering = AbortOnDropHandle::new(queuing).await??;
             async move { answering.await? }.right_future()
         } else {
@@ -187,23 +187,23 @@ impl Pusher {
         })
     }
 
-    /// Queues a command when it is its turn. Returns a task that ends the turn when the command is answered.
-    async fn queue_in_turn(
+    /// Queues a command once it has a permit. Returns a task that releases the permit when the command is answered.
+    async fn queue_with_permit(
         self,
         command: Bytes,
         write: PreparedWrite,
     ) -> Result<JoinHandle<Result<Answered>>> {
-        let turn = loop {
-            // Wait without a turn, so that pushes to other views continue.
+        let permit = loop {
+            // Wait without a permit, so that pushes to other views continue.
             self.wait_for_sealing().await?;
-            let turn = self.turns.take(command.len()).await;
+            let permit = self.fair_queue.acquire(command.len()).await;
             if self.has_room() {
-                break turn;
+                break permit;
             }
         };
         self.replica.commands.check_space()?;
         let answered = self.replica.commands.submit_write(command, write)?;
-        Ok(tokio::spawn(answered.inspect(move |_| drop(turn))))
+        Ok(tokio::spawn(answered.inspect(move |_| drop(permit))))
     }
 
     /// Whether there is room for more unsealed rows.

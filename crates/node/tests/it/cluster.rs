@@ -21,7 +21,7 @@ use lineate_node::{
     Error, Node, SystemClock, SystemDisk,
     api::{ObjectOptions, Options},
     peers::{
-        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Members, Outbox, PeerView,
+        BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Members, Outbox, PeerFuture, PeerView,
         Peers, Promise, PromisedBlob, RemoteJoins,
     },
 };
@@ -144,7 +144,7 @@ impl Peers for Wire {
         self.reachable.inboxes.lock().expect("locks").insert(self.from, inbox);
     }
 
-    fn send_blob(&self, to: PeerId, promised: PromisedBlob, file: Arc<dyn BlobFile>) -> Answer<()> {
+    fn send_blob(&self, to: PeerId, promised: PromisedBlob, file: Arc<dyn BlobFile>) -> PeerFuture<()> {
         let wire = self.clone();
         Box::pin(async move {
             let inbox = wire.to(to)?;
@@ -156,11 +156,11 @@ impl Peers for Wire {
         })
     }
 
-    fn void_promises(&self, leader: PeerId, term: u64, blobs: Vec<Hash>) -> Answer<Vec<Hash>> {
+    fn void_promises(&self, leader: PeerId, term: u64, blobs: Vec<Hash>) -> PeerFuture<Vec<Hash>> {
         Box::pin(future::ready(self.to(leader).and_then(|inbox| inbox.void_promises(term, blobs))))
     }
 
-    fn view_of(&self, peer: PeerId) -> Answer<PeerView> {
+    fn view_of(&self, peer: PeerId) -> PeerFuture<PeerView> {
         if self.reachable.hang.load(Ordering::Relaxed) {
             self.reachable.asked_in_vain.fetch_add(1, Ordering::Relaxed);
             return Box::pin(future::pending());
@@ -173,15 +173,15 @@ impl Peers for Wire {
         stream::once(future::ready(read)).boxed()
     }
 
-    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> Answer<BlobPart> {
+    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> PeerFuture<BlobPart> {
         Box::pin(future::ready(self.read(from, &blob, offset, length)))
     }
 
-    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> Answer<FileUses> {
+    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> PeerFuture<FileUses> {
         Box::pin(future::ready(self.to(of).map(|inbox| inbox.file_uses(blobs))))
     }
 
-    fn look_up(&self, on: PeerId, part: LookupPart) -> Answer<Vec<Bytes>> {
+    fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {
         let node = self.reachable.nodes.lock().expect("locks").get(&on).cloned().ok_or_else(|| gone(on));
         Box::pin(async move { node?.look_up_part(part).await })
     }

@@ -10,8 +10,8 @@ use lineate_state::meta::SpillWriter;
 use lineate_types::{ErrorKind, HasKind, Hash, NodeRef, limits};
 
 use crate::{
+    erasable_texts::model,
     scrub::hashed,
-    sealed_texts::model,
     sessions::bare_run,
     store::{eventually, open, open_with, tester},
     verify::{damage, faults, tagged, write},

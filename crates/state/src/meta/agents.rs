@@ -9,7 +9,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Hasher};
 use minicbor::bytes::ByteArray;
 
-use super::{Meta, layout, ledger_state::sealed};
+use super::{Meta, layout, ledger_state::erasable};
 use crate::{Error, Position, Refusal, Result};
 
 /// Returns the tag of a principal, which identifies it without its name. It can only be computed with the secret of the
@@ -36,7 +36,7 @@ impl Meta {
         let genesis = Genesis {
             identity,
             algorithms: Algorithms::Blake3Sha256,
-            secret: sealed(secret),
+            secret: erasable(secret),
             previous: None,
             signing_key,
         };

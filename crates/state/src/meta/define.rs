@@ -11,7 +11,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeKind, NodeRef, TimestampUs, VersionedName, ViewDefinition, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, definition_hash, layout, ledger_state::sealed, unrecorded};
+use super::{Meta, definition_hash, layout, ledger_state::erasable, unrecorded};
 use crate::{
     Error, Position, Refusal, Result,
     catalog::Resolved,
@@ -186,9 +186,9 @@ impl Meta {
             project,
             about,
             predicate: Name::new(APPROVAL).expect("invariant: lowercase letters are a name"),
-            value: Some(sealed(note)),
+            value: Some(erasable(note)),
             replaces: None,
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign: None,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
@@ -213,9 +213,9 @@ impl Meta {
             project: draft.project,
             about,
             predicate,
-            value: draft.value.map(sealed),
+            value: draft.value.map(erasable),
             replaces: draft.replaces,
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign: None,
         });
         self.ledger.append(&record, at.commit_time, batch)?;

@@ -10,7 +10,7 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeRef, VersionedName};
 
-use super::{Meta, layout, ledger_state::sealed};
+use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Result, codec,
     command::{Erase, Reply},
@@ -135,7 +135,7 @@ impl Meta {
             return Err(Error::Invalid(format!("{foreign} is not a text of {about}; nothing was erased")));
         }
         let texts: BTreeSet<Commitment> =
-            texts.into_iter().map(sealed).filter(|text| !self.ledger.erased().contains(text)).collect();
+            texts.into_iter().map(erasable).filter(|text| !self.ledger.erased().contains(text)).collect();
         let gone: BTreeSet<Hash> = texts.iter().map(|text| text.0).collect();
         self.check_without_access(&gone)?;
         self.texts.check(&rewritten, &gone)?;
@@ -153,8 +153,8 @@ impl Meta {
             project,
             about,
             texts,
-            principal: sealed(agent),
-            order: order.map(sealed),
+            principal: erasable(agent),
+            order: order.map(erasable),
             rows: None,
         });
         let record = self.ledger.append(&record, at.commit_time, batch)?;

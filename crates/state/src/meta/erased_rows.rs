@@ -9,7 +9,7 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, TimestampUs};
 
-use super::{Meta, layout, ledger_state::sealed};
+use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Refusal, Result, codec,
     command::{DatasetErasure, RewrittenBlob},
@@ -101,9 +101,9 @@ impl Meta {
             let record = Record::Erasure(Erasure {
                 project: self.project_of(about)?,
                 about: *about,
-                texts: texts.iter().copied().map(sealed).collect(),
-                principal: sealed(erasure.agent),
-                order: Some(sealed(erasure.order)),
+                texts: texts.iter().copied().map(erasable).collect(),
+                principal: erasable(erasure.agent),
+                order: Some(erasable(erasure.order)),
                 rows: Some(*rows),
             });
             // Check everything before appending anything.

@@ -8,7 +8,7 @@ use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Hasher};
 
-use super::{Meta, layout, ledger_state::sealed};
+use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Position, Result,
     command::{RecordSource, Reply},
@@ -70,7 +70,8 @@ impl Meta {
         let RecordSource { project, path, run, foreign } = source;
         self.catalog.check_project(&project)?;
         let run = run.map(|run| self.last_of_run(&run)).transpose()?;
-        let source = Record::Source(record::Source { project, path: sealed(path), file: None, foreign, run });
+        let source =
+            Record::Source(record::Source { project, path: erasable(path), file: None, foreign, run });
         Ok(Reply::Recorded { record: self.ledger.append(&source, at.commit_time, batch)? })
     }
 }

@@ -29,7 +29,7 @@ pub(crate) const LEDGER_FILE: u8 = b'p';
 /// `S` history, run → the record of a sealed run.
 pub(super) const SEAL: u8 = b'S';
 
-/// `t` blob → the sealed texts in it.
+/// `t` blob → the erasable texts in it.
 pub(crate) const TEXTS: u8 = b't';
 /// `g` tag → a registered agent.
 pub(super) const AGENT: u8 = b'g';

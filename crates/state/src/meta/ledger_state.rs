@@ -282,7 +282,7 @@ impl LedgerState {
 }
 
 /// Converts a commitment to the type that records use.
-pub(super) fn sealed(commitment: Hash) -> Commitment {
+pub(super) fn erasable(commitment: Hash) -> Commitment {
     Commitment(commitment)
 }
 

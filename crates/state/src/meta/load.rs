@@ -5,7 +5,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, inputs::Inputs, layout, ledger_state::sealed};
+use super::{Meta, inputs::Inputs, layout, ledger_state::erasable};
 use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
@@ -118,9 +118,9 @@ impl Meta {
             load_id: id.0,
             rows,
             tombstones: load.segments.iter().map(|segment| segment.tombstones).sum(),
-            hashes: sealed(load.hashes),
+            hashes: erasable(load.hashes),
             commit_time: at.commit_time,
-            principal: sealed(agent),
+            principal: erasable(agent),
             run,
         });
         record.check()?;
@@ -199,8 +199,8 @@ impl Meta {
             first_commit,
             last_commit,
             rows,
-            agents: agents.into_iter().map(|(agent, rows)| (sealed(agent), rows)).collect(),
-            hashes: sealed(hashes),
+            agents: agents.into_iter().map(|(agent, rows)| (erasable(agent), rows)).collect(),
+            hashes: erasable(hashes),
         });
         let id = self.ledger.append(&record, at.commit_time, batch)?;
         batch.put(layout::seal(run), codec::encode(&(id, first_commit)));
@@ -217,9 +217,9 @@ pub(super) fn source_record(project: &Name, source: &SourceDraft) -> Result<reco
         .ok_or_else(|| Error::Invalid(format!("`{}` is not a file format", source.format)))?;
     Ok(record::Source {
         project: project.clone(),
-        path: sealed(source.path),
+        path: erasable(source.path),
         file: Some(record::SourceFile {
-            hashes: sealed(source.hashes),
+            hashes: erasable(source.hashes),
             bytes: source.bytes,
             rows: source.rows,
             format,

@@ -107,7 +107,7 @@ impl Meta {
         self.ledger.graph().resolve(node, self.catalog.default_project(), At::Newest)
     }
 
-    /// The index of the blobs with sealed texts.
+    /// The index of the blobs with erasable texts.
     pub fn texts(&self) -> &Texts {
         &self.texts
     }

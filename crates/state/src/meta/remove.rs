@@ -16,7 +16,7 @@ use lineate_types::{
     Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition, ViewId,
 };
 
-use super::{Meta, ModelState, layout, ledger_state::sealed};
+use super::{Meta, ModelState, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Refusal, Result, codec,
     command::{Remove, RemoveEntity, Reply},
@@ -396,9 +396,9 @@ fn removal(project: &Name, about: Hash, predicate: &str, note: Hash, agent: Hash
         project: project.clone(),
         about,
         predicate: Name::new(predicate).expect("invariant: every predicate of a removal is a name"),
-        value: Some(sealed(note)),
+        value: Some(erasable(note)),
         replaces: None,
-        principal: sealed(agent),
+        principal: erasable(agent),
         foreign: None,
     })
 }

@@ -112,7 +112,7 @@ impl Meta {
         Ok(meta)
     }
 
-    /// Restores the index of sealed texts, and the entries in ledger files. These are the two large parts of the state, and neither
+    /// Restores the index of erasable texts, and the entries in ledger files. These are the two large parts of the state, and neither
     /// needs the other. So if there are files, a second thread restores the texts meanwhile.
     fn restore_texts_and_files(
         &mut self,

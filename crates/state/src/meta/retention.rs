@@ -4,7 +4,7 @@ use lineate_ledger::{Record, record::Assertion};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name};
 
-use super::{Meta, ledger_state::sealed};
+use super::{Meta, ledger_state::erasable};
 use crate::{
     Error, Position, Result,
     command::{RemoveOldRows, Reply},
@@ -40,9 +40,9 @@ impl Meta {
             project: view.project.clone(),
             about: self.recorded_view(view.id)?,
             predicate: Name::new(RETENTION).expect("invariant: lowercase letters are a name"),
-            value: Some(sealed(*note)),
+            value: Some(erasable(*note)),
             replaces: None,
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign: None,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })

@@ -10,7 +10,7 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::Hash;
 
-use super::{Meta, ledger_state::sealed};
+use super::{Meta, ledger_state::erasable};
 use crate::{
     Error, Position, Result,
     command::{LinkDraft, Reply, RunEventDraft, StartRun},
@@ -71,10 +71,10 @@ impl Meta {
             parent,
             state,
             inputs,
-            code: code.map(sealed),
-            environment: environment.map(sealed),
-            parameters: sealed_values(parameters),
-            principal: sealed(agent),
+            code: code.map(erasable),
+            environment: environment.map(erasable),
+            parameters: erasable_values(parameters),
+            principal: erasable(agent),
             foreign,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
@@ -158,13 +158,13 @@ impl Meta {
             state,
             inputs,
             outputs,
-            parameters: sealed_values(parameters),
+            parameters: erasable_values(parameters),
             metrics: metrics.into_iter().collect(),
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign,
             parent,
-            code: code.map(sealed),
-            environment: environment.map(sealed),
+            code: code.map(erasable),
+            environment: environment.map(erasable),
         })
     }
 
@@ -204,7 +204,7 @@ impl Meta {
             to,
             columns,
             certainty,
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign,
         });
         Ok(Reply::Recorded { record: self.ledger.append(&link, at.commit_time, batch)? })
@@ -307,8 +307,8 @@ fn is_bare(event: &RunEventDraft) -> bool {
         && event.environment.is_none()
 }
 
-fn sealed_values(values: Vec<(String, Hash)>) -> BTreeMap<String, Commitment> {
-    values.into_iter().map(|(name, value)| (name, sealed(value))).collect()
+fn erasable_values(values: Vec<(String, Hash)>) -> BTreeMap<String, Commitment> {
+    values.into_iter().map(|(name, value)| (name, erasable(value))).collect()
 }
 
 fn no_run(run: &Hash) -> Error {

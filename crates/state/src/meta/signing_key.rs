@@ -4,7 +4,7 @@ use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
 use lineate_types::Hash;
 
-use super::{Meta, ledger_state::sealed};
+use super::{Meta, ledger_state::erasable};
 use crate::{
     Error, Position, Refusal, Result,
     command::{Reply, SigningKeyDraft},
@@ -27,7 +27,7 @@ impl Meta {
         if current.is_some_and(|(_, current)| current == key) {
             return Err(Error::Conflict("this key already signs the checkpoints".into()));
         }
-        let record = record::SigningKey { key, previous, signature, principal: sealed(agent) };
+        let record = record::SigningKey { key, previous, signature, principal: erasable(agent) };
         let record = self.ledger.append(&Record::SigningKey(record), at.commit_time, batch)?;
         Ok(Reply::Recorded { record })
     }

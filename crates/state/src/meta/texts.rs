@@ -1,4 +1,4 @@
-//! The index of the blobs that contain sealed texts.
+//! The index of the blobs that contain erasable texts.
 //!
 //! A text is *referenced* if an applied command commits to it. Invariants:
 //! - every referenced text that was not erased is in exactly one blob of the index;
@@ -31,7 +31,7 @@ use crate::{
 use spill::Spilled;
 pub use spill::{SpillFile, SpillWriter};
 
-/// The index of the blobs that contain sealed texts.
+/// The index of the blobs that contain erasable texts.
 #[derive(Debug, Default)]
 pub struct Texts {
     blobs: BTreeMap<Hash, Blob>,
@@ -241,7 +241,7 @@ impl Texts {
 }
 
 impl Meta {
-    /// Reads commitments to sealed texts from a spill file from now on, and removes them from memory.
+    /// Reads commitments to erasable texts from a spill file from now on, and removes them from memory.
     pub fn use_spill_file(&mut self, file: SpillFile) {
         self.texts.use_file(file);
     }

@@ -11,7 +11,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, layout, ledger_state::sealed, load::source_record};
+use super::{Meta, layout, ledger_state::erasable, load::source_record};
 use crate::{
     Error, Position, Result, codec,
     command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft},
@@ -171,8 +171,8 @@ impl Meta {
                 .iter()
                 .map(|file| record::File { bytes: file.bytes, rows: file.rows })
                 .collect(),
-            hashes: sealed(draft.hashes),
-            principal: sealed(agent),
+            hashes: erasable(draft.hashes),
+            principal: erasable(agent),
             run: None,
         })
     }
@@ -209,7 +209,7 @@ impl Meta {
                 model,
                 metrics: metrics.clone(),
                 dataset: draft.datasets.first().copied(),
-                principal: sealed(agent),
+                principal: erasable(agent),
                 foreign: None,
             })
         };
@@ -229,11 +229,11 @@ impl Meta {
             version,
             run,
             artifact: draft.artifact.as_ref().map(|artifact| record::Artifact {
-                manifest: sealed(artifact.manifest),
+                manifest: erasable(artifact.manifest),
                 files: artifact.files.len() as u64,
                 bytes: artifact.files.iter().map(|file| file.bytes).sum(),
             }),
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign: draft.foreign,
         });
         let record = self.ledger.append(&model, at.commit_time, batch)?;
@@ -257,14 +257,14 @@ impl Meta {
                 parent: None,
                 state: RunState::Completed,
                 inputs,
-                code: draft.code.map(sealed),
+                code: draft.code.map(erasable),
                 environment: None,
                 parameters: draft
                     .parameters
                     .iter()
-                    .map(|(name, value)| (name.clone(), sealed(*value)))
+                    .map(|(name, value)| (name.clone(), erasable(*value)))
                     .collect(),
-                principal: sealed(agent),
+                principal: erasable(agent),
                 foreign: None,
             })));
         };
@@ -331,7 +331,7 @@ impl Meta {
             alias: alias.clone(),
             model: record,
             previous: promotions.get(&alias).copied(),
-            principal: sealed(agent),
+            principal: erasable(agent),
             foreign,
         });
         let id = self.ledger.append(&promotion, at.commit_time, batch)?;

@@ -230,7 +230,7 @@ impl WindowJoin<'_> {
         let (plan, state) = (worker.plan.views.get(view).expect(VIEW), self.view(view));
         let mut received = match_elsewhere(worker, plan, self.labels.of_view(view), ranges);
         for range in BucketRange::all().filter(|range| ranges.contains(*range)) {
-            worker.caller.check()?;
+            worker.cancellation.check()?;
             let Some(Received { matches, found, bytes }) = received.remove(&range) else {
                 self.match_here(view, range)?;
                 continue;

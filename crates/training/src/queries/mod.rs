@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{Commitment, Record, record::Kind};
 use lineate_node::{
-    Caller, Node, OpenedText, WantedEntity, WantedKeys,
+    Cancellation, Node, OpenedText, WantedEntity, WantedKeys,
     api::{OnProgress, Progress},
 };
 use lineate_types::{EntityDefinition, ErrorKind, HasKind, Hash, KeyType, Name};
@@ -63,7 +63,7 @@ pub(crate) fn find_queries(
     wanted: &WantedKeys,
     losing: &BTreeSet<Hash>,
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<FoundQueries> {
     let entities = entities(node, wanted);
     let mut search =
@@ -71,7 +71,7 @@ pub(crate) fn find_queries(
     let size = node.meta().read().ledger().size();
     // Newest first, so that a training set comes before the source of its labels.
     for (done, seq) in (1..).zip((0..size).rev()) {
-        caller.check()?;
+        cancellation.check()?;
         if done % RECORDS_PER_REPORT == 0 {
             progress(Progress {
                 phase: "searching queries",

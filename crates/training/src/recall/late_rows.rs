@@ -9,7 +9,7 @@ use arrow::{
     array::{Array, ArrayRef, new_null_array},
     datatypes::{FieldRef, Schema, SchemaRef},
 };
-use lineate_node::{Caller, ViewPlan, ViewRows, api::OnProgress};
+use lineate_node::{Cancellation, ViewPlan, ViewRows, api::OnProgress};
 use lineate_segment::{
     logical_hash::ColumnHasher,
     matcher::{Outcome, Spine, Winner},
@@ -51,9 +51,9 @@ impl LateRows {
         period: (TimestampUs, TimestampUs),
         plans: &[ViewPlan],
         progress: &OnProgress,
-        caller: &Caller,
+        cancellation: &Cancellation,
     ) -> Result<Self> {
-        let (entities, count) = late_entities(rows, period, progress, caller)?;
+        let (entities, count) = late_entities(rows, period, progress, cancellation)?;
         let times = vec![TimestampUs::MAX; entities.len()];
         let spine = Spine::new(&entities.into_iter().map(Some).collect::<Vec<_>>(), &times)?;
         let runs: &[Arc<dyn RowSource>] = if spine.is_empty() { &[] } else { rows.runs() };
@@ -75,7 +75,7 @@ impl LateRows {
         let read = Phase::begin(progress, "reading values", (found * features.len()) as u64, "rows");
         let mut values = BTreeMap::new();
         for (name, field) in features {
-            caller.check()?;
+            cancellation.check()?;
             values.insert(name.to_owned(), Values::read(field, runs, &rows, &read)?);
         }
         Ok(Self { count, keys, rows, values })
@@ -154,7 +154,7 @@ fn late_entities(
     rows: &ViewRows,
     (after, up_to): (TimestampUs, TimestampUs),
     progress: &OnProgress,
-    caller: &Caller,
+    cancellation: &Cancellation,
 ) -> Result<(BTreeSet<EntityKey>, u64)> {
     let (mut entities, mut count) = (BTreeSet::new(), 0);
     let runs = rows.runs_after(after);
@@ -162,7 +162,7 @@ fn late_entities(
     for run in runs {
         // The keys and times of one range are in memory.
         for range in BucketRange::all() {
-            caller.check()?;
+            cancellation.check()?;
             let keys = run.keys_in(range.buckets())?;
             for (position, key) in keys.keys().iter().enumerate() {
                 // A run in memory returns all keys each time.

@@ -19,7 +19,7 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
-use lineate_node::{Caller, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
+use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::matcher::{SpinePart, Visibility, Winner, match_runs};
 use lineate_state::meta::DatasetState;
 use lineate_types::{ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
@@ -95,7 +95,7 @@ struct Comparison {
     late_rows: BTreeMap<HistoryId, LateRows>,
     /// Counts the labels that were compared.
     compared: Phase,
-    caller: Caller,
+    cancellation: Cancellation,
 }
 
 /// Finds which of the given training sets the corrections of a view would change. Nothing is stored or recorded.
@@ -109,7 +109,8 @@ pub async fn recall(
     progress: OnProgress,
 ) -> Result<Recall> {
     let reader = node.clone();
-    node.work(|caller| async move { find(reader, corrections, datasets, progress, caller).await }).await
+    node.work(|cancellation| async move { find(reader, corrections, datasets, progress, cancellation).await })
+        .await
 }
 
 async fn find(
@@ -117,7 +118,7 @@ async fn find(
     corrections: Corrections,
     datasets: Vec<DatasetState>,
     progress: OnProgress,
-    caller: Caller,
+    cancellation: Cancellation,
 ) -> Result<Recall> {
     let pinned = datasets.into_iter().filter_map(|dataset| pin(&node, &corrections, dataset).transpose());
     let pinned = pinned.collect::<Result<Vec<Pinned>>>()?;
@@ -136,12 +137,12 @@ async fn find(
     tokio::task::spawn_blocking(move || {
         let mut late_rows = BTreeMap::new();
         for (history, rows, plans) in opened {
-            late_rows.insert(history, LateRows::read(&rows, period, &plans, &progress, &caller)?);
+            late_rows.insert(history, LateRows::read(&rows, period, &plans, &progress, &cancellation)?);
         }
         let rows = late_rows.values().map(LateRows::count).sum();
         let labels = pinned.iter().map(|pinned| pinned.dataset.draft.rows).sum();
         let compared = Phase::begin(&progress, "comparing labels", labels, "rows");
-        let comparison = Comparison { node, up_to: corrections.up_to, late_rows, compared, caller };
+        let comparison = Comparison { node, up_to: corrections.up_to, late_rows, compared, cancellation };
         let changed = threads::spread(threads::available(), &pinned, |pinned| comparison.changes(pinned))?;
         Ok(Recall { rows, checked: pinned.len() as u64, changed: changed.into_iter().flatten().collect() })
     })
@@ -186,7 +187,7 @@ impl Comparison {
             .map(|plan| StoredValues::if_rows_are_removed(&self.node, &pinned.dataset, &pinned.plan, plan))
             .collect();
         for window in spine.windows() {
-            self.caller.check()?;
+            self.cancellation.check()?;
             labels += self.changed_labels(pinned, &spine, &window, &mut stored, &mut columns)?;
             stored.iter_mut().flatten().for_each(|stored| stored.end_window(window.len()));
             self.compared.add(window.len());

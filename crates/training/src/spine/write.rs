@@ -74,7 +74,7 @@ pub(crate) fn store_spine(
         });
         feed(consumers.collect(), |consumers| {
             labels.send_window(size, consumers, |batches| {
-                worker.caller.check()?;
+                worker.cancellation.check()?;
                 (worker.progress)(Progress {
                     phase: "storing the spine",
                     done: batches.bytes_read(),

@@ -110,7 +110,7 @@ impl Drop for SendPermit {
 }
 
 /// What must happen to a file before a command may name it.
-struct Wanted {
+struct RequiredCopies {
     /// To how many nodes it is copied.
     copies: usize,
     /// How many more of them must have it: a majority is enough.
@@ -137,8 +137,8 @@ impl Copies {
         self.spread_within(&self.limits, term, blobs, space, None).await
     }
 
-    /// Like [`Self::spread`], for new data of a command that is not ready yet. With a `patience`, this also waits for the remaining nodes:
-    /// as long again as the majority took, and at least `patience`.
+    /// Like [`Self::spread`], for new data of a command that is not ready yet. With a `grace_period`, this also waits for the remaining nodes:
+    /// as long again as the majority took, and at least `grace_period`.
     ///
     /// # Errors
     /// Those of [`Self::spread`], or [`Error::Cancelled`] if this node stops.
@@ -146,10 +146,10 @@ impl Copies {
         &self,
         term: u64,
         blobs: &BTreeMap<Hash, Place>,
-        patience: Option<Duration>,
+        grace_period: Option<Duration>,
     ) -> Result<()> {
         tokio::select! {
-            spread = self.spread_within(&self.limits_ahead, term, blobs, Space::Free, patience) => spread,
+            spread = self.spread_within(&self.limits_ahead, term, blobs, Space::Free, grace_period) => spread,
             () = self.stop.cancelled() => Err(Error::Cancelled),
         }
     }
@@ -160,7 +160,7 @@ impl Copies {
         term: u64,
         blobs: &BTreeMap<Hash, Place>,
         space: Space,
-        patience: Option<Duration>,
+        grace_period: Option<Duration>,
     ) -> Result<()> {
         if blobs.is_empty() {
             return Ok(());
@@ -201,9 +201,9 @@ impl Copies {
                 None => return Err(too_few(&wanted, failure)),
             }
         }
-        if let Some(patience) = patience {
+        if let Some(grace_period) = grace_period {
             let remaining = async { while sending.join_next().await.is_some() {} };
-            drop(timeout(since.elapsed().max(patience), remaining).await);
+            drop(timeout(since.elapsed().max(grace_period), remaining).await);
         }
         // Batches that have not started yet would pile up for a slow node.
         sender.enough.cancel();
@@ -212,7 +212,7 @@ impl Copies {
     }
 
     /// Chooses the nodes that each file is sent to at first.
-    fn choose(&self, blobs: &BTreeMap<Hash, Place>) -> (BTreeMap<Hash, Wanted>, Batches) {
+    fn choose(&self, blobs: &BTreeMap<Hash, Place>) -> (BTreeMap<Hash, RequiredCopies>, Batches) {
         let placement = self.placement();
         let (mut wanted, mut batches) = (BTreeMap::new(), Batches::new());
         for (blob, place) in blobs {
@@ -226,7 +226,7 @@ impl Copies {
                     batches.entry(holder).or_default().insert(*blob);
                 }
             }
-            wanted.insert(*blob, Wanted { copies, missing, replacements });
+            wanted.insert(*blob, RequiredCopies { copies, missing, replacements });
         }
         (wanted, batches)
     }
@@ -235,7 +235,7 @@ impl Copies {
     fn replace_holders(
         &self,
         failed: BTreeSet<Hash>,
-        wanted: &mut BTreeMap<Hash, Wanted>,
+        wanted: &mut BTreeMap<Hash, RequiredCopies>,
         batches: &mut Batches,
     ) {
         for blob in failed {
@@ -253,7 +253,7 @@ impl Copies {
 }
 
 /// The error if a file could not be copied to a majority.
-fn too_few(wanted: &BTreeMap<Hash, Wanted>, failure: Option<Error>) -> Error {
+fn too_few(wanted: &BTreeMap<Hash, RequiredCopies>, failure: Option<Error>) -> Error {
     let least = wanted.values().max_by_key(|wanted| wanted.missing);
     let (of, missing) = least.map_or((0, 0), |wanted| (wanted.copies, wanted.missing));
     let why = failure.map_or_else(String::new, |error| format!(": {error}"));

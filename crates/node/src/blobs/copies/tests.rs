@@ -34,7 +34,7 @@ use crate::{
         placement::{Place, PlacedFiles},
     },
     peers::{
-        Answer, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerView, Promise,
+        BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerFuture, PeerView, Promise,
         PromisedBlob, RemoteJoins,
     },
 };
@@ -94,7 +94,7 @@ impl Peers for Others {
 
     fn attach(&self, _: Inbox) {}
 
-    fn send_blob(&self, to: PeerId, _: PromisedBlob, file: Arc<dyn BlobFile>) -> Answer<()> {
+    fn send_blob(&self, to: PeerId, _: PromisedBlob, file: Arc<dyn BlobFile>) -> PeerFuture<()> {
         if let Some(sent) = self.shared.stuck.lock().expect("locks").get_mut(&to) {
             *sent += 1;
             return Box::pin(future::pending());
@@ -106,13 +106,13 @@ impl Peers for Others {
         Box::pin(future::ready(stored))
     }
 
-    fn void_promises(&self, _: PeerId, _: u64, mut blobs: Vec<Hash>) -> Answer<Vec<Hash>> {
+    fn void_promises(&self, _: PeerId, _: u64, mut blobs: Vec<Hash>) -> PeerFuture<Vec<Hash>> {
         let needed = self.shared.needed.lock().expect("locks");
         blobs.retain(|blob| !needed.contains(blob));
         Box::pin(future::ready(Ok(blobs)))
     }
 
-    fn view_of(&self, peer: PeerId) -> Answer<PeerView> {
+    fn view_of(&self, peer: PeerId) -> PeerFuture<PeerView> {
         Box::pin(future::ready(Err(Error::Peer { node: peer.node(), why: "it does not answer".into() })))
     }
 
@@ -128,7 +128,7 @@ impl Peers for Others {
         }
     }
 
-    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> Answer<BlobPart> {
+    fn read_blob(&self, from: PeerId, blob: Hash, offset: u64, length: u64) -> PeerFuture<BlobPart> {
         let part = self.open(from, &blob).and_then(|file| {
             self.shared.reads.fetch_add(1, Ordering::Relaxed);
             let length = length.min(file.len() - offset) as usize;
@@ -137,7 +137,7 @@ impl Peers for Others {
         Box::pin(future::ready(part))
     }
 
-    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> Answer<FileUses> {
+    fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> PeerFuture<FileUses> {
         let uses = self.blobs(of).map(|there| {
             let names = self.shared.naming.lock().expect("locks").contains(&of);
             let used = blobs.iter().copied().filter(|_| names).collect();
@@ -147,7 +147,7 @@ impl Peers for Others {
         Box::pin(future::ready(uses))
     }
 
-    fn look_up(&self, on: PeerId, _: LookupPart) -> Answer<Vec<Bytes>> {
+    fn look_up(&self, on: PeerId, _: LookupPart) -> PeerFuture<Vec<Bytes>> {
         Box::pin(future::ready(Err(Error::Peer { node: on.node(), why: "it does not answer".into() })))
     }
 

@@ -30,7 +30,7 @@ use crate::{Error, Result, api::ObjectOptions, blobs::copies::block_on};
 /// The size of a part. The last one of a file can be smaller.
 pub(super) const PART_BYTES: u64 = 8 * 1024 * 1024;
 /// How long a request may take, including retries.
-const PATIENCE: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a deletion may take. It must have ended before another server can take over ([`ObjectOptions::takeover`]).
 const DELETING: Duration = Duration::from_secs(20);
 /// How long it may take to list all objects.
@@ -157,7 +157,7 @@ impl Bucket {
 
     fn read_claim(&self, owner: Path) -> io::Result<(Bytes, UpdateVersion)> {
         let store = self.store.clone();
-        self.wait(PATIENCE, async move {
+        self.wait(REQUEST_TIMEOUT, async move {
             let found = store.get_opts(&owner, GetOptions::default()).await?;
             let version =
                 UpdateVersion { e_tag: found.meta.e_tag.clone(), version: found.meta.version.clone() };
@@ -176,7 +176,10 @@ impl Bucket {
 
     fn put_as(&self, path: Path, bytes: Bytes, mode: PutMode) -> io::Result<()> {
         let store = self.store.clone();
-        self.wait(PATIENCE, async move { store.put_opts(&path, bytes.into(), mode.into()).await.map(drop) })
+        self.wait(
+            REQUEST_TIMEOUT,
+            async move { store.put_opts(&path, bytes.into(), mode.into()).await.map(drop) },
+        )
     }
 
     /// Reads a range of a file. It must be within one part.
@@ -190,7 +193,7 @@ impl Bucket {
         let path = self.part(store, name, offset / PART_BYTES);
         let (client, start) = (self.store.clone(), offset % PART_BYTES);
         let range = Some(GetRange::Bounded(start..start + length));
-        let read = self.wait(PATIENCE, async move {
+        let read = self.wait(REQUEST_TIMEOUT, async move {
             let options = GetOptions { range, ..GetOptions::default() };
             client.get_opts(&path, options).await?.bytes().await
         });
@@ -259,21 +262,20 @@ impl Bucket {
         self.object(store, name).join(format!("{part:08x}"))
     }
 
-    /// Waits for a request, but not for longer than `patience`.
+    /// Waits for a request, but not for longer than `limit`.
     fn wait<T: Send + 'static>(
         &self,
-        patience: Duration,
+        limit: Duration,
         request: impl Future<Output = std::result::Result<T, ObjectError>> + Send + 'static,
     ) -> io::Result<T> {
         let threads =
             THREADS.as_ref().map_err(|error| io::Error::other(format!("cannot start threads: {error}")))?;
         let stop = self.stop.clone();
-        let running =
-            threads.spawn(async move { stop.run_until_cancelled(timeout(patience, request)).await });
+        let running = threads.spawn(async move { stop.run_until_cancelled(timeout(limit, request)).await });
         match block_on(running) {
             Ok(Some(Ok(answer))) => answer.map_err(|error| described(&error)),
             Ok(Some(Err(_))) => {
-                let seconds = patience.as_secs();
+                let seconds = limit.as_secs();
                 Err(io::Error::new(ErrorKind::TimedOut, format!("it did not answer within {seconds} s")))
             }
             Ok(None) => Err(io::Error::new(ErrorKind::Interrupted, "the node is stopping")),

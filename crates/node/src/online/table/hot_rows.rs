@@ -48,7 +48,7 @@ struct Entry {
 
 /// What a table knows about a key at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::online) enum Found<'t> {
+pub(in crate::online) enum CachedRow<'t> {
     Row(&'t PackedRow),
     /// The key has no visible row.
     Nothing,
@@ -82,16 +82,16 @@ impl HotRows {
         at: TimestampUs,
         mut found: impl FnMut(Option<&'t PackedRow>),
     ) -> bool {
-        let mut hand_over = |answer: Found<'t>| match answer {
-            Found::Row(row) => {
+        let mut hand_over = |answer: CachedRow<'t>| match answer {
+            CachedRow::Row(row) => {
                 found(Some(row));
                 true
             }
-            Found::Nothing => {
+            CachedRow::Nothing => {
                 found(None);
                 true
             }
-            Found::Unknown => false,
+            CachedRow::Unknown => false,
         };
         if keys.len() < FETCHED_TOGETHER {
             return keys.iter().all(|(key, hash)| hand_over(self.find(key, hash, at)));
@@ -106,11 +106,11 @@ impl HotRows {
     }
 
     /// Looks up a key. A key with a null has no bytes, and no rows.
-    pub(in crate::online) fn find(&self, key: &[u8], hash: u64, at: TimestampUs) -> Found<'_> {
+    pub(in crate::online) fn find(&self, key: &[u8], hash: u64, at: TimestampUs) -> CachedRow<'_> {
         match self.entry(key, hash) {
             Some(entry) => self.read(entry, at),
-            None if key.is_empty() || self.coverage.knows_without_entry(key, at) => Found::Nothing,
-            None => Found::Unknown,
+            None if key.is_empty() || self.coverage.knows_without_entry(key, at) => CachedRow::Nothing,
+            None => CachedRow::Unknown,
         }
     }
 
@@ -431,17 +431,17 @@ impl HotRows {
         self.replaced = VecDeque::new();
     }
 
-    fn read<'t>(&self, entry: &'t Entry, at: TimestampUs) -> Found<'t> {
+    fn read<'t>(&self, entry: &'t Entry, at: TimestampUs) -> CachedRow<'t> {
         if !entry.is_loaded || !self.coverage.is_covered(entry.since, at, || entry.rows.key()) {
-            return Found::Unknown;
+            return CachedRow::Unknown;
         }
         if !entry.is_used.load(Ordering::Relaxed) {
             entry.is_used.store(true, Ordering::Relaxed);
         }
         match entry.rows.at(at) {
-            Winner::Row(row) if !self.coverage.is_gone(row) => Found::Row(row),
-            Winner::Row(_) | Winner::Nothing => Found::Nothing,
-            Winner::Unknown => Found::Unknown,
+            Winner::Row(row) if !self.coverage.is_gone(row) => CachedRow::Row(row),
+            Winner::Row(_) | Winner::Nothing => CachedRow::Nothing,
+            Winner::Unknown => CachedRow::Unknown,
         }
     }
 
@@ -529,12 +529,12 @@ mod tests {
         table.merged(0, TimestampUs(0));
         table.offer(row(10), HASH, TimestampUs(10));
         table.end_at(KEY, HASH, TimestampUs(50));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(49)), Found::Row(&row(10)));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), Found::Unknown);
+        assert_eq!(table.find(KEY, HASH, TimestampUs(49)), CachedRow::Row(&row(10)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), CachedRow::Unknown);
         read(&mut table, 55, TimestampUs::MAX, 60);
-        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), Found::Row(&row(55)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), CachedRow::Row(&row(55)));
         read(&mut table, 10, TimestampUs(50), 20);
-        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), Found::Row(&row(55)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(60)), CachedRow::Row(&row(55)));
     }
 
     #[test]
@@ -550,9 +550,9 @@ mod tests {
         let now = TimestampUs(20);
         let look = |table: &HotRows| {
             [(KEY, HASH), (&other[..], hash)].map(|(key, hash)| match table.find(key, hash, now) {
-                Found::Row(_) => "row",
-                Found::Nothing => "nothing",
-                Found::Unknown => "unknown",
+                CachedRow::Row(_) => "row",
+                CachedRow::Nothing => "nothing",
+                CachedRow::Unknown => "unknown",
             })
         };
         assert_eq!(look(&table), ["nothing", "unknown"]);
@@ -585,9 +585,9 @@ mod tests {
         table.offer(row(10), HASH, TimestampUs(10));
         table.lose([Bucket::of_key(KEY).range()].into_iter().collect());
         table.merged(0, TimestampUs(0));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), Found::Unknown);
+        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), CachedRow::Unknown);
         read(&mut table, 15, TimestampUs::MAX, 20);
-        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), Found::Row(&row(15)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), CachedRow::Row(&row(15)));
     }
 
     #[test]
@@ -600,7 +600,7 @@ mod tests {
         let fast = table.reserve([(KEY, HASH)].into_iter(), TimestampUs(30));
         table.merge(KeyRows::of(KEY, vec![], TimestampUs::MAX, true), HASH, fast, TimestampUs(30));
         table.merge(KeyRows::of(KEY, vec![row(10)], TimestampUs::MAX, true), HASH, slow, TimestampUs(20));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(30)), Found::Row(&PackedRow::nothing(KEY)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(30)), CachedRow::Row(&PackedRow::nothing(KEY)));
     }
 
     #[test]
@@ -615,9 +615,9 @@ mod tests {
         // This was read before the erasure.
         let read = KeyRows::of(KEY, vec![row(10)], TimestampUs::MAX, true);
         table.merge(read, HASH, earlier, TimestampUs(20));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), Found::Unknown);
+        assert_eq!(table.find(KEY, HASH, TimestampUs(20)), CachedRow::Unknown);
         let now = table.reserve([(KEY, HASH)].into_iter(), TimestampUs(30));
         table.merge(KeyRows::of(KEY, vec![], TimestampUs::MAX, true), HASH, now, TimestampUs(30));
-        assert_eq!(table.find(KEY, HASH, TimestampUs(30)), Found::Row(&PackedRow::nothing(KEY)));
+        assert_eq!(table.find(KEY, HASH, TimestampUs(30)), CachedRow::Row(&PackedRow::nothing(KEY)));
     }
 }

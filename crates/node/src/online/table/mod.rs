@@ -42,7 +42,7 @@ use super::row::{PackedRow, RowHeader, RowLayout};
 use crate::{Error, Result, api::CacheStats};
 
 pub(super) use coverage::Source;
-pub(super) use hot_rows::{Found, HotRows};
+pub(super) use hot_rows::{CachedRow, HotRows};
 pub(super) use key_rows::{KeyRows, Winner};
 
 /// The hot tables of a store.

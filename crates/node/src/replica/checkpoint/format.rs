@@ -62,11 +62,11 @@ pub(super) enum Item {
 }
 
 impl Reader {
-    /// Opens the checkpoint of a group.
+    /// Opens a checkpoint.
     ///
     /// # Errors
-    /// Returns an error if the blob is missing, or if it is not a checkpoint of this group in the supported version.
-    pub(super) fn open(blobs: &dyn BlobStore, blob: BlobInfo, group: GroupId) -> Result<Self> {
+    /// Returns an error if the blob is missing, or if it is not a checkpoint of the store's group in the supported version.
+    pub(super) fn open(blobs: &dyn BlobStore, blob: BlobInfo) -> Result<Self> {
         let file = blobs.open(&blob.hash)?;
         let mut reader = Self { input: Input::new(file, blob), pairs: 0 };
         let magic: [u8; 8] = reader.input.array()?;
@@ -80,8 +80,8 @@ impl Reader {
                 "it has format version {version}; this release supports version {VERSION}"
             )));
         }
-        if of_group != group.0 {
-            return Err(damaged(format!("it belongs to group {of_group}, not to {group}")));
+        if of_group != GroupId::STORE.0 {
+            return Err(damaged(format!("it belongs to group {of_group}, not to {}", GroupId::STORE)));
         }
         Ok(reader)
     }
@@ -232,18 +232,21 @@ mod tests {
     #[test]
     fn checkpoints_of_other_groups_or_versions_are_rejected() {
         let good = encoded(&[]);
-        let refusal = |change: &dyn Fn(&mut Vec<u8>), group| {
+        let refusal = |change: &dyn Fn(&mut Vec<u8>), group: GroupId| {
             let mut bytes = good.clone();
+            bytes[12..16].copy_from_slice(&group.0.to_le_bytes());
             change(&mut bytes);
             let blobs = MemBlobs::new();
             let blob = blobs.put(&bytes).expect("stored");
-            Reader::open(&blobs, blob, group).err().map(|error| error.to_string())
+            Reader::open(&blobs, blob).err().map(|error| error.to_string())
         };
-        assert_eq!(refusal(&|_| {}, GROUP), None);
-        assert!(refusal(&|_| {}, GroupId(1)).is_some_and(|error| error.contains("group 258, not to 1")));
-        assert!(refusal(&|bytes| bytes[8] = 1, GROUP).is_some_and(|error| error.contains("version 1")));
-        assert!(refusal(&|bytes| bytes[0] = b'X', GROUP).is_some());
-        let gone = Reader::open(&MemBlobs::new(), BlobInfo { hash: Hash::of(b""), bytes: 0 }, GROUP);
+        assert_eq!(refusal(&|_| {}, GroupId::STORE), None);
+        assert!(refusal(&|_| {}, GROUP).is_some_and(|error| error.contains("group 258, not to 0")));
+        assert!(
+            refusal(&|bytes| bytes[8] = 1, GroupId::STORE).is_some_and(|error| error.contains("version 1"))
+        );
+        assert!(refusal(&|bytes| bytes[0] = b'X', GroupId::STORE).is_some());
+        let gone = Reader::open(&MemBlobs::new(), BlobInfo { hash: Hash::of(b""), bytes: 0 });
         assert!(gone.is_err());
     }
 

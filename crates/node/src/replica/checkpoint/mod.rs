@@ -9,7 +9,7 @@
 //! - a stored state or checkpoint is used only if the entries of this log produced it. The chain hash of its position
 //!   proves that.
 //!
-//! Deliberately absent: sealed texts, which are not part of the state.
+//! Deliberately absent: erasable texts, which are not part of the state.
 
 mod format;
 mod reading;

@@ -2,7 +2,6 @@
 
 use lineate_consensus::LogPosition;
 use lineate_storage::blob::{BlobInfo, BlobStore};
-use lineate_types::GroupId;
 
 use super::format::{Item, Reader};
 use crate::Result;
@@ -17,7 +16,7 @@ pub fn read_checkpoint(
     blob: BlobInfo,
     mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<LogPosition> {
-    let mut reader = Reader::open(blobs, blob, GroupId::STORE)?;
+    let mut reader = Reader::open(blobs, blob)?;
     loop {
         match reader.next()? {
             Item::Pair((key, value)) => visit(&key, &value)?,

@@ -35,14 +35,13 @@ pub fn rebuild_if_needed(
     kv: &dyn OrderedKv,
     blobs: &dyn BlobStore,
 ) -> Result<Option<Survey>> {
-    let group = GroupId::STORE;
-    if log.state(group).is_none() {
+    if log.state(GroupId::STORE).is_none() {
         return Ok(None);
     }
     // Read first, so that an unsupported log format is reported before an unsupported state format.
-    let blob = checkpoint(log, group)?;
+    let blob = checkpoint(log, GroupId::STORE)?;
     let stored = stored_position(kv)?;
-    let why = match standing(log, group, stored)? {
+    let why = match standing(log, GroupId::STORE, stored)? {
         Standing::Fits(survey) => return Ok(Some(survey)),
         Standing::Behind { .. } => "it is older than the first entry of the log",
         Standing::Foreign => "the entries of the log did not produce it",
@@ -50,7 +49,7 @@ pub fn rebuild_if_needed(
     let Some(blob) = blob else {
         tracing::error!(index = stored.index, why, "rebuilding the state from the log");
         clear(kv)?;
-        return Ok(Some(Survey::of(log, group, LogPosition::NOTHING)?));
+        return Ok(Some(Survey::of(log, GroupId::STORE, LogPosition::NOTHING)?));
     };
     tracing::warn!(
         index = stored.index, why, checkpoint = %blob.hash,
@@ -74,8 +73,7 @@ fn clear(kv: &dyn OrderedKv) -> Result<()> {
 }
 
 fn rebuild(log: &dyn RaftLog, kv: &dyn OrderedKv, blobs: &dyn BlobStore, blob: BlobInfo) -> Result<Survey> {
-    let group = GroupId::STORE;
-    let mut reader = Reader::open(blobs, blob, group)?;
+    let mut reader = Reader::open(blobs, blob)?;
     clear(kv)?;
     let (mut batch, mut bytes) = (KvBatch::new(), 0);
     let position = loop {
@@ -91,7 +89,7 @@ fn rebuild(log: &dyn RaftLog, kv: &dyn OrderedKv, blobs: &dyn BlobStore, blob: B
             bytes = 0;
         }
     };
-    let survey = match standing(log, group, position)? {
+    let survey = match standing(log, GroupId::STORE, position)? {
         Standing::Fits(survey) => survey,
         Standing::Behind { cut } => {
             let index = position.index;

@@ -1,4 +1,4 @@
-//! Tests of the index of sealed texts, with commitments in memory and in spill files.
+//! Tests of the index of erasable texts, with commitments in memory and in spill files.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -37,7 +37,7 @@ pub async fn match_labels(
     send: impl FnMut(MatchedRows) -> NodeResult<()> + Send + 'static,
 ) -> Result<()> {
     let matcher = node.clone();
-    let matching = |caller| async move {
+    let matching = |cancellation| async move {
         let snapshot = matcher.snapshot_of_other_node(task.snapshot, task.applied_index).await?;
         let plan = matcher.service_plan(Some(&task.project), &task.service)?;
         let corrections = matcher.clock_corrections();
@@ -46,8 +46,16 @@ pub async fn match_labels(
         }
         let progress: OnProgress = Arc::new(|_| ());
         let MatchTask { mode, is_verification, .. } = task;
-        let worker =
-            Worker { node: matcher, plan, snapshot, mode, corrections, is_verification, progress, caller };
+        let worker = Worker {
+            node: matcher,
+            plan,
+            snapshot,
+            mode,
+            corrections,
+            is_verification,
+            progress,
+            cancellation,
+        };
         tokio::task::spawn_blocking(move || reuse_or_run(&worker, &task, send)).await?
     };
     node.work(matching).await
@@ -124,7 +132,7 @@ fn run(
     for RunMatches { run, rows, labels } in matches {
         let mut labels = labels.into_iter();
         gather_distinct(&run, &rows, &plan.features, SENT_BYTES, &mut |rows, features| {
-            worker.caller.check()?;
+            worker.cancellation.check()?;
             let labels = labels.by_ref().take(rows.len()).collect();
             let features = encode_ipc(&features)?;
             Ok(send(MatchedRows { labels, rows, features, ..MatchedRows::default() })?)

@@ -1,4 +1,4 @@
-//! Large pushes take turns before the log.
+//! Large pushes wait in a fair queue before the log.
 
 use std::{pin::pin, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::store::{line, open, tester, view};
 
-/// If a push kept its turn until its answer is read, one client could stop the large pushes of all others.
+/// If a push kept its permit until its answer is read, one client could stop the large pushes of all others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_push_whose_client_reads_no_answers_holds_up_no_other() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -25,5 +25,5 @@ async fn a_push_whose_client_reads_no_answers_holds_up_no_other() {
     drop(stalled.as_mut().now_or_never());
     first.await.expect("is written");
     let writing = async { pusher.write(last).await.expect("is queued").await };
-    timeout(Duration::from_secs(60), writing).await.expect("gets its turn").expect("is written");
+    timeout(Duration::from_secs(60), writing).await.expect("gets a permit").expect("is written");
 }

@@ -1,4 +1,4 @@
-//! Sealed texts survive the loss of the stored state. Neither damage nor erasure invalidates a proof.
+//! Erasable texts survive the loss of the stored state. Neither damage nor erasure invalidates a proof.
 
 use std::{
     path::{Path, PathBuf},

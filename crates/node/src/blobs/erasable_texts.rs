@@ -4,7 +4,7 @@
 //! A text is durable before the command with its commitment is proposed, and the command references its blob. Texts of
 //! concurrent commands share a blob and its sync. To erase a text, its blob is rewritten without it.
 //!
-//! Invariant: no blob is rewritten while a command in flight uses texts in it ([`SealedTexts::block_new_texts`]).
+//! Invariant: no blob is rewritten while a command in flight uses texts in it ([`ErasableTexts::block_new_texts`]).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,15 +25,15 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, oneshot};
 use super::Blobs;
 use crate::{Error, Result};
 
-/// Writes and reads sealed texts. Clones share them.
+/// Writes and reads erasable texts. Clones share them.
 #[derive(Clone)]
-pub(crate) struct SealedTexts {
+pub(crate) struct ErasableTexts {
     inner: Arc<Inner>,
 }
 
 struct Inner {
     blobs: Blobs,
-    /// Locked for reading from sealing a text until its command is answered, and for writing while blobs are rewritten.
+    /// Locked for reading from storing a text until its command is answered, and for writing while blobs are rewritten.
     in_flight: Arc<RwLock<()>>,
     waiting: Mutex<Vec<Waiting>>,
     /// Held by the task that writes the texts of all waiting ones.
@@ -60,7 +60,7 @@ struct StoredTexts {
     lease: Lease,
 }
 
-/// Sealed texts for a command.
+/// Erasable texts for a command.
 pub(crate) struct NewTexts {
     /// Their commitments, in order.
     pub(crate) commitments: Vec<Hash>,
@@ -78,7 +78,7 @@ pub(crate) enum RewriteOutcome {
     Replaced(TextBlob),
 }
 
-/// A sealed text that was looked up.
+/// An erasable text that was looked up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpenedText {
     /// The text.
@@ -87,8 +87,8 @@ pub enum OpenedText {
     Erased,
 }
 
-impl SealedTexts {
-    /// The sealed texts in the blobs of a node.
+impl ErasableTexts {
+    /// The erasable texts in the blobs of a node.
     pub(crate) fn new(blobs: Blobs) -> Self {
         let inner = Inner {
             blobs,
@@ -100,28 +100,28 @@ impl SealedTexts {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Seals texts, each with its own salt, and stores them durably. A caller that already holds sealed texts must not
+    /// Stores texts durably, each with its own salt. A caller that already holds erasable texts must not
     /// call this, as it could deadlock with [`Self::block_new_texts`].
     ///
     /// # Errors
     /// Returns an error if a text is too long, or if it cannot be written.
-    pub(crate) async fn seal(&self, texts: &[&[u8]]) -> Result<NewTexts> {
+    pub(crate) async fn store(&self, texts: &[&[u8]]) -> Result<NewTexts> {
         let in_flight = self.inner.in_flight.clone().read_owned().await;
-        let sealed = texts.iter().map(|text| Ok(SealedText::new(random_salt()?, *text)?));
-        let sealed: Vec<SealedText> = sealed.collect::<Result<_>>()?;
-        let commitments = sealed.iter().map(|text| text.commitment().0).collect();
-        let kept = if sealed.is_empty() { None } else { Some(self.keep(sealed).await?) };
+        let erasable = texts.iter().map(|text| Ok(SealedText::new(random_salt()?, *text)?));
+        let erasable: Vec<SealedText> = erasable.collect::<Result<_>>()?;
+        let commitments = erasable.iter().map(|text| text.commitment().0).collect();
+        let kept = if erasable.is_empty() { None } else { Some(self.keep(erasable).await?) };
         Ok(NewTexts { commitments, kept, _in_flight: in_flight })
     }
 
-    /// Seals one text in its own blob, which `lease` protects until a command references it. Unlike [`Self::seal`],
+    /// Stores one text in its own blob, which `lease` protects until a command references it. Unlike [`Self::store`],
     /// this may be called while [new texts are blocked](Self::block_new_texts).
     ///
     /// # Errors
-    /// Returns the errors of [`Self::seal`].
-    pub(crate) fn seal_alone(&self, lease: &Lease, text: &[u8]) -> Result<(Hash, TextBlob)> {
-        let sealed = SealedText::new(random_salt()?, text)?;
-        Ok((sealed.commitment().0, write(lease, std::iter::once(&sealed))?))
+    /// Returns the errors of [`Self::store`].
+    pub(crate) fn store_alone(&self, lease: &Lease, text: &[u8]) -> Result<(Hash, TextBlob)> {
+        let erasable = SealedText::new(random_salt()?, text)?;
+        Ok((erasable.commitment().0, write(lease, std::iter::once(&erasable))?))
     }
 
     /// Stores texts durably, in one blob with those of concurrent callers.
