@@ -9,7 +9,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Hasher};
 use minicbor::bytes::ByteArray;
 
-use super::{Meta, layout, ledger_state::erasable};
+use super::{Meta, layout, ledger::ledger_state::erasable};
 use crate::{Error, Position, Refusal, Result};
 
 /// Returns the tag of a principal, which identifies it without its name. It can only be computed with the secret of the

@@ -3,27 +3,15 @@
 mod access;
 mod agents;
 mod clock;
-mod define;
-mod definition_hash;
-mod erase;
-mod erased_rows;
-mod imports;
-mod inputs;
+mod definitions;
 pub(crate) mod layout;
-mod ledger_files;
-mod ledger_state;
+mod ledger;
 mod level;
-mod load;
-mod new_log;
+mod lineage;
 mod objects;
-mod records;
-mod remove;
+mod removal;
 mod restore;
-mod retention;
-mod runs;
-mod signing_key;
 mod texts;
-mod trained;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,17 +33,18 @@ use crate::{
     command::{FilledFrom, RunKey},
 };
 pub use agents::agent_tag;
-pub use erase::Text;
-pub use imports::import_tag;
-pub use ledger_files::{LedgerFile, LedgerFileWriter, NewLedgerFile, stored_files};
-pub use ledger_state::LedgerState;
+use definitions::definition_hash;
+pub use ledger::ledger_files::{LedgerFile, LedgerFileWriter, NewLedgerFile, stored_files};
+pub use ledger::ledger_state::LedgerState;
+pub use ledger::new_log::begin_new_log;
 use level::Levels;
-pub use load::LoadState;
-pub use new_log::begin_new_log;
+pub use lineage::imports::import_tag;
+pub use lineage::load::LoadState;
+pub use lineage::runs::RunFacts;
+pub use lineage::trained::{CONTRACT_VERSION, DatasetState, ModelState};
 pub use objects::{Objects, StoredObject};
-pub use runs::RunFacts;
+pub use removal::erase::Text;
 pub use texts::{SpillFile, SpillWriter, Texts};
-pub use trained::{CONTRACT_VERSION, DatasetState, ModelState};
 
 /// The definitions and records of a store.
 #[derive(Debug, Default)]

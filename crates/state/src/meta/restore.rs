@@ -7,8 +7,8 @@ use lineate_storage::{blob::BlobStore, kv::OrderedKv};
 use lineate_types::Hash;
 
 use super::{
-    DatasetState, Meta, ModelState, Texts, define::StoredCatalog, layout, ledger_state::StoredRecord,
-    stored_files,
+    DatasetState, Meta, ModelState, Texts, definitions::define::StoredCatalog, layout,
+    ledger::ledger_state::StoredRecord, stored_files,
 };
 use crate::{Error, LoadId, Result, codec, scan::scan_kind};
 

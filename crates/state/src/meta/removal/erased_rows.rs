@@ -9,10 +9,10 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, TimestampUs};
 
-use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Refusal, Result, codec,
     command::{DatasetErasure, RewrittenBlob},
+    meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::RowErasure,
 };
 

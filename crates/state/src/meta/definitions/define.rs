@@ -11,12 +11,13 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeKind, NodeRef, TimestampUs, VersionedName, ViewDefinition, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, definition_hash, layout, ledger_state::erasable, unrecorded};
+use super::definition_hash;
 use crate::{
     Error, Position, Refusal, Result,
     catalog::Resolved,
     codec,
     command::{AssertionDraft, Define, Reply},
+    meta::{Meta, layout, ledger::ledger_state::erasable, unrecorded},
 };
 
 /// The predicate of an approval.
@@ -24,11 +25,11 @@ const APPROVAL: &str = "approval";
 
 /// The stored part of the catalog that is not a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(super) struct StoredCatalog {
+pub(in crate::meta) struct StoredCatalog {
     #[n(0)]
-    pub(super) version: u64,
+    pub(in crate::meta) version: u64,
     #[n(1)]
-    pub(super) default_project: Option<Name>,
+    pub(in crate::meta) default_project: Option<Name>,
 }
 
 impl Meta {
@@ -108,7 +109,7 @@ impl Meta {
     }
 
     /// Stores the version and the default project of the catalog.
-    pub(super) fn put_catalog(&self, batch: &mut KvBatch) {
+    pub(in crate::meta) fn put_catalog(&self, batch: &mut KvBatch) {
         let stored = StoredCatalog {
             version: self.catalog.version(),
             default_project: self.catalog.default_project().cloned(),

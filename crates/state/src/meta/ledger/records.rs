@@ -15,7 +15,7 @@ const PIECE: u64 = 4_096;
 
 /// The bytes of all records.
 #[derive(Default)]
-pub(super) struct Records {
+pub(in crate::meta) struct Records {
     /// The files, which have the records from the first one on.
     files: Vec<OpenFile>,
     /// The records in memory. Those of the first piece can also be in a file.
@@ -119,7 +119,7 @@ impl Records {
     }
 
     /// The size of a record. `None` if reading it needs a file.
-    pub(super) fn bytes_in_memory(&self, seq: u64) -> Option<usize> {
+    pub(in crate::meta) fn bytes_in_memory(&self, seq: u64) -> Option<usize> {
         self.in_memory(seq).filter(|_| seq >= self.filed()).map(<[u8]>::len)
     }
 

@@ -8,10 +8,10 @@ use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Hasher};
 
-use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Position, Result,
     command::{RecordSource, Reply},
+    meta::{Meta, layout, ledger::ledger_state::erasable},
 };
 
 /// Returns the tag of a name in another system, which consists of some texts. It can only be computed with the secret of the store.
@@ -54,7 +54,7 @@ impl Meta {
     }
 
     /// Forgets the names of some records.
-    pub(super) fn forget_imports(&mut self, records: &BTreeSet<Hash>, batch: &mut KvBatch) {
+    pub(in crate::meta) fn forget_imports(&mut self, records: &BTreeSet<Hash>, batch: &mut KvBatch) {
         for ((tag, number), _) in self.imports.extract_if(.., |_, record| records.contains(record)) {
             batch.delete(layout::import(&tag, number));
         }

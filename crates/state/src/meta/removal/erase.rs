@@ -10,10 +10,10 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeRef, VersionedName};
 
-use super::{Meta, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Result, codec,
     command::{Erase, Reply},
+    meta::{Meta, layout, ledger::ledger_state::erasable},
 };
 
 /// The kind of the text with the hashes of data.
@@ -209,7 +209,7 @@ impl Meta {
 
     /// Returns the project of a record. For an agent, that of the first record that has one and refers to it. Otherwise the
     /// default project.
-    pub(super) fn project_of(&self, node: &Hash) -> Result<Name> {
+    pub(in crate::meta) fn project_of(&self, node: &Hash) -> Result<Name> {
         let graph = self.ledger.graph();
         let project = |id: &Hash| self.ledger.project_of(id);
         let of_user = || {

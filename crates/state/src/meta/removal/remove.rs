@@ -16,10 +16,11 @@ use lineate_types::{
     Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition, ViewId,
 };
 
-use super::{Meta, ModelState, layout, ledger_state::erasable};
 use crate::{
     Error, Position, Refusal, Result, codec,
     command::{Remove, RemoveEntity, Reply},
+    meta::unrecorded,
+    meta::{Meta, ModelState, layout, ledger::ledger_state::erasable},
 };
 
 /// The result of a removal in this part of the state.
@@ -84,7 +85,7 @@ impl Meta {
     ) -> Result<Reply> {
         let RemoveEntity { project, entity, note } = remove;
         self.check_entity_removable(&project, &entity)?;
-        let first = self.ledger.entry_at(0).ok_or_else(|| super::unrecorded("the store".to_owned()))?;
+        let first = self.ledger.entry_at(0).ok_or_else(|| unrecorded("the store".to_owned()))?;
         let removal = removal(&project, first.record, Assertion::ENTITY_REMOVAL, note, agent);
         let record = self.ledger.append(&removal, at.commit_time, batch)?;
         self.catalog.remove_entity(&project, &entity);
@@ -134,7 +135,7 @@ impl Meta {
     }
 
     /// Applies the removal of a view or service to the catalog. Also called when the state is restored.
-    pub(super) fn note_removal(&mut self, removed: &Hash) {
+    pub(in crate::meta) fn note_removal(&mut self, removed: &Hash) {
         match self.ledger.graph().node(*removed) {
             Some(Node { kind: Some(Kind::View), .. }) => {
                 if let Some(view) = self.view_of_record(removed).map(|view| view.id) {
@@ -255,7 +256,7 @@ impl Meta {
         let stays = |record: Option<Hash>| record.is_none_or(|record| !removed.contains(&record));
         let users: BTreeSet<String> = match &record {
             Record::View(_) => {
-                let Some(view) = self.view_of_record(id) else { return Err(super::unrecorded(title)) };
+                let Some(view) = self.view_of_record(id) else { return Err(unrecorded(title)) };
                 self.check_newest_view(view, &stays)?;
                 let reads = |service: &&ServiceDefinition| {
                     service.features.iter().any(|feature| feature.view == view.id)

@@ -5,12 +5,13 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, inputs::Inputs, layout, ledger_state::erasable};
+use super::inputs::Inputs;
 use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
     command::{FilledFrom, Load, SourceDraft},
+    meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{RunSummary, RunToSeal},
 };
 
@@ -161,7 +162,7 @@ impl Meta {
 
     /// Adds the state of a new or restored load. If several loads have the same file, `loaded_files` contains the first
     /// load, in whatever order they are added.
-    pub(super) fn insert_load(&mut self, load: LoadId, state: LoadState) {
+    pub(in crate::meta) fn insert_load(&mut self, load: LoadId, state: LoadState) {
         for file in state.files.iter().flatten() {
             let first = self.loaded_files.entry((state.history, *file)).or_insert(load);
             *first = load.min(*first);

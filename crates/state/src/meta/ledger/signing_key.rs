@@ -4,10 +4,11 @@ use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
 use lineate_types::Hash;
 
-use super::{Meta, ledger_state::erasable};
+use super::ledger_state::erasable;
 use crate::{
     Error, Position, Refusal, Result,
     command::{Reply, SigningKeyDraft},
+    meta::Meta,
 };
 
 impl Meta {

@@ -11,10 +11,11 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::{Meta, layout, ledger_state::erasable, load::source_record};
+use super::load::source_record;
 use crate::{
     Error, Position, Result, codec,
     command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft},
+    meta::{Meta, layout, ledger::ledger_state::erasable},
 };
 
 /// The version of the point-in-time contract that new training sets use.
@@ -114,7 +115,7 @@ impl Meta {
     }
 
     /// Makes the label file of a training set findable by its content.
-    pub(super) fn index_label_file(&mut self, dataset: &DatasetState) {
+    pub(in crate::meta) fn index_label_file(&mut self, dataset: &DatasetState) {
         if let (Some(labels), Some(source)) = (self.ledger.labels_of(&dataset.record), &dataset.draft.source)
         {
             self.ledger.set_file(labels, Some(source.physical));
@@ -345,7 +346,7 @@ impl Meta {
     }
 
     /// Notes the last promotion of each alias. Called when the state is restored.
-    pub(super) fn restore_promotions(&mut self) {
+    pub(in crate::meta) fn restore_promotions(&mut self) {
         let graph = self.ledger.graph();
         for promotion in graph.entries_of(Kind::Promotion) {
             let mut inputs = graph.edges(promotion.record, Direction::Up, At::Newest);

@@ -26,8 +26,12 @@ use lineate_storage::{
 use lineate_types::Hash;
 use minicbor::{Decode, Encode};
 
-use super::{LedgerState, layout, records::Records};
-use crate::{Error, Result, codec, scan::scan_kind};
+use super::records::Records;
+use crate::{
+    Error, Result, codec,
+    meta::{LedgerState, layout},
+    scan::scan_kind,
+};
 
 /// The number of entries that are copied from the ledger at a time.
 const STEP: u64 = 4_096;
@@ -244,12 +248,16 @@ impl LedgerState {
     ///
     /// # Errors
     /// The file cannot be opened.
-    pub(super) fn use_file(&mut self, new: NewLedgerFile, blobs: Arc<dyn BlobStore>) -> StorageResult<()> {
+    pub(in crate::meta) fn use_file(
+        &mut self,
+        new: NewLedgerFile,
+        blobs: Arc<dyn BlobStore>,
+    ) -> StorageResult<()> {
         self.records.add_file(new.file, blobs)
     }
 
     /// Restores the entries that are in files. A second thread reads and hashes the next index meanwhile.
-    pub(super) fn restore_files(
+    pub(in crate::meta) fn restore_files(
         &mut self,
         files: &[LedgerFile],
         blobs: &Arc<dyn BlobStore>,

@@ -14,8 +14,13 @@ use lineate_ledger::{
 use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::limits;
 
-use super::{LedgerState, layout, ledger_state::StoredRecord};
-use crate::{Error, Result, codec, command::ObjectName, scan::scan_kind};
+use super::ledger_state::StoredRecord;
+use crate::{
+    Error, Result, codec,
+    command::ObjectName,
+    meta::{LedgerState, layout},
+    scan::scan_kind,
+};
 
 /// Begins a new ledger in the stored state of a tree, which has the entries of `ledger`. They are stored as pairs again, because
 /// ledger files depend on the places of their entries. The new store has no objects. If this is interrupted, the tree is unusable.

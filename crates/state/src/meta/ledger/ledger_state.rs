@@ -15,8 +15,8 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{ClockCorrections, Hash, Name, TimestampUs};
 use minicbor::{Decode, Encode, bytes::ByteVec};
 
-use super::{layout, records::Records};
-use crate::{Error, Result, codec};
+use super::records::Records;
+use crate::{Error, Result, codec, meta::layout};
 
 /// The ledger.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct LedgerState {
     /// Its nodes have real times.
     graph: Graph,
     tree: UpperNodes,
-    pub(super) records: Records,
+    pub(in crate::meta) records: Records,
     /// The first record.
     genesis: Option<Genesis>,
     /// The public key that signs checkpoints, with the record that names it.
@@ -39,16 +39,21 @@ pub struct LedgerState {
 
 /// A stored entry with its record. The bytes of the record are stored unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(super) struct StoredRecord {
+pub(in crate::meta) struct StoredRecord {
     #[n(0)]
-    pub(super) entry: ByteVec,
+    pub(in crate::meta) entry: ByteVec,
     #[n(1)]
-    pub(super) record: ByteVec,
+    pub(in crate::meta) record: ByteVec,
 }
 
 impl LedgerState {
     /// Adds a record, unless it exists. Returns its id.
-    pub(super) fn append(&mut self, record: &Record, at: TimestampUs, batch: &mut KvBatch) -> Result<Hash> {
+    pub(in crate::meta) fn append(
+        &mut self,
+        record: &Record,
+        at: TimestampUs,
+        batch: &mut KvBatch,
+    ) -> Result<Hash> {
         record.check()?;
         let bytes = record.encode();
         let id = Record::id_of(record.kind(), &bytes);
@@ -64,7 +69,7 @@ impl LedgerState {
     }
 
     /// Adds an entry without storing it. `bytes` are those of the record.
-    pub(super) fn insert(&mut self, entry: Entry, record: &Record, bytes: &[u8]) -> Result<()> {
+    pub(in crate::meta) fn insert(&mut self, entry: Entry, record: &Record, bytes: &[u8]) -> Result<()> {
         self.graph.add_identified(entry.seq, entry.commit_time, record, entry.record)?;
         self.tree.append(entry.leaf());
         self.records.push(bytes);
@@ -109,12 +114,12 @@ impl LedgerState {
     }
 
     /// Sets or removes the BLAKE3 hash of the file by which a source can be found.
-    pub(super) fn set_file(&mut self, source: Hash, file: Option<Hash>) {
+    pub(in crate::meta) fn set_file(&mut self, source: Hash, file: Option<Hash>) {
         self.graph.set_file(source, file);
     }
 
     /// Adds an id that a record had before the store was upgraded.
-    pub(super) fn add_former_id(&mut self, former: Hash, record: &Hash) {
+    pub(in crate::meta) fn add_former_id(&mut self, former: Hash, record: &Hash) {
         self.graph.add_former_id(former, record);
         self.upgraded_until = self.upgraded_until.max(self.entry(record).map(|entry| entry.commit_time));
     }
@@ -125,7 +130,7 @@ impl LedgerState {
     }
 
     /// Replaces the clock corrections, which change the times of all nodes.
-    pub(super) fn set_clock_corrections(&mut self, corrections: ClockCorrections) {
+    pub(in crate::meta) fn set_clock_corrections(&mut self, corrections: ClockCorrections) {
         self.graph.set_clock_corrections(corrections);
     }
 
@@ -218,13 +223,13 @@ impl LedgerState {
     }
 
     /// Returns the inputs of a load, in their order: its files, or what brought the rows that it was filled from.
-    pub(super) fn inputs_of_load(&self, load: &Hash) -> Vec<Hash> {
+    pub(in crate::meta) fn inputs_of_load(&self, load: &Hash) -> Vec<Hash> {
         let inputs = self.graph.edges(*load, Direction::Up, At::Newest);
         inputs.filter(|edge| edge.role == Role::WasDerivedFrom).map(|edge| edge.target).collect()
     }
 
     /// Returns the source of the labels of a training set, if they are from a file.
-    pub(super) fn labels_of(&self, dataset: &Hash) -> Option<Hash> {
+    pub(in crate::meta) fn labels_of(&self, dataset: &Hash) -> Option<Hash> {
         self.entry(dataset).filter(|entry| entry.kind == Kind::Dataset)?;
         let mut inputs = self.graph.edges(*dataset, Direction::Up, At::Newest);
         let is_source = |id: &Hash| self.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
@@ -282,7 +287,7 @@ impl LedgerState {
 }
 
 /// Converts a commitment to the type that records use.
-pub(super) fn erasable(commitment: Hash) -> Commitment {
+pub(in crate::meta) fn erasable(commitment: Hash) -> Commitment {
     Commitment(commitment)
 }
 

@@ -84,7 +84,7 @@ pub(super) fn of_service(catalog: &Catalog, service: &ServiceDefinition) -> Hash
 }
 
 /// The bytes that are hashed for a view version.
-pub(super) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) -> Vec<u8> {
+pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) -> Vec<u8> {
     let of_history = catalog.every_view().filter(|other| other.history == view.history);
     let form = ViewForm {
         project: &view.project,
@@ -105,7 +105,7 @@ pub(super) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) -> Vec<u8> 
 }
 
 /// The bytes that are hashed for a service version.
-pub(super) fn form_of_service(catalog: &Catalog, service: &ServiceDefinition) -> Vec<u8> {
+pub(in crate::meta) fn form_of_service(catalog: &Catalog, service: &ServiceDefinition) -> Vec<u8> {
     let features = service.features.iter().map(|feature| {
         let view = catalog.view_by_id(feature.view);
         let view = view.expect("invariant: a service is defined after its views");

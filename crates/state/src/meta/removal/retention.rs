@@ -4,10 +4,10 @@ use lineate_ledger::{Record, record::Assertion};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name};
 
-use super::{Meta, ledger_state::erasable};
 use crate::{
     Error, Position, Result,
     command::{RemoveOldRows, Reply},
+    meta::{Meta, ledger::ledger_state::erasable},
 };
 
 /// The predicate of an assertion that rows of a view were removed. The view itself stays.

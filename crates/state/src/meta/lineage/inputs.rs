@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_ledger::{Record, record::Collection};
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, limits};
 
-use super::{Meta, unrecorded};
-use crate::Result;
+use crate::{
+    Result,
+    meta::{Meta, unrecorded},
+};
 
 /// The inputs of a training set, or of a load from an earlier version, as its record names them.
 #[derive(Default)]

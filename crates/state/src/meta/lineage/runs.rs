@@ -10,10 +10,10 @@ use lineate_ledger::{
 use lineate_storage::kv::KvBatch;
 use lineate_types::Hash;
 
-use super::{Meta, ledger_state::erasable};
 use crate::{
     Error, Position, Result,
     command::{LinkDraft, Reply, RunEventDraft, StartRun},
+    meta::{Meta, ledger::ledger_state::erasable},
 };
 
 /// The limits of a [small run](Meta::is_small_run): its records, and for each of them its size and the records that refer to it.
@@ -214,7 +214,7 @@ impl Meta {
     ///
     /// # Errors
     /// There is no such run.
-    pub(super) fn last_of_run(&self, run: &Hash) -> Result<Hash> {
+    pub(in crate::meta) fn last_of_run(&self, run: &Hash) -> Result<Hash> {
         self.ledger.last_of_run(run).ok_or_else(|| no_run(run))
     }
 

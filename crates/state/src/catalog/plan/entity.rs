@@ -1,0 +1,74 @@
+//! Plans an entity. Its keys never change.
+
+use lineate_types::{DataType, EntityDefinition, KeyColumn, KeyType, limits};
+
+use super::{Change, ChangeKind, Planner, check_limit, check_unique};
+use crate::{Error, catalog::authored};
+
+impl Planner<'_> {
+    pub(super) fn entity(&mut self, authored: &authored::Entity) -> Result<(), Error> {
+        let within = |error: Error| error.within(&format!("entity `{}`", authored.name));
+        let entity = EntityDefinition {
+            project: self.project.clone(),
+            name: authored.name.clone(),
+            keys: resolve_keys(&authored.keys).map_err(within)?,
+        };
+        let kind = match self.catalog.entity(&self.project, &entity.name) {
+            Ok(present) if *present == entity => ChangeKind::Unchanged,
+            Ok(present) => {
+                let name = &entity.name;
+                let is_used =
+                    self.before.views().any(|view| (&view.project, &view.entity) == (&self.project, name));
+                let instead = match is_used {
+                    true => "define an entity with another name".to_owned(),
+                    false => format!("no view uses it, so `lineate remove entity:{name}` frees its name"),
+                };
+                return Err(within(Error::Conflict(format!(
+                    "its keys are ({}) and cannot change, but the file has ({}); {instead}",
+                    show_keys(&present.keys),
+                    show_keys(&entity.keys)
+                ))));
+            }
+            Err(_) => ChangeKind::New,
+        };
+        let mut details = vec![format!("keys {}", show_keys(&entity.keys))];
+        if authored.description.is_some() || authored.keys.iter().any(|key| key.description.is_some()) {
+            details.push("the descriptions of an entity and its keys are not stored".into());
+        }
+        self.changes.push(Change {
+            kind,
+            what: "entity",
+            name: entity.name.to_string(),
+            details,
+            breaks: vec![],
+        });
+        if kind == ChangeKind::New {
+            self.catalog.insert_entity(entity.clone());
+            self.resolved.entities.push(entity);
+        }
+        Ok(())
+    }
+}
+
+fn resolve_keys(keys: &[authored::TypedName]) -> Result<Vec<KeyColumn>, Error> {
+    if keys.is_empty() {
+        return Err(Error::Invalid("it has no keys; an entity needs at least one".into()));
+    }
+    check_limit("keys", keys.len(), limits::KEY_COLUMNS)?;
+    check_unique("key", keys.iter().map(|key| &key.name))?;
+    let mut columns = Vec::with_capacity(keys.len());
+    for key in keys {
+        let data_type: DataType =
+            key.data_type.parse().map_err(|cause| Error::Invalid(format!("key `{}`: {cause}", key.name)))?;
+        let key_type = KeyType::of(&data_type).ok_or_else(|| {
+            let known = KeyType::ALL.map(|key_type| key_type.to_string()).join(", ");
+            Error::Invalid(format!("key `{}`: a key cannot be {data_type}; it can be {known}", key.name))
+        })?;
+        columns.push(KeyColumn { name: key.name.clone(), key_type });
+    }
+    Ok(columns)
+}
+
+pub(super) fn show_keys(keys: &[KeyColumn]) -> String {
+    keys.iter().map(|key| format!("{} {}", key.name, key.key_type)).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,253 @@
+//! Compares a definition file with the catalog. The resulting plan says what is new, changed or unchanged, what a
+//! change breaks, and which resolved definitions to add.
+
+mod entity;
+mod service;
+mod view;
+mod view_change;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use lineate_types::{EntityDefinition, Name, NodeKind, ServiceDefinition, ViewDefinition};
+use minicbor::{Decode, Encode};
+
+use super::{
+    Catalog, RESERVED_PROJECTS, ShorterRetention,
+    answers::ChangedAnswers,
+    authored,
+    column_descriptions::{self, COLUMN_DESCRIPTIONS},
+    history::{self, MovedWrites},
+    on_demand::{self, CheckExpression},
+    retention,
+};
+use crate::Error;
+
+/// The effect of applying a definition file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// The catalog version for which this plan was made.
+    pub catalog_version: u64,
+    /// One change per definition, in the order of the file.
+    pub changes: Vec<Change>,
+    /// The services that are defined already, and would answer differently as soon as this is applied.
+    pub changed_answers: Vec<ChangedAnswers>,
+    /// The views whose rows go to another history as soon as this is applied.
+    pub moved_writes: Vec<MovedWrites>,
+    /// The views whose rows are kept for a shorter time as soon as this is applied.
+    pub shorter_retentions: Vec<ShorterRetention>,
+    /// The definitions to add.
+    pub resolved: Resolved,
+    /// The owners, descriptions and tags of all definitions in the file.
+    pub notes: Vec<Note>,
+}
+
+/// New definitions with resolved names.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+pub struct Resolved {
+    /// New entities.
+    #[n(0)]
+    pub entities: Vec<EntityDefinition>,
+    /// New view versions.
+    #[n(1)]
+    pub views: Vec<ViewDefinition>,
+    /// New service versions.
+    #[n(2)]
+    pub services: Vec<ServiceDefinition>,
+}
+
+/// The change of one definition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// New, changed or unchanged.
+    pub kind: ChangeKind,
+    /// `entity`, `view` or `service`.
+    pub what: &'static str,
+    /// The name, with its version after the change.
+    pub name: String,
+    /// The differences, as text.
+    pub details: Vec<String>,
+    /// The effects on rows and on dependent services, as text.
+    pub breaks: Vec<String>,
+}
+
+/// Whether a definition is new, changed or unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum ChangeKind {
+    New,
+    Changed,
+    Unchanged,
+}
+
+impl fmt::Display for ChangeKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::New => "new",
+            Self::Changed => "changed",
+            Self::Unchanged => "unchanged",
+        })
+    }
+}
+
+/// An owner, description or tag of a definition, or the descriptions of its columns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    /// The kind of the definition.
+    pub kind: NodeKind,
+    /// Its name.
+    pub name: Name,
+    /// `owner`, `description`, `tag` or [`COLUMN_DESCRIPTIONS`].
+    pub predicate: &'static str,
+    /// The text.
+    pub text: String,
+}
+
+impl Plan {
+    /// Whether the plan adds no definitions.
+    pub fn is_empty(&self) -> bool {
+        self.resolved == Resolved::default()
+    }
+}
+
+impl Catalog {
+    /// Compares a definition file with this catalog, without changing it. Refuses on-demand features.
+    ///
+    /// # Errors
+    /// A definition is invalid, or changes something that cannot change.
+    pub fn plan(&self, file: &authored::Definitions) -> Result<Plan, Error> {
+        self.plan_with(file, &on_demand::refuse)
+    }
+
+    /// Like [`Self::plan`], with a check for the expressions of on-demand features.
+    ///
+    /// # Errors
+    /// A definition is invalid, or changes something that cannot change.
+    pub fn plan_with(
+        &self,
+        file: &authored::Definitions,
+        check: &CheckExpression<'_>,
+    ) -> Result<Plan, Error> {
+        if RESERVED_PROJECTS.contains(&file.project.as_str()) {
+            return Err(Error::Invalid(format!(
+                "project `{}` is reserved, since tables about the store have this name in SQL; choose another one",
+                file.project
+            )));
+        }
+        let mut planner = Planner {
+            catalog: self.clone(),
+            before: self,
+            check,
+            file,
+            project: file.project.clone(),
+            changes: Vec::new(),
+            changed_answers: Vec::new(),
+            resolved: Resolved::default(),
+            notes: Vec::new(),
+        };
+        check_unique("entity", file.entities.iter().map(|entity| &entity.name))?;
+        check_unique("view", file.views.iter().map(|view| &view.name))?;
+        check_unique("service", file.services.iter().map(|service| &service.name))?;
+        for entity in &file.entities {
+            planner.entity(entity)?;
+        }
+        for view in &file.views {
+            planner.view(view).map_err(|error| error.within(&format!("view `{}`", view.name)))?;
+        }
+        for service in &file.services {
+            planner.service(service).map_err(|error| error.within(&format!("service `{}`", service.name)))?;
+        }
+        let Planner { catalog, changes, mut changed_answers, resolved, notes, .. } = planner;
+        let shorter_retentions = retention::shorter(self, &catalog, &resolved.views);
+        for shorter in &shorter_retentions {
+            retention::add_changed_answers(self, &catalog, shorter, &mut changed_answers);
+        }
+        Ok(Plan {
+            catalog_version: self.version,
+            moved_writes: history::moved_writes(self, &catalog, &resolved.views)?,
+            changes,
+            changed_answers,
+            shorter_retentions,
+            resolved,
+            notes,
+        })
+    }
+}
+
+struct Planner<'a> {
+    /// The catalog, including the definitions that this plan has added so far.
+    catalog: Catalog,
+    before: &'a Catalog,
+    check: &'a CheckExpression<'a>,
+    file: &'a authored::Definitions,
+    project: Name,
+    changes: Vec<Change>,
+    changed_answers: Vec<ChangedAnswers>,
+    resolved: Resolved,
+    notes: Vec<Note>,
+}
+
+impl Planner<'_> {
+    fn push_change(
+        &mut self,
+        kind: ChangeKind,
+        what: &'static str,
+        name: String,
+        details: Vec<String>,
+        breaks: Vec<String>,
+    ) {
+        self.changes.push(Change { kind, what, name, details, breaks });
+    }
+
+    fn note(
+        &mut self,
+        kind: NodeKind,
+        name: &Name,
+        owner: &Option<String>,
+        description: &Option<String>,
+        tags: &BTreeMap<String, String>,
+    ) {
+        let owner = owner.iter().map(|text| ("owner", text.clone()));
+        let description = description.iter().map(|text| ("description", text.clone()));
+        let tags = tags.iter().map(|(key, value)| ("tag", format!("{key}={value}")));
+        for (predicate, text) in owner.chain(description).chain(tags) {
+            self.notes.push(Note { kind, name: name.clone(), predicate, text });
+        }
+    }
+
+    fn note_columns<'a>(
+        &mut self,
+        kind: NodeKind,
+        name: &Name,
+        columns: impl Iterator<Item = (&'a Name, Option<&'a str>)>,
+    ) {
+        let text = column_descriptions::to_text(columns);
+        let note = text.map(|text| Note { kind, name: name.clone(), predicate: COLUMN_DESCRIPTIONS, text });
+        self.notes.extend(note);
+    }
+}
+
+/// `1 feature`, `2 features`.
+fn count<T>(features: &[T]) -> String {
+    let plural = if features.len() == 1 { "" } else { "s" };
+    format!("{} feature{plural}", features.len())
+}
+
+pub(super) fn check_unique<'a>(what: &str, names: impl Iterator<Item = &'a Name>) -> Result<(), Error> {
+    let mut seen = BTreeSet::new();
+    for name in names {
+        if !seen.insert(name) {
+            return Err(Error::Invalid(format!("{what} `{name}` occurs twice; names must be unique")));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn check_limit(what: &str, count: usize, most: usize) -> Result<(), Error> {
+    if count > most {
+        return Err(Error::Invalid(format!("{count} {what}; at most {most} are allowed")));
+    }
+    Ok(())
+}

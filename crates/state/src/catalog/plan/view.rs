@@ -1,0 +1,213 @@
+//! Plans a view: resolves it, and decides whether it gets a new version, and which rows that has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_types::{
+    DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ServiceDefinition, VersionedName,
+    ViewDefinition, limits,
+};
+
+use super::{
+    ChangeKind, Planner, check_limit, check_unique, count,
+    view_change::{differences, early_expiry, likely_renames, never_filled, new_columns, surprising_ttl},
+};
+use crate::{
+    Error,
+    catalog::{
+        authored::{self, CreatedTime},
+        history, retention,
+    },
+};
+
+impl Planner<'_> {
+    pub(super) fn view(&mut self, authored: &authored::View) -> Result<(), Error> {
+        let wanted = VersionedName { name: authored.name.clone(), version: None };
+        let present = self.catalog.view(&self.project, &wanted).ok().cloned();
+        let mut view = self.resolve_view(authored)?;
+        self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
+        let features = authored.features.iter();
+        let features = features.map(|feature| (&feature.name, feature.description.as_deref()));
+        self.note_columns(NodeKind::View, &authored.name, features);
+        let Some(present) = present else {
+            let details = vec![format!("{} of entity {}", count(&view.features), view.entity)];
+            let breaks = history::fill_after_rename(self.before, self.file, &view).into_iter().collect();
+            self.add_view(ChangeKind::New, view, details, breaks);
+            return Ok(());
+        };
+        (view.id, view.version, view.history) = (present.id, present.version, present.history);
+        history::keep_columns(&self.catalog, &present, authored, &mut view)?;
+        let late_rename = history::late_rename(&self.catalog, &present, authored);
+        let is_same = view == present;
+        if is_same && late_rename.is_none() {
+            self.push_change(ChangeKind::Unchanged, "view", view.to_string(), vec![], vec![]);
+            return Ok(());
+        }
+        let mut details = if is_same { Vec::new() } else { differences(&present, &view) };
+        let shares_history = history::reads_the_same_rows(&present, &view);
+        view.id = self.catalog.next_view();
+        view.version = present.version + 1;
+        let earlier = match shares_history && late_rename.is_none() {
+            true => None,
+            false => history::earlier(&self.catalog, &present, authored, &view),
+        };
+        let has_rename = |reused: &ViewDefinition| late_rename.is_none_or(|rename| rename.is_in(reused));
+        let earlier = earlier.filter(|(_, reused)| !shares_history || has_rename(reused));
+        let mut breaks = self.users_of(&present);
+        if let Some(rename) = late_rename {
+            match earlier.as_ref().is_some_and(|(_, reused)| rename.is_in(reused)) {
+                true => details.push(format!("{} -> {}", rename.was, rename.name)),
+                false => breaks.push(rename.has_no_effect(&present)),
+            }
+        }
+        if is_same && earlier.is_none() {
+            // Only the rename is new, and it has no effect. No service is affected.
+            let why = breaks.pop().into_iter().collect();
+            self.push_change(ChangeKind::Unchanged, "view", present.to_string(), vec![], why);
+            return Ok(());
+        }
+        if let Some((earlier, reused)) = earlier {
+            view = reused;
+            let again = format!("{view} has the rows of {earlier} again");
+            let fill = format!("`lineate fill {}` adds those that only later versions have", view.name);
+            breaks.insert(0, format!("{again}; {fill}"));
+            breaks.extend(retention::delayed_by(&self.catalog, &view));
+        } else if shares_history {
+            breaks.extend(new_columns(&present, &view));
+            breaks.extend(retention::delayed_by(&self.catalog, &view));
+        } else {
+            breaks.splice(0..0, likely_renames(&present, &view));
+            history::begin(&self.catalog, &mut view);
+            let sources = self.catalog.sources_of(&view);
+            let how = match never_filled(&sources, &view) {
+                _ if sources.is_empty() => "its rows must be ingested again".to_owned(),
+                Some((from, to)) => {
+                    format!("{from} never becomes {to}, so its rows must be ingested again with the new type")
+                }
+                None => {
+                    let fill = format!("`lineate fill {}` loads the rows of earlier versions", view.name);
+                    fill + &history::times_of_filled_rows(&present, &view)
+                }
+            };
+            breaks.insert(0, format!("{view} starts empty: {how}"));
+        }
+        self.add_view(ChangeKind::Changed, view, details, breaks);
+        Ok(())
+    }
+
+    fn resolve_view(&self, authored: &authored::View) -> Result<ViewDefinition, Error> {
+        let entity = self.catalog.entity(&self.project, &authored.entity)?;
+        let ttl = duration("ttl", authored.ttl.as_deref())?;
+        let kept_for = duration("retention", authored.retention.as_deref())?;
+        retention::check(kept_for, ttl)?;
+        let mut features = Vec::with_capacity(authored.features.len());
+        for feature in &authored.features {
+            let data_type: DataType = feature
+                .data_type
+                .parse()
+                .map_err(|cause| Error::Invalid(format!("feature `{}`: {cause}", feature.name)))?;
+            features.push(Feature::new(feature.name.clone(), data_type));
+        }
+        check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
+        let mut sources = sources(authored, &entity.keys)?;
+        let created_time = created_time(authored, &mut sources)?;
+        let columns = entity.keys.iter().map(|key| &key.name).chain([&authored.event_time]);
+        let columns = columns.chain(&created_time).chain(features.iter().map(|feature| &feature.name));
+        check_unique("column", columns)?;
+        Ok(ViewDefinition {
+            id: self.catalog.next_view(),
+            history: self.catalog.next_history(),
+            project: self.project.clone(),
+            name: authored.name.clone(),
+            version: self.catalog.versions_of_view(&self.project, &authored.name).len() as u32 + 1,
+            entity: entity.name.clone(),
+            keys: entity.keys.clone(),
+            event_time: authored.event_time.clone(),
+            created_time,
+            ttl,
+            naive_times_are_utc: authored.naive_times.is_some(),
+            sources,
+            features,
+            retention: kept_for,
+        })
+    }
+
+    fn add_view(
+        &mut self,
+        kind: ChangeKind,
+        view: ViewDefinition,
+        mut details: Vec<String>,
+        breaks: Vec<String>,
+    ) {
+        details.extend(view.ttl.and_then(surprising_ttl));
+        details.extend(early_expiry(&view));
+        self.push_change(kind, "view", view.to_string(), details, breaks);
+        self.catalog.insert_view(view.clone());
+        self.resolved.views.push(view);
+    }
+
+    /// Lists the services that keep using this view version if a newer one is added.
+    fn users_of(&self, view: &ViewDefinition) -> Vec<String> {
+        let uses =
+            |service: &&ServiceDefinition| service.features.iter().any(|feature| feature.view == view.id);
+        let newest: BTreeMap<_, _> =
+            self.before.services().map(|service| ((&service.project, &service.name), service)).collect();
+        newest
+            .into_values()
+            .filter(uses)
+            .map(|service| format!("service {service} stays on {view}"))
+            .collect()
+    }
+}
+
+fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error> {
+    let duration = text.map(str::parse::<DurationUs>).transpose();
+    duration.map_err(|cause| Error::Invalid(format!("{what}: {cause}")))
+}
+
+/// The name of a created time that follows from the event time.
+const KNOWN_AT: &str = "known_at";
+
+/// The column of the created time. If it follows from the event time, that becomes its source.
+fn created_time(
+    authored: &authored::View,
+    sources: &mut Option<BTreeMap<Name, String>>,
+) -> Result<Option<Name>, Error> {
+    match &authored.created_time {
+        None => Ok(None),
+        Some(CreatedTime::Column(name)) => Ok(Some(name.clone())),
+        Some(CreatedTime::After(event_time, known_after)) if *event_time == authored.event_time => {
+            let name = Name::new(KNOWN_AT).expect("invariant: lower-case letters and `_` are a name");
+            let source = ViewDefinition::after(event_time, *known_after);
+            sources.get_or_insert_default().insert(name.clone(), source);
+            Ok(Some(name))
+        }
+        Some(CreatedTime::After(other, _)) => Err(Error::Invalid(format!(
+            "created_time: `{other}` is not the event time of the view; write `{} + 1d`, for example",
+            authored.event_time
+        ))),
+    }
+}
+
+/// The columns that have another name in the data.
+fn sources(authored: &authored::View, keys: &[KeyColumn]) -> Result<Option<BTreeMap<Name, String>>, Error> {
+    let created_time = match &authored.created_time {
+        Some(CreatedTime::Column(name)) => Some(name),
+        _ => None,
+    };
+    let times = [&authored.event_time].into_iter().chain(created_time);
+    let known: Vec<&Name> = keys.iter().map(|key| &key.name).chain(times).collect();
+    if let Some(unknown) = authored.from.keys().find(|name| !known.contains(name)) {
+        return Err(Error::Invalid(format!(
+            "from: `{unknown}` is not a key or time of the view; a feature says `from` beside its name"
+        )));
+    }
+    let features =
+        authored.features.iter().filter_map(|feature| Some((&feature.name, feature.from.as_ref()?)));
+    let sources: BTreeMap<Name, String> =
+        authored.from.iter().chain(features).map(|(name, source)| (name.clone(), source.clone())).collect();
+    let mut distinct = BTreeSet::new();
+    match sources.values().find(|source| !distinct.insert(*source)) {
+        Some(twice) => Err(Error::Invalid(format!("from: two columns are taken from `{twice}`"))),
+        None => Ok((!sources.is_empty()).then_some(sources)),
+    }
+}
