@@ -8,7 +8,7 @@ Writing never delays a prediction. One thread pushes what waits, all of it at on
 is lost. A fork of the process begins with an empty log, which it writes itself.
 
 An erasure finds the predictions about a person by the column `service` and the names of the key columns. So these names
-never change; `crates/node/src/prediction_logs.rs` computes them, too.
+never change; `crates/replica/src/foreign_keys/prediction_logs.rs` computes them, too.
 """
 
 from __future__ import annotations

@@ -22,6 +22,15 @@ use crate::error::Error;
 
 /// The default log filter of a server.
 pub(crate) const DEFAULT_FILTER: &str = "info";
+/// Targets that a log filter can name, and the targets in lower crates that each one includes.
+const INCLUDED_TARGETS: &[(&str, &str)] = &[
+    ("lineate_node", "lineate_replica"),
+    ("lineate_node", "lineate_online"),
+    ("lineate_node::blobs", "lineate_replica::blobs"),
+    ("lineate_node::read", "lineate_replica::read"),
+    ("lineate_node::replica", "lineate_replica::replica"),
+    ("lineate_node::online", "lineate_online"),
+];
 /// How long a server waits for the collector during shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -44,7 +53,7 @@ pub(crate) struct Telemetry {
 /// Logging of a short command: errors only by default.
 pub(crate) fn quiet() {
     let wanted = env::var("LINEATE_LOG").ok().filter(|wanted| !wanted.is_empty());
-    let filter = wanted.and_then(|wanted| EnvFilter::try_new(wanted).ok());
+    let filter = wanted.and_then(|wanted| EnvFilter::try_new(with_lower_crates(&wanted)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new("error"));
     let logs = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi());
     // A second subscriber in one process is of no use.
@@ -56,7 +65,7 @@ pub(crate) fn quiet() {
 /// # Errors
 /// The filter or the endpoint is invalid.
 pub(crate) fn start(settings: &Settings) -> Result<Telemetry, Error> {
-    let filter = EnvFilter::try_new(&settings.log).map_err(|cause| {
+    let filter = EnvFilter::try_new(with_lower_crates(&settings.log)).map_err(|cause| {
         Error::Usage(format!(
             "`{}` is not a log filter: {cause}; write it like info or lineate_node=debug",
             settings.log
@@ -117,4 +126,33 @@ fn exporters(endpoint: &str) -> Result<(SdkTracerProvider, SdkMeterProvider), Ex
 
 fn ansi() -> bool {
     std::io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none()
+}
+
+/// Repeats each directive of a log filter for the targets that it includes ([`INCLUDED_TARGETS`]). The given directives come last, so
+/// that one that names a lower crate itself wins.
+fn with_lower_crates(filter: &str) -> String {
+    let added = filter.split(',').flat_map(|directive| {
+        INCLUDED_TARGETS.iter().filter_map(move |(named, included)| {
+            let rest = directive.strip_prefix(named)?;
+            (rest.is_empty() || rest.starts_with(['=', '['])).then(|| format!("{included}{rest},"))
+        })
+    });
+    added.collect::<String>() + filter
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_for_the_node_includes_its_lower_crates() {
+        assert_eq!(
+            with_lower_crates("info,lineate_node=debug"),
+            "lineate_replica=debug,lineate_online=debug,info,lineate_node=debug"
+        );
+        assert_eq!(with_lower_crates("lineate_node::online"), "lineate_online,lineate_node::online");
+        for unchanged in ["", "warn", "info,lineate_node::background=debug"] {
+            assert_eq!(with_lower_crates(unchanged), unchanged);
+        }
+    }
 }

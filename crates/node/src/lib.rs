@@ -1,12 +1,14 @@
 //! A node of a store: a replica of the log and its state, and the long-running work around it.
 //!
-//! [`Node`] is what others see. Behind it are layers of modules; each imports only those above it:
-//! - `peers` is what it needs of the other nodes of a cluster (only its `Inbox` uses the layers below);
-//! - `blobs`: files outside the log, and the reserved disk space;
-//! - `replica`: the state that the log produces, and the way to change it;
-//! - `read`, `write`, `meta`: history and services; pushes and bulk loads; definitions and records;
-//! - `online`: online lookups;
-//! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables.
+//! [`Node`] is what others see. It returns small handles that each do one job, such as [`Node::lookups`] and [`Node::writes`]. Below it
+//! are `lineate-replica` and `lineate-online`; this crate re-exports what callers need of them. Its own modules are layers, and each
+//! imports only those before it:
+//! - `api`: requests and replies;
+//! - `work`: the tasks and threads of long requests;
+//! - `write`: pushes and bulk loads;
+//! - `meta`: definitions and records;
+//! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables;
+//! - `node`: the facade and its handles.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing here changes the state directly;
@@ -17,52 +19,58 @@
 
 pub mod api;
 mod background;
-mod blobs;
 mod deprecated;
-mod error;
-pub mod expressions;
-mod foreign_keys;
-mod low_priority;
 mod meta;
 mod node;
-mod online;
-pub mod peers;
-mod prediction_logs;
-mod read;
-mod replica;
-mod running;
 #[cfg(test)]
 mod small_store;
 pub mod sql;
 mod work;
 mod write;
 
+pub use lineate_online::{EncodedFeatures, FeatureValue, FoundRows, LookupKeys, LookupPlan, Moment};
+pub use lineate_replica::{
+    Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, Recovery, Result, Shared,
+    StoreCopy, SystemClock,
+    blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk},
+    notice_of_erased,
+    read::{
+        HistoryReads, HistoryRuns, OnDemandColumn, OnDemandInput, OnDemandPlan, RowRange, RowStatistics,
+        ServicePlan, Snapshot, ViewPlan, ViewRows, WantedRows, WantedVersions, history_schema,
+        ranked_history_schema, recorded_schema, removed_rows,
+    },
+    stored_state,
+};
+
 pub use background::{
     CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,
     WantedKeys,
 };
-pub use blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk};
 #[allow(deprecated)]
 pub use deprecated::Caller;
-pub use error::{Error, Result};
-pub use foreign_keys::ForeignKey;
-pub use low_priority::{lower_priority, spawn_computation, spawn_low_priority};
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, UnsealedRuns,
 };
-pub use node::{Node, Recovery};
-pub use online::{EncodedFeatures, FeatureValue, FoundRows, LookupKeys, LookupPlan, Moment};
-pub use read::{
-    HistoryReads, HistoryRuns, OnDemandColumn, OnDemandInput, OnDemandPlan, RowRange, RowStatistics,
-    ServicePlan, Snapshot, ViewPlan, ViewRows, WantedRows, WantedVersions, history_schema,
-    ranked_history_schema, recorded_schema, removed_rows,
+pub use node::{
+    AccessHandle, ClusterHandle, DefinitionsHandle, ErasuresHandle, ExportsHandle, FilesHandle, HealthHandle,
+    LookupsHandle, MaintenanceHandle, Node, ReadsHandle, RecordsHandle, TasksHandle, TextsHandle, TimeHandle,
+    WritesHandle,
 };
-pub use replica::{ErasedEntities, ErasedKeys, HostClock, Shared, StoreCopy, SystemClock, notice_of_erased};
-pub use running::{Listed, RunningWork};
-pub use work::Cancellation;
+pub use work::{
+    low_priority::{lower_priority, spawn_computation, spawn_low_priority},
+    running::{Listed, RunningWork},
+};
 pub use write::{InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, Written};
 
-/// The stored state of a replica, for the simulation and for restoring a backup, which open it as a node does.
-pub mod stored_state {
-    pub use crate::replica::checkpoint::{StoredState, TREE, read_checkpoint, rebuild_if_needed};
+/// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.
+pub mod expressions {
+    pub use lineate_replica::expressions::{CompileExpression, CompiledExpression, Expression};
+}
+
+/// The interface to the other nodes of a cluster. `lineate-server` implements it over the network.
+pub mod peers {
+    pub use lineate_replica::peers::*;
+
+    #[allow(deprecated)]
+    pub use crate::deprecated::Answer;
 }

@@ -2,9 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use lineate_replica::system;
 use lineate_types::{HistoryId, limits};
 
-use crate::{InputRows, Node, SystemClock, SystemDisk, api::Options, replica::system};
+use crate::{InputRows, Node, SystemClock, SystemDisk, api::Options};
 
 /// Opens the store, and creates it if necessary.
 pub(crate) async fn open(data_dir: PathBuf) -> Node {
@@ -29,7 +30,7 @@ pub(crate) async fn open(data_dir: PathBuf) -> Node {
         }],
         "services": [{"name": "s", "features": ["counters.value"]}]
     }));
-    node.apply(&system(), &definitions.expect("valid"), false).await.expect("applies");
+    node.definitions().apply(&system(), &definitions.expect("valid"), false).await.expect("applies");
     node
 }
 
@@ -38,7 +39,7 @@ pub(crate) async fn push(node: &Node) -> HistoryId {
     let (project, view) = ("p".parse().expect("a name"), "counters".parse().expect("a name"));
     let view = node.catalog().view(&project, &view).expect("defined").clone();
     let line = "{\"id\": \"a\", \"happened\": \"2024-01-01T00:00:00Z\", \"value\": 1}\n";
-    let pusher = node.pusher(&system(), &view);
+    let pusher = node.writes().pusher(&system(), &view);
     let rows = pusher.prepare(InputRows::Ndjson(line.into()), 0, None).await.expect("fits");
     pusher.write(rows).await.expect("is taken").await.expect("is written");
     view.history

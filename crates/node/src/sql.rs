@@ -13,10 +13,11 @@ use std::{
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
+use lineate_replica::expressions::CompileExpression;
 use lineate_types::{Name, TimestampUs};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Node, Result, api::Progress, expressions::CompileExpression};
+use crate::{Node, Result, api::Progress};
 
 /// The name of the only catalog. Each project is a schema in it.
 pub const CATALOG: &str = "lineate";

@@ -27,7 +27,7 @@ pub fn compare_labels(
     right: &Hash,
     mut on_read: impl FnMut(usize),
 ) -> Result<Option<LabelChanges>> {
-    let blobs = node.blobs().as_ref();
+    let blobs = node.files().blobs().as_ref();
     let (left, right) = (StoredSpine::open(blobs, left)?, StoredSpine::open(blobs, right)?);
     let columns = |spine: &StoredSpine| -> Vec<_> {
         let fields = spine.schema().fields().iter();

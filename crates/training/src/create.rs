@@ -82,23 +82,24 @@ pub async fn create(
     progress: OnProgress,
 ) -> Result<DatasetReport> {
     let project = node.meta().read().catalog().project(request.project.as_ref()).ok();
-    let progress = node.list_work("training set", project, request.name.to_string()).following(progress);
+    let progress =
+        node.tasks().list_work("training set", project, request.name.to_string()).following(progress);
     let (maker, requester) = (node.clone(), requester.into());
     let making = |cancellation| async move {
-        let (versioned, costs) = match maker.version_if_repeated(&requester).await? {
+        let (versioned, costs) = match maker.records().version_if_repeated(&requester).await? {
             Some(versioned) => (versioned, Vec::new()),
             None => make(&maker, &requester, request, progress, cancellation).await?,
         };
         report(&maker, versioned, costs)
     };
-    node.work(making).await
+    node.tasks().work(making).await
 }
 
 /// Reads the recorded content of a training set.
 fn report(node: &Node, versioned: Versioned, costs: Vec<ViewCost>) -> Result<DatasetReport> {
     let name = VersionedName { name: versioned.name.clone(), version: Some(versioned.version) };
-    let draft = node.dataset(&versioned.project, &name)?.draft;
-    let notices = node.notices().of(draft.hashes);
+    let draft = node.records().dataset(&versioned.project, &name)?.draft;
+    let notices = node.writes().notices().of(draft.hashes);
     Ok(DatasetReport { versioned, draft, notices, costs })
 }
 
@@ -109,10 +110,11 @@ async fn make(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let plan = node.service_plan(request.project.as_ref(), &request.service)?;
+    let plan = node.definitions().service_plan(request.project.as_ref(), &request.service)?;
     // Resolve it once, here: later, another run may be the newest of its job.
-    let run = request.run.as_ref().map(|run| node.run(run)).transpose()?;
-    let mut inputs = Inputs { plan, run, upload: node.uploads().take(request.spine)?, chosen_time: None };
+    let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
+    let mut inputs =
+        Inputs { plan, run, upload: node.writes().uploads().take(request.spine)?, chosen_time: None };
     if request.time_column.is_empty() {
         let (plan, upload, name) = (inputs.plan.clone(), inputs.upload.clone(), request.spine_path.clone());
         let choosing = tokio::task::spawn_blocking(move || {
@@ -153,14 +155,15 @@ async fn make_of(
     let (notices, spine_path) = (intake.notices().clone(), request.spine_path.clone());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
     let erased = erased_keys_for(node, &plan).await?;
-    let snapshot = node.snapshot(request.snapshot, &histories(&plan)).await?;
+    let snapshot = node.reads().snapshot(request.snapshot, &histories(&plan)).await?;
     let (mode, labels) = (request.mode, ErasedLabels::erased(&plan, &erased));
-    let (node, corrections) = (node.clone(), node.clock_corrections());
+    let (node, corrections) = (node.clone(), node.time().clock_corrections());
     let worker =
         Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let working = tokio::task::spawn_blocking(move || {
-        let blobs = worker.node.lease_blobs();
-        let draft = worker.draft(request, &intake, &upload, labels, &worker.node.new_blobs(&blobs))?;
+        let blobs = worker.node.files().lease_blobs();
+        let draft =
+            worker.draft(request, &intake, &upload, labels, &worker.node.files().new_blobs(&blobs))?;
         Ok::<_, Error>((draft, blobs, worker))
     });
     let (draft, blobs, worker) = working.await??;
@@ -189,14 +192,14 @@ async fn make_of(
     let command = |commitments: &[Hash]| {
         let [hashes, of_source, path] =
             *commitments.first_chunk().expect("invariant: every text has a commitment");
-        worker.node.notices().keep(hashes, noticed);
+        worker.node.writes().notices().keep(hashes, noticed);
         draft.hashes = hashes;
         draft.run = run;
         draft.source = Some(SourceDraft { hashes: of_source, path, ..source });
         Command::CreateDataset(draft)
     };
     let texts = [&hashes[..], &of_source, path.as_bytes()];
-    Ok((worker.node.make_version(requester, &texts, command, &blobs, &erased).await?, costs))
+    Ok((worker.node.records().make_version(requester, &texts, command, &blobs, &erased).await?, costs))
 }
 
 /// The distinct histories that a service reads.

@@ -84,13 +84,13 @@ impl LabelSearch {
             joined: self.joined_views(&plan, &dataset.draft).await?,
             copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
         };
-        let (blobs, draft) = (self.node.blobs().clone(), dataset.draft.clone());
+        let (blobs, draft) = (self.node.files().blobs().clone(), dataset.draft.clone());
         spawn_low_priority(move || criteria.others(blobs.as_ref(), &draft)).await?
     }
 
     fn plan_of(&self, draft: &CreateDataset) -> Result<Arc<ServicePlan>> {
         let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
-        Ok(self.node.service_plan(Some(&draft.project), &service)?)
+        Ok(self.node.definitions().service_plan(Some(&draft.project), &service)?)
     }
 
     /// The foreign keys of a view that refer to wanted entities.
@@ -99,7 +99,7 @@ impl LabelSearch {
             let (project, entity) = key.entity();
             Some((key.clone(), self.wanted.of_entity(project, entity)?))
         };
-        self.node.row_eraser().foreign_keys(view).iter().filter_map(with_keys).collect()
+        self.node.erasures().row_eraser().foreign_keys(view).iter().filter_map(with_keys).collect()
     }
 
     async fn joined_views(&mut self, plan: &ServicePlan, draft: &CreateDataset) -> Result<Vec<JoinedView>> {
@@ -111,8 +111,11 @@ impl LabelSearch {
             let rows = match self.referring_rows.entry(plan.view.history) {
                 Entry::Occupied(known) => known.get().clone(),
                 Entry::Vacant(place) => {
-                    let finding =
-                        self.node.row_eraser().referring_rows(plan.view.clone(), self.wanted.clone());
+                    let finding = self
+                        .node
+                        .erasures()
+                        .row_eraser()
+                        .referring_rows(plan.view.clone(), self.wanted.clone());
                     place.insert(Arc::new(finding.await?)).clone()
                 }
             };
@@ -122,7 +125,7 @@ impl LabelSearch {
                 default_mode,
                 snapshot: draft.snapshot,
                 ttl: plan.view.ttl,
-                corrections: self.node.clock_corrections(),
+                corrections: self.node.time().clock_corrections(),
             };
             if !rows.is_empty() {
                 joined.push(JoinedView { plan: plan.clone(), rows, visibility });

@@ -79,7 +79,7 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
     let counter = node.clone();
     let counting = |cancellation: Cancellation| async move {
         progress(Progress { phase: "counting rows", done: 0, total: None, unit: "", rows: 0 });
-        let CountedRows { views, lost } = counter.row_eraser().count(&keys).await?;
+        let CountedRows { views, lost } = counter.erasures().row_eraser().count(&keys).await?;
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
         let wanted = WantedKeys::all_of(&keys);
         let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
@@ -100,7 +100,7 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         Ok::<_, Error>(ErasureReport { rows: found, queries, unsearched })
     };
-    node.work(counting).await
+    node.tasks().work(counting).await
 }
 
 /// Like [`erase_entities`], but only returns the rows that were erased.
@@ -132,15 +132,15 @@ pub async fn erase_entities(
     let (eraser, requester) = (node.clone(), requester.into());
     let erasing = |cancellation: Cancellation| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
-        let _turn = eraser.row_eraser().turn().await;
-        let erasure = eraser.row_eraser().begin(&requester, &keys, &order).await?;
+        let _turn = eraser.erasures().row_eraser().turn().await;
+        let erasure = eraser.erasures().row_eraser().begin(&requester, &keys, &order).await?;
         // If the request is a retry, the erasure may be complete already.
-        let damaged = match eraser.row_eraser().unfinished().contains(&erasure) {
+        let damaged = match eraser.erasures().row_eraser().unfinished().contains(&erasure) {
             true => complete(&eraser, erasure, Some(&keys), &progress, &cancellation).await?,
             false => BTreeSet::new(),
         };
         let reporting = tokio::task::spawn_blocking(move || {
-            let lost = eraser.row_eraser().lost_segments(erasure);
+            let lost = eraser.erasures().row_eraser().lost_segments(erasure);
             Ok::<_, Error>(ErasureReport {
                 rows: RowsOfKeys { lost, ..erased_by(&eraser, erasure)? },
                 queries: titles(&eraser, with_erased_queries(&eraser, erasure)?),
@@ -149,7 +149,7 @@ pub async fn erase_entities(
         });
         reporting.await?
     };
-    node.work(erasing).await
+    node.tasks().work(erasing).await
 }
 
 /// Completes the erasures that were interrupted, except those that wait for lost segments.
@@ -159,14 +159,14 @@ pub async fn erase_entities(
 pub async fn finish_row_erasures(node: &Node) -> Result<()> {
     let eraser = node.clone();
     let finishing = |cancellation: Cancellation| async move {
-        let _turn = eraser.row_eraser().turn().await;
+        let _turn = eraser.erasures().row_eraser().turn().await;
         let progress: OnProgress = Arc::new(|_| ());
-        for erasure in eraser.row_eraser().unfinished() {
+        for erasure in eraser.erasures().row_eraser().unfinished() {
             complete(&eraser, erasure, None, &progress, &cancellation).await?;
         }
         Ok::<_, Error>(())
     };
-    node.work(finishing).await
+    node.tasks().work(finishing).await
 }
 
 /// Erases rows of a restored store that were erased after the restored state. `keys` are the tags of their keys, with the times of the
@@ -175,7 +175,7 @@ pub async fn finish_row_erasures(node: &Node) -> Result<()> {
 /// # Errors
 /// As [`erase_rows`].
 pub async fn erase_rows_again(node: &Node, keys: BTreeMap<Hash, TimestampUs>) -> Result<usize> {
-    let begun = node.row_eraser().begin_again(keys).await?;
+    let begun = node.erasures().row_eraser().begin_again(keys).await?;
     finish_row_erasures(node).await?;
     Ok(begun)
 }
@@ -188,9 +188,9 @@ pub async fn erase_rows_again(node: &Node, keys: BTreeMap<Hash, TimestampUs>) ->
 /// # Errors
 /// As [`erase_rows`].
 pub(crate) async fn erased_keys_for(node: &Node, plan: &ServicePlan) -> Result<ErasedKeys> {
-    let eraser = node.row_eraser();
+    let eraser = node.erasures().row_eraser();
     loop {
-        let erased = node.erased_keys().await?;
+        let erased = node.erasures().erased_keys().await?;
         let is_running = erased
             .erasures()
             .unfinished()
@@ -210,11 +210,11 @@ async fn complete(
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<BTreeSet<Hash>> {
-    let eraser = node.row_eraser();
+    let eraser = node.erasures().row_eraser();
     if eraser.only_waits(erasure).await? {
         return Ok(BTreeSet::new());
     }
-    let wanted = WantedKeys::of_erasure(node.erased_keys().await?, erasure, keys);
+    let wanted = WantedKeys::of_erasure(node.erasures().erased_keys().await?, erasure, keys);
     let mut search = LabelSearch::new(node, wanted.clone());
     let mut joined = Vec::new();
     for dataset in datasets(node, TimestampUs::MAX) {
@@ -259,14 +259,14 @@ async fn erase_from_dataset(
     search: &mut LabelSearch,
 ) -> Result<()> {
     let Some(others) = search.others(&dataset).await? else { return Ok(()) };
-    let (worker, lease) = (node.clone(), node.lease_blobs());
-    let blobs = node.new_blobs(&lease);
+    let (worker, lease) = (node.clone(), node.files().lease_blobs());
+    let blobs = node.files().new_blobs(&lease);
     let rewriting = spawn_low_priority(move || {
         let copied = copy(&worker, &dataset, &others, &blobs)?;
         Ok::<_, Error>((dataset, copied))
     });
     let (dataset, (spine, files)) = rewriting.await??;
-    Ok(node.row_eraser().replace_files(erasure, &dataset, &lease, spine, files).await?)
+    Ok(node.erasures().row_eraser().replace_files(erasure, &dataset, &lease, spine, files).await?)
 }
 
 /// Finds the queries to erase. `losing` are the training sets that would lose rows.
@@ -290,7 +290,7 @@ fn copy(
     marks: &BooleanBuffer,
     blobs: &NewBlobs,
 ) -> Result<(SpineDraft, Vec<FileDraft>)> {
-    let stored = node.blobs().as_ref();
+    let stored = node.files().blobs().as_ref();
     let spine = StoredSpine::open(stored, &dataset.draft.spine.physical)?;
     let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks)?;
     let spine = SpineDraft { physical, bytes, rows, ..dataset.draft.spine.clone() };
@@ -338,7 +338,7 @@ fn title(dataset: &DatasetState) -> String {
 
 /// The titles of the models that were made with a training set.
 fn models_of(node: &Node, dataset: Hash) -> impl Iterator<Item = String> {
-    node.made_with(dataset).into_iter().filter(|title| title.starts_with("model:"))
+    node.records().made_with(dataset).into_iter().filter(|title| title.starts_with("model:"))
 }
 
 /// What the ledger says about an erasure.
@@ -396,12 +396,12 @@ fn with_erased_queries(node: &Node, erasure: u64) -> Result<Vec<Hash>> {
             meta.ledger().entries_of(record::Kind::Erasure).filter(|entry| entry.commit_time > began);
         entries.map(|entry| meta.ledger().record_of(&entry)).collect::<std::result::Result<_, _>>()?
     };
-    let order = node.text(Commitment(order));
+    let order = node.texts().text(Commitment(order));
     let about = later.into_iter().filter_map(|record| {
         let Record::Erasure(erased) = record else { return None };
         let is_part = erased.rows.is_none()
             && erased.principal.0 == agent
-            && erased.order.and_then(|order| node.text(order)) == order;
+            && erased.order.and_then(|order| node.texts().text(order)) == order;
         is_part.then_some(erased.about)
     });
     Ok(about.collect())

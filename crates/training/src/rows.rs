@@ -35,7 +35,8 @@ impl DatasetRows {
             .files
             .first()
             .ok_or_else(|| Error::Output(format!("{} has no stored rows", dataset.draft.name)))?;
-        let TableReader { schema, .. } = read_table(node.blobs().as_ref(), &first.physical, None, None)?;
+        let TableReader { schema, .. } =
+            read_table(node.files().blobs().as_ref(), &first.physical, None, None)?;
         let files = dataset.draft.files.clone().into_iter();
         Ok(Self { node: node.clone(), files, open: None, schema, columns: None, part: None })
     }
@@ -85,7 +86,7 @@ impl Iterator for DatasetRows {
                 return Some(batch.map_err(unreadable).and_then(|batch| self.ordered(batch)));
             }
             let file = self.files.next()?;
-            let (blobs, columns) = (self.node.blobs().as_ref(), self.columns.as_deref());
+            let (blobs, columns) = (self.node.files().blobs().as_ref(), self.columns.as_deref());
             match read_table(blobs, &file.physical, columns, self.part.clone()) {
                 Ok(table) => self.open = Some(table.batches),
                 Err(error) => return Some(Err(error)),

@@ -74,12 +74,14 @@ pub async fn verify(
     progress: OnProgress,
 ) -> Result<VerifyReport> {
     let project = node.meta().read().catalog().project(project).map_err(lineate_node::Error::from)?;
-    let dataset = node.dataset(&project, name)?;
+    let dataset = node.records().dataset(&project, name)?;
     check_contract(&dataset)?;
     let title = format!("{}@v{}", dataset.draft.name, dataset.version);
-    let progress = node.list_work("verification", Some(project), title).following(progress);
+    let progress = node.tasks().list_work("verification", Some(project), title).following(progress);
     let verifier = node.clone();
-    node.work(|cancellation| async move { check(&verifier, dataset, progress, cancellation).await }).await
+    node.tasks()
+        .work(|cancellation| async move { check(&verifier, dataset, progress, cancellation).await })
+        .await
 }
 
 /// Rejects a training set with another version of the contract, because the current rules could return other values.
@@ -102,15 +104,15 @@ async fn check(
     let project = dataset.draft.project.clone();
     let service =
         VersionedName { name: dataset.draft.service.clone(), version: Some(dataset.draft.service_version) };
-    let plan = node.service_plan(Some(&project), &service)?;
+    let plan = node.definitions().service_plan(Some(&project), &service)?;
     let (ledger_size, ledger_root) = {
         let meta = node.meta().read();
         (meta.ledger().size(), meta.ledger().tree().root())
     };
-    let snapshot = node.snapshot(Some(dataset.draft.snapshot), &histories(&plan)).await?;
+    let snapshot = node.reads().snapshot(Some(dataset.draft.snapshot), &histories(&plan)).await?;
     // Interpret commit times as they were when the training set was made, ignoring later clock corrections.
-    let corrections = node.clock_corrections().recorded_by(dataset.created);
-    let corrected_since = node.clock_corrections().len() - corrections.len();
+    let corrections = node.time().clock_corrections().recorded_by(dataset.created);
+    let corrected_since = node.time().clock_corrections().len() - corrections.len();
     let worker = Worker {
         node: node.clone(),
         plan,
@@ -146,7 +148,13 @@ async fn check(
             .map(|(file, recorded)| {
                 worker.cancellation.check()?;
                 let fault = match recorded == file.physical {
-                    true => worker.node.blobs().verify(&file.physical).err().map(|error| error.to_string()),
+                    true => worker
+                        .node
+                        .files()
+                        .blobs()
+                        .verify(&file.physical)
+                        .err()
+                        .map(|error| error.to_string()),
                     false => Some(format!("the ledger commits to {recorded}")),
                 };
                 Ok(FileCheck { physical: file.physical, fault })
@@ -202,7 +210,7 @@ fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Ve
         Some(Record::Dataset(record)) => record.hashes,
         _ => return Err(corrupt("its record is missing")),
     };
-    let Some(mut columns) = node.open_hashes(hashes)? else {
+    let Some(mut columns) = node.texts().open_hashes(hashes)? else {
         return Err(match node.meta().read().erased_rows(record) {
             0 => Error::HashesErased(title),
             rows => Error::RowsErased { dataset: title, rows },
@@ -222,7 +230,7 @@ impl Worker {
     /// Repeats the join from the stored spine and the segments, and returns the hash of each column by its name.
     fn recompute(&self, dataset: &DatasetState) -> Result<Vec<(String, Hash)>> {
         let spine = &dataset.draft.spine;
-        let blobs = self.node.blobs().as_ref();
+        let blobs = self.node.files().blobs().as_ref();
         blobs
             .verify(&spine.physical)
             .map_err(|error| Error::Spine(format!("{}: {error}", blob_name(&spine.physical))))?;

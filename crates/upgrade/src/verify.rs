@@ -39,7 +39,7 @@ pub(crate) async fn verify(
 
 async fn check(node: &Node, old_ids: &BTreeMap<Hash, Hash>, on_progress: OnProgress) -> Result<()> {
     check_records(node, old_ids)?;
-    if let Some(fault) = node.verify_store(on_progress.clone()).await?.faults.first() {
+    if let Some(fault) = node.maintenance().verify_store(on_progress.clone()).await?.faults.first() {
         return Err(Error::NotVerified(fault.to_string()));
     }
     // The old release computed these hashes. So equal ones show that the rows answer as they did.

@@ -283,7 +283,7 @@ async fn open_once(staging: &Path, erased: Erased) -> Result<(usize, usize)> {
 
 async fn erase_again(node: &Node, erased: Erased) -> Result<(usize, usize)> {
     let keys = erase_rows_again(node, erased.keys).await?;
-    Ok((node.erase_again(erased.texts).await?, keys))
+    Ok((node.erasures().erase_again(erased.texts).await?, keys))
 }
 
 /// Makes the new store the only node of a cluster, to which others can be added.

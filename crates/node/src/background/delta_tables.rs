@@ -19,6 +19,7 @@ use std::{
 
 use arrow::datatypes::Fields;
 use lineate_delta::{LinkedFile, Links, Source, unlink_all};
+use lineate_replica::Replica;
 use lineate_segment::{
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
     segment::SegmentCommit,
@@ -30,7 +31,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, Result, replica::Replica};
+use crate::{Error, Result};
 
 /// How often the task looks for erasures and changes.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);

@@ -5,21 +5,15 @@
 //! of old rows have their own tasks, so that they do not delay the others.
 
 mod compaction;
-mod copies;
 mod delta_tables;
-mod objects;
-mod pause;
-mod referring_rows;
+mod erasure;
+mod files;
 mod retention;
-mod row_eraser;
-mod rows_of_keys;
-mod schedule;
-mod scrub;
 mod seal;
-mod wanted_keys;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use lineate_replica::{LogSpace, Replica, StoredFiles};
 use lineate_types::{Hash, limits};
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -28,22 +22,17 @@ pub(crate) use compaction::Compactor;
 pub use compaction::{CompactionBounds, CompactionSize};
 pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
-pub(crate) use objects::ObjectMover;
-pub use referring_rows::ReferringRows;
+pub use erasure::referring_rows::ReferringRows;
+pub use erasure::row_eraser::{RowEraser, SegmentsErased};
+pub use erasure::wanted_keys::{WantedEntity, WantedKeys};
+pub(crate) use files::objects::ObjectMover;
+pub(crate) use files::scrub::Scrubber;
 pub(crate) use retention::OldRowRemover;
-pub use row_eraser::{RowEraser, SegmentsErased};
-pub(crate) use scrub::Scrubber;
 pub(crate) use seal::Sealer;
-pub use wanted_keys::{WantedEntity, WantedKeys};
 
-use copies::FileBalancer;
+use files::copies::FileBalancer;
 
-use crate::{
-    Result,
-    api::ObjectOptions,
-    meta::forget_unnamed_texts,
-    replica::{LogSpace, Replica, StoredFiles},
-};
+use crate::{Result, api::ObjectOptions, meta::forget_unnamed_texts};
 
 /// The pause after a failure, such as a full disk.
 const PAUSE: Duration = Duration::from_secs(1);

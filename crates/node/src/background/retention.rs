@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use lineate_replica::{Replica, system};
 use lineate_segment::{
     Rank,
     merge::merge_runs,
@@ -31,12 +32,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{Compactor, Sealer};
-use crate::{
-    Error, Result,
-    api::Freshness,
-    low_priority::spawn_low_priority,
-    replica::{Replica, system},
-};
+use crate::{Error, Result, api::Freshness, work::low_priority::spawn_low_priority};
 
 /// How often to look for old rows.
 const INTERVAL: Duration = Duration::from_secs(3_600);
@@ -316,7 +312,7 @@ mod tests {
         let node = open(directory.path().to_owned()).await;
         // It can return old rows.
         let service = Removable::Node("service:s".parse().expect("a node"));
-        node.remove(&system(), &service, "", Arc::new(|_| ())).await.expect("removes");
+        node.definitions().remove(&system(), &service, "", Arc::new(|_| ())).await.expect("removes");
         let short_lived = serde_json::from_value(serde_json::json!({
             "project": "p",
             "views": [{
@@ -324,7 +320,7 @@ mod tests {
                 "features": [{"name": "value", "type": "int64"}]
             }]
         }));
-        node.apply(&system(), &short_lived.expect("valid"), false).await.expect("applies");
+        node.definitions().apply(&system(), &short_lived.expect("valid"), false).await.expect("applies");
 
         let remover = node.old_row_remover();
         // Keeps the background task from removing them.
@@ -342,7 +338,7 @@ mod tests {
         drop(guard);
         // Unless the background task was faster.
         remover.remove_old(history, &CancellationToken::new()).await.expect("removes");
-        let status = node.status();
+        let status = node.health().status();
         assert_eq!((status.open_rows, status.sealed_rows), (0, 0));
         node.shutdown().await.expect("stops");
     }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use lineate_ledger::document::ContentHashes;
+use lineate_replica::{Replica, system};
 use lineate_segment::{
     logical_hash::TableHasher,
     segment::{CommitSource, write_run},
@@ -19,11 +20,7 @@ use lineate_types::{HistoryId, TimestampUs};
 use tokio::sync::Mutex;
 use tracing::field::Empty;
 
-use crate::{
-    Error, Result,
-    low_priority::spawn_low_priority,
-    replica::{Replica, system},
-};
+use crate::{Error, Result, work::low_priority::spawn_low_priority};
 
 /// Seals runs. Clones share their lock.
 #[derive(Clone)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use lineate_ledger::Commitment;
+use lineate_replica::{Replica, system};
 use lineate_state::{
     access::{AccessChange, Grant},
     command::{Command, Reply},
@@ -10,10 +11,7 @@ use lineate_state::{
 use lineate_types::{AccessRole, Hash, Name, Principal, Requester, TimestampUs, limits};
 use uuid::Uuid;
 
-use crate::{
-    Error, Result,
-    replica::{Replica, system},
-};
+use crate::{Error, Result};
 
 /// A role to grant.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! Lets an operator confirm the system clock.
 
 use lineate_consensus::ClockFault;
+use lineate_replica::Replica;
 use lineate_types::{DurationUs, Principal, TimestampUs, limits};
 
 use crate::{
     Error, Result,
     api::{AcceptedClock, ClockStatus},
-    replica::Replica,
 };
 
 /// Trusts the system clock, which must be close to `time`. If commit times are ahead of it, records a correction.

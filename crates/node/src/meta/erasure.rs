@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::Record;
+use lineate_replica::{Replica, blobs::RewriteOutcome, system};
 use lineate_state::{
     Refusal,
     command::{Command, Erase, Reply, RewrittenBlob},
@@ -13,11 +14,7 @@ use lineate_storage::blob::Lease;
 use lineate_types::{Hash, NodeRef, Requester, SessionPosition};
 
 use super::access::revoke_erased;
-use crate::{
-    Error, Result,
-    blobs::RewriteOutcome,
-    replica::{Replica, system},
-};
+use crate::{Error, Result};
 
 /// Texts that are erased only if they are explicitly selected. All records of a principal share its name, and without
 /// hashes data cannot be verified any more.

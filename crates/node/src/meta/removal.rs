@@ -11,6 +11,7 @@ use lineate_ledger::{
     graph::{At, Direction},
     record::{Kind, Role},
 };
+use lineate_replica::Replica;
 use lineate_state::{
     Refusal,
     command::{Command, Remove, RemoveEntity, Reply},
@@ -23,7 +24,6 @@ use tokio::time::timeout;
 use crate::{
     Error, Result,
     api::{OnProgress, Progress},
-    replica::Replica,
 };
 
 /// How often a removal is planned before giving up, if rows or definitions are added in the meantime.

@@ -2,10 +2,11 @@
 //! are written to the view (`docs/design/definitions.md#versions-and-histories`).
 
 use lineate_intake::Reading;
+use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
 use lineate_types::{ErrorKind, HasKind, Name, VersionedName, ViewDefinition};
 
-use crate::{Error, Result, replica::Replica};
+use crate::{Error, Result};
 
 /// A view version that gets the rows written to its view.
 #[derive(Debug, Clone)]

@@ -19,6 +19,10 @@ use arrow::{
 };
 use lineate_intake::Intake;
 use lineate_ledger::document::ContentHashes;
+use lineate_replica::{
+    Cancellation, ErasedEntities, ErasedKeys, Replica,
+    read::{HistoryRuns, Snapshot},
+};
 use lineate_segment::{
     Rank,
     logical_hash::TableHasher,
@@ -45,9 +49,6 @@ use super::{
 use crate::{
     Error, Result,
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
-    read::{HistoryRuns, Snapshot},
-    replica::{ErasedEntities, ErasedKeys, Replica},
-    work::Cancellation,
 };
 
 /// How many features without values a notice names.

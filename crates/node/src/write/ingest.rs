@@ -10,6 +10,7 @@ use std::{
 use arrow::array::{Array, RecordBatch};
 use lineate_intake::{ForeignFile, Intake, IntakeBatches, Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
+use lineate_replica::{Cancellation, ErasedEntities, ErasedKeys, Replica, notice_of_erased};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
@@ -30,8 +31,6 @@ use super::{
 use crate::{
     Error, Result,
     api::{Answered, LoadFile, LoadReport, LoadRequest, OnProgress, Progress, UploadInfo},
-    replica::{ErasedEntities, ErasedKeys, Replica, notice_of_erased},
-    work::Cancellation,
 };
 
 /// A file to load.

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use lineate_intake::{ForeignFile, Intake};
+use lineate_replica::Replica;
 use lineate_state::meta::{LoadState, Meta};
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 use super::{Upload, fill::same_feature};
-use crate::{
-    api::{Notice, NoticeKind},
-    replica::Replica,
-};
+use crate::api::{Notice, NoticeKind};
 
 /// Of some files that a view has, those that were only loaded when it lacked some of its features. In their rows, these are null.
 pub(super) fn loaded_without_features(

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use lineate_ledger::{Record, record::Source};
+use lineate_replica::Replica;
 use lineate_state::{LoadId, command::Reply, meta::Meta};
 use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition};
 
@@ -11,7 +12,6 @@ use super::RecentNotices;
 use crate::{
     Error, Result,
     api::{Answered, LoadReport, LoadRequest, LoadedFile},
-    replica::Replica,
 };
 
 /// A file of a request.

@@ -8,6 +8,7 @@ use arrow::array::RecordBatch;
 use bytes::Bytes;
 use futures::FutureExt;
 use lineate_intake::{Intake, Notice, Reading};
+use lineate_replica::{ErasedEntities, Replica, notice_of_erased};
 use lineate_segment::{
     ipc::encode_rows,
     run::{PreparedRows, batch_bytes},
@@ -29,12 +30,7 @@ use super::{
     earlier_version::{EarlierVersion, Receiver},
     fair_queue::FairQueue,
 };
-use crate::{
-    Error, Result,
-    api::Answered,
-    low_priority::spawn_computation,
-    replica::{ErasedEntities, Replica, notice_of_erased},
-};
+use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
 
 /// Batches up to this many rows and bytes, or bytes of JSON, are prepared on the async thread.
 const SMALL_ROWS: usize = 32;

@@ -17,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use lineate_replica::blobs::DiskReserve;
 use lineate_types::{Hash, Hasher, TimestampUs, limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -25,7 +26,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, Result, api::UploadInfo, blobs::DiskReserve};
+use crate::{Error, Result, api::UploadInfo};
 
 /// How often uploads that were not used in time are removed.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(10);

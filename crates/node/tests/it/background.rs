@@ -65,7 +65,7 @@ async fn a_long_compaction_does_not_delay_sealing() {
     let disk = Arc::new(Holding::default());
     let node = open_on(dir.path(), limits::CACHE_BYTES, limits::LOG_BYTES, disk.clone()).await;
     let node = node.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let let_go = LetGo(disk.clone());
     let counters = view(&node);
     let most = limits::SEGMENTS_BEFORE_COMPACTION as i64;
@@ -79,17 +79,17 @@ async fn a_long_compaction_does_not_delay_sealing() {
     disk.countdown.store(2, Ordering::SeqCst);
     seal(&node).await;
     eventually("a compaction that writes", || disk.is_held()).await;
-    let segments = node.status().segments;
+    let segments = node.health().status().segments;
     assert_eq!(segments, most as u64 + 1, "it is not done");
     for value in most + 1..most + 4 {
         push(&node, &counters, line("a", value)).await;
-        node.bound_open_runs(0).await.expect("freezes");
-        eventually("the sealing of the run", || node.status().open_rows == 0).await;
+        node.maintenance().bound_open_runs(0).await.expect("freezes");
+        eventually("the sealing of the run", || node.health().status().open_rows == 0).await;
     }
-    assert_eq!(node.status().segments, segments + 3);
+    assert_eq!(node.health().status().segments, segments + 3);
     assert!(!disk.state.lock().expect("whole").is_let_go);
     drop(let_go);
-    eventually("the end of the compaction", || node.status().segments < segments).await;
+    eventually("the end of the compaction", || node.health().status().segments < segments).await;
     assert_eq!(values(&look(&node, &["a".to_owned()]).await), vec![Some(most + 3)]);
     node.shutdown().await.expect("stops");
 }

@@ -17,7 +17,7 @@ async fn writes_and_background_work_cause_no_cache_misses() {
     load(&node, ids.iter().map(|id| line(id, 1)).collect()).await;
     folded(&node).await;
     assert_eq!(values(&look(&node, &ids).await), vec![Some(1); 20]);
-    let stats = node.cache_stats();
+    let stats = node.lookups().cache_stats();
     assert_eq!((stats.hits, stats.misses, stats.entries), (20, 0, 20));
 
     for value in 2..6 {
@@ -33,7 +33,7 @@ async fn writes_and_background_work_cause_no_cache_misses() {
     folded(&node).await;
     let expected: Vec<Option<i64>> = (0..20).map(|key| Some(if key < 3 { 9 } else { 5 })).collect();
     assert_eq!(values(&look(&node, &ids).await), expected);
-    assert_eq!((node.cache_stats().misses, node.cache_stats().evictions), (0, 0));
+    assert_eq!((node.lookups().cache_stats().misses, node.lookups().cache_stats().evictions), (0, 0));
     node.shutdown().await.expect("stops");
 }
 
@@ -46,7 +46,7 @@ async fn keys_without_rows_cause_no_misses() {
     assert_eq!(values(&look(&node, &ids).await), [None, None]);
     push(&node, &view(&node), line(&ids[1], 7)).await;
     assert_eq!(values(&look(&node, &ids).await), [None, Some(7)]);
-    assert_eq!((node.cache_stats().hits, node.cache_stats().misses), (4, 0));
+    assert_eq!((node.lookups().cache_stats().hits, node.lookups().cache_stats().misses), (4, 0));
     node.shutdown().await.expect("stops");
 }
 
@@ -61,12 +61,12 @@ async fn everything_is_hot_again_after_a_restart() {
     drop(node);
     let node = open(directory.path(), limits::CACHE_BYTES).await;
     // The readiness probe waits for this.
-    node.hot().await;
-    assert_eq!(node.cache_stats().folding, 0, "everything is in memory");
+    node.lookups().hot().await;
+    assert_eq!(node.lookups().cache_stats().folding, 0, "everything is in memory");
     folded(&node).await;
     let expected: Vec<Option<i64>> = (0..30).map(|key| Some(if key < 10 { 2 } else { 1 })).collect();
     assert_eq!(values(&look(&node, &ids).await), expected);
-    let stats = node.cache_stats();
+    let stats = node.lookups().cache_stats();
     assert_eq!((stats.hits, stats.misses, stats.entries), (30, 0, 30));
     node.shutdown().await.expect("stops");
 }
@@ -79,13 +79,13 @@ async fn caching_a_load_never_evicts_used_entries() {
     load(&node, hot.iter().map(|id| line(id, 1)).collect()).await;
     folded(&node).await;
     assert_eq!(values(&look(&node, &hot).await), vec![Some(1); 10]);
-    let before = node.cache_stats();
+    let before = node.lookups().cache_stats();
     assert_eq!((before.hits, before.misses), (10, 0));
     let many: Vec<String> = (0..500).map(|number| format!("other-{number}")).collect();
     load(&node, many.iter().map(|id| line(id, 2)).collect()).await;
     folded(&node).await;
     assert_eq!(values(&look(&node, &hot).await), vec![Some(1); 10]);
-    let after = node.cache_stats();
+    let after = node.lookups().cache_stats();
     assert!(after.entries > before.entries, "{after:?}");
     assert_eq!((after.hits, after.misses, after.evictions), (20, 0, 0), "{after:?}");
     node.shutdown().await.expect("stops");
@@ -98,14 +98,14 @@ async fn a_full_cache_only_causes_misses() {
     let ids = ids(300);
     load(&node, ids.iter().map(|id| line(id, 3)).collect()).await;
     folded(&node).await;
-    let stats = node.cache_stats();
+    let stats = node.lookups().cache_stats();
     assert!(stats.entries > 0 && stats.evictions == 0 && stats.bytes <= stats.capacity_bytes, "{stats:?}");
     for chunk in ids.chunks(30).chain(ids.chunks(70)) {
         assert_eq!(values(&look(&node, chunk).await), vec![Some(3); chunk.len()]);
-        let stats = node.cache_stats();
+        let stats = node.lookups().cache_stats();
         assert!(stats.bytes <= stats.capacity_bytes && stats.capacity_bytes <= 16 * 1_024, "{stats:?}");
     }
-    assert!(node.cache_stats().evictions > 0);
+    assert!(node.lookups().cache_stats().evictions > 0);
     node.shutdown().await.expect("stops");
 }
 
@@ -117,7 +117,7 @@ async fn past_answers_do_not_depend_on_sealing_or_compaction() {
     for value in 1..4 {
         push(&node, &view(&node), ids.iter().map(|id| line(id, value)).collect()).await;
     }
-    let times = [Some(happened(0)), Some(happened(2)), Some(happened(9)), Some(node.now())];
+    let times = [Some(happened(0)), Some(happened(2)), Some(happened(9)), Some(node.time().now())];
     let mut in_memory = Vec::new();
     for at in times {
         in_memory.push(values(&look_at(&node, &ids, at).await));
@@ -126,6 +126,10 @@ async fn past_answers_do_not_depend_on_sealing_or_compaction() {
     for (at, in_memory) in times.into_iter().zip(in_memory) {
         assert_eq!(values(&look_at(&node, &ids, at).await), in_memory, "at {at:?}");
     }
-    assert_eq!((node.cache_stats().hits, node.cache_stats().misses), (0, 0), "the hot table is not asked");
+    assert_eq!(
+        (node.lookups().cache_stats().hits, node.lookups().cache_stats().misses),
+        (0, 0),
+        "the hot table is not asked"
+    );
     node.shutdown().await.expect("stops");
 }

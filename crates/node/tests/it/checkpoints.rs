@@ -21,7 +21,7 @@ async fn open(path: &Path) -> Node {
 
 async fn make(path: &Path) -> Node {
     let node = open(path).await;
-    node.apply(&tester(), &crate::store::definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &crate::store::definitions(), false).await.expect("applies");
     node
 }
 
@@ -40,12 +40,12 @@ async fn work(node: &Node, view: &ViewDefinition, cuts: usize) -> i64 {
     let mut value = 0;
     while seen.len() < cuts {
         value += 1;
-        assert!(value < 20_000, "the log is not cut: {:?}", node.log());
+        assert!(value < 20_000, "the log is not cut: {:?}", node.health().log());
         push(node, view, ids().iter().map(|id| line(id, value)).collect()).await;
         if value % 50 == 0 {
             load(node, ids().iter().map(|id| line(id, value)).collect()).await;
         }
-        let log = node.log();
+        let log = node.health().log();
         if log.checkpoint.is_some() && seen.last() != Some(&log.cut) {
             seen.push(log.cut);
         }
@@ -56,8 +56,8 @@ async fn work(node: &Node, view: &ViewDefinition, cuts: usize) -> i64 {
 
 /// Everything that must be the same, however the state was restored.
 async fn answers(node: &Node) -> (Vec<Option<i64>>, StoreCheck, Vec<u64>) {
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("can be read");
-    let rows = node.status();
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("can be read");
+    let rows = node.health().status();
     (values(&look(node, &ids()).await), check, vec![rows.open_rows, rows.sealed_rows, rows.ledger_entries])
 }
 
@@ -136,8 +136,8 @@ async fn only_unreferenced_checkpoints_are_removed() {
     let node = open(path).await;
     assert!(!left_over.0.exists() && !left_over.1.exists());
     assert!(unknown.0.exists());
-    assert!(blob(path, &node.log()).exists());
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("can be read");
+    assert!(blob(path, &node.health().log()).exists());
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("can be read");
     assert_eq!((check.unnamed_blobs, check.unnamed_bytes, check.faults), (1, 8, Vec::new()));
     assert_eq!(walk(&path.join("blobs")), check.blobs as usize + 1, "nothing else is there");
     close(node).await;
@@ -156,7 +156,7 @@ async fn a_damaged_checkpoint_matters_only_if_it_is_needed() {
     work(&node, &view(&node), 1).await;
     let expected = answers(&node).await.0;
     node.shutdown().await.expect("stops");
-    let log = node.log();
+    let log = node.health().log();
     drop(node);
     let checkpoint = blob(path, &log);
     let whole = fs::read(&checkpoint).expect("is there");

@@ -68,7 +68,7 @@ async fn made(path: &Path, clock: &Ahead) -> Node {
     let node = open(path, clock).await;
     let mut definitions = definitions();
     definitions.views[0].ttl = Some("1d".to_owned());
-    node.apply(&tester(), &definitions, false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions, false).await.expect("applies");
     node
 }
 
@@ -82,7 +82,7 @@ async fn write(node: &Node, value: i64) -> Result<TimestampUs, Error> {
     let row =
         format!("{{\"id\": \"a\", \"happened\": \"{happened}\", \"value\": {value}, \"label\": \"a\"}}\n");
     let written = push_as(node, &tester(), &view(node), row, None).await?;
-    Ok(node.time_of(written.commit_time))
+    Ok(node.time().time_of(written.commit_time))
 }
 
 async fn value(node: &Node) -> (Option<i64>, Status) {
@@ -108,10 +108,10 @@ async fn a_clock_jump_affects_no_commit_and_no_answer() {
         };
         assert!(matches!(error, Error::Consensus(lineate_consensus::Error::Clock(_))), "{error}");
         assert!(error.to_string().contains("lineate accept-clock"), "{error}");
-        assert!(matches!(node.status().clock.fault, Some(ClockFault::Jumped { .. })));
+        assert!(matches!(node.health().status().clock.fault, Some(ClockFault::Jumped { .. })));
         assert_eq!(value(&node).await, (Some(jump), Status::Present));
         clock.set(0);
-        eventually("the end of the fault", || node.clock().fault.is_none()).await;
+        eventually("the end of the fault", || node.time().clock().fault.is_none()).await;
     }
     write(&node, 1).await.expect("is written");
     node.shutdown().await.expect("stops");
@@ -146,10 +146,12 @@ async fn an_accepted_clock_jump_survives_a_restart() {
     let clock = Ahead::default();
     let node = made(dir.path(), &clock).await;
     clock.set(YEAR);
-    eventually("the fault", || node.clock().fault.is_some()).await;
-    let error = node.accept_clock(&tester(), TimestampUs(now())).await.expect_err("it is another time");
+    eventually("the fault", || node.time().clock().fault.is_some()).await;
+    let error =
+        node.time().accept_clock(&tester(), TimestampUs(now())).await.expect_err("it is another time");
     assert!(matches!(error, Error::Invalid(_)), "{error}");
-    let accepted = node.accept_clock(&tester(), TimestampUs(now() + YEAR)).await.expect("is about right");
+    let accepted =
+        node.time().accept_clock(&tester(), TimestampUs(now() + YEAR)).await.expect("is about right");
     assert_eq!(accepted.ahead, None, "no commit time was wrong");
     let committed = write(&node, 1).await.expect("is written");
     assert!((committed.0 - now() - YEAR).abs() < SOON);
@@ -185,11 +187,12 @@ async fn a_store_used_a_year_ahead_is_corrected_without_data_loss() {
         entities: entities(),
         at: None,
     };
-    node.lookup(&request).await.expect_err("an answer would be a year ahead");
-    let accepted = node.accept_clock(&tester(), TimestampUs(now())).await.expect("is right");
+    node.lookups().lookup(&request).await.expect_err("an answer would be a year ahead");
+    let accepted = node.time().accept_clock(&tester(), TimestampUs(now())).await.expect("is right");
     assert!(accepted.ahead.is_some_and(|ahead| (ahead.0 - YEAR).abs() < SOON), "{accepted:?}");
 
-    let refused = node.link_delta_table(view(&node)).await.expect_err("its files have other commit times");
+    let refused =
+        node.exports().link_delta_table(view(&node)).await.expect_err("its files have other commit times");
     assert!(refused.to_string().contains("was corrected"), "{refused}");
 
     assert_eq!(value(&node).await, (Some(2), Status::Present), "no row is lost, or expired");
@@ -202,7 +205,7 @@ async fn a_store_used_a_year_ahead_is_corrected_without_data_loss() {
     let answered = |reply: &LookupReply| (values(reply)[0], reply.as_of >= before);
     let then = look_at(&node, &["a".to_owned()], Some(before)).await;
     assert_eq!(answered(&then), (Some(3), true), "the past is answered as it was");
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("verifies");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("verifies");
     assert_eq!(check.faults, []);
     node.shutdown().await.expect("stops");
     drop(node);

@@ -183,7 +183,7 @@ impl Peers for Wire {
 
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {
         let node = self.reachable.nodes.lock().expect("locks").get(&on).cloned().ok_or_else(|| gone(on));
-        Box::pin(async move { node?.look_up_part(part).await })
+        Box::pin(async move { node?.lookups().look_up_part(part).await })
     }
 
     fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)> {
@@ -261,14 +261,14 @@ impl Cluster {
             nodes.push(open(directory.path(), peer, cache_bytes, &reachable, objects.clone()).await);
         }
         let cluster = Self { nodes, reachable, directory, objects };
-        cluster.lead(async |node| node.apply(&tester(), &definitions(), false).await).await;
+        cluster.lead(async |node| node.definitions().apply(&tester(), &definitions(), false).await).await;
         cluster
     }
 
     pub(crate) async fn load(&self, lines: String) {
         let load = async |node: Node| {
             let request = load_request(&node, lines.clone()).await;
-            node.ingest(&tester(), request, Arc::new(|_| ())).await
+            node.writes().ingest(&tester(), request, Arc::new(|_| ())).await
         };
         self.lead(load).await;
     }
@@ -277,7 +277,7 @@ impl Cluster {
     pub(crate) async fn lead<T>(&self, request: impl AsyncFn(Node) -> Result<T, Error>) -> T {
         let deadline = Deadline::start();
         loop {
-            for node in self.nodes.iter().filter(|node| node.log().leads) {
+            for node in self.nodes.iter().filter(|node| node.health().log().leads) {
                 match request(node.clone()).await {
                     Ok(done) => return done,
                     Err(error) => {
@@ -298,25 +298,27 @@ impl Cluster {
 
     /// Cuts a follower off and takes it out of the cluster. Returns the other nodes.
     pub(crate) async fn take_out_a_follower(&self) -> Vec<&Node> {
-        let gone = self.nodes.iter().find(|node| !node.log().leads).expect("a follower").peer();
+        let gone =
+            self.nodes.iter().find(|node| !node.health().log().leads).expect("a follower").cluster().peer();
         self.cut_off(gone);
         self.change(|members, _| members.without(gone)).await;
-        self.nodes.iter().filter(|node| node.peer() != gone).collect()
+        self.nodes.iter().filter(|node| node.cluster().peer() != gone).collect()
     }
 
     /// Stops a follower. Returns it with its directory.
     pub(crate) async fn stop_a_follower(&mut self) -> (PeerId, PathBuf) {
-        let follower = self.nodes.iter().find(|node| !node.log().leads).expect("a follower").peer();
+        let follower =
+            self.nodes.iter().find(|node| !node.health().log().leads).expect("a follower").cluster().peer();
         self.stop_node(follower).await
     }
 
     /// Stops a node. Returns it with its directory.
     pub(crate) async fn stop_node(&mut self, peer: PeerId) -> (PeerId, PathBuf) {
-        let place = self.nodes.iter().position(|node| node.peer() == peer).expect("it runs");
+        let place = self.nodes.iter().position(|node| node.cluster().peer() == peer).expect("it runs");
         let node = self.nodes.remove(place);
-        self.cut_off(node.peer());
+        self.cut_off(node.cluster().peer());
         node.shutdown().await.expect("stops");
-        (node.peer(), node.data_dir().path().to_owned())
+        (node.cluster().peer(), node.data_dir().path().to_owned())
     }
 
     /// Starts a node again that was stopped. It has no room for rows in memory.
@@ -352,16 +354,16 @@ impl Cluster {
 
     /// Whether a node is not cut off.
     pub(crate) fn reaches(&self, node: &Node) -> bool {
-        self.reachable.inboxes.lock().expect("locks").contains_key(&node.peer())
+        self.reachable.inboxes.lock().expect("locks").contains_key(&node.cluster().peer())
     }
 
     /// Changes the members. The closure gets the leader as well, which cannot lose its vote at once.
     pub(crate) async fn change(&self, change: impl Fn(&Members, PeerId) -> Members) {
         let change = async |node: Node| {
-            let members = node.members();
-            let changed = change(&members, node.peer());
+            let members = node.cluster().members();
+            let changed = change(&members, node.cluster().peer());
             // An earlier attempt may have succeeded although its answer was lost.
-            if changed == members { Ok(()) } else { node.change_members(&members, &changed).await }
+            if changed == members { Ok(()) } else { node.cluster().change_members(&members, &changed).await }
         };
         self.lead(change).await;
     }
@@ -383,10 +385,12 @@ pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
 async fn a_node_without_a_majority_says_so_and_stops_although_the_others_hang() {
     let cluster = Cluster::start(0).await;
     cluster.reachable.hang.store(true, Ordering::Relaxed);
-    until("the loss of the majority", || cluster.nodes.iter().all(|node| node.check_majority().is_err()))
-        .await;
+    until("the loss of the majority", || {
+        cluster.nodes.iter().all(|node| node.cluster().check_majority().is_err())
+    })
+    .await;
     for node in &cluster.nodes {
-        let refused = node.include_acknowledged().await.expect_err("it has no leader");
+        let refused = node.cluster().include_acknowledged().await.expect_err("it has no leader");
         assert_eq!(refused.missing_nodes().map(<[PeerId]>::len), Some(3), "{refused}");
     }
     let Reachable { asked_in_vain, .. } = cluster.reachable.as_ref();

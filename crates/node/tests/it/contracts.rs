@@ -51,7 +51,7 @@ async fn open(path: &Path, clock: SteppingClock) -> Node {
         signing_key: None,
     };
     let node = Node::open(options).await.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     node
 }
 
@@ -69,7 +69,7 @@ async fn a_failed_load_leaves_no_rows() {
         }
         clock.0.fetch_sub(10_000_000, Ordering::SeqCst);
     });
-    let loaded = node.ingest(&tester(), request, Arc::new(|_| ())).await;
+    let loaded = node.writes().ingest(&tester(), request, Arc::new(|_| ())).await;
     watching.join().expect("no panic");
     let seen = values(&look(&node, &ids).await);
     assert!(loaded.is_ok(), "reported: {loaded:?}; seen: {seen:?}");
@@ -96,7 +96,7 @@ async fn snapshots_include_all_rows_after_the_clock_steps_back() {
 /// Checks that lookups and new snapshots contain the row.
 async fn assert_sees(node: &Node, committed: TimestampUs) {
     assert_eq!(values(&look(node, &["a".to_owned()]).await), [Some(7)]);
-    let snapshot = node.snapshot(None, &[view(node).history]).await.expect("a snapshot");
+    let snapshot = node.reads().snapshot(None, &[view(node).history]).await.expect("a snapshot");
     let at = snapshot.at();
     assert!(at >= committed, "the snapshot of now is at {at}, a row was acknowledged at {committed}");
 }
@@ -116,7 +116,7 @@ async fn lookups_work_after_the_clock_steps_back() {
         entities: RecordBatch::try_from_iter([("id", ids_array)]).expect("a table"),
         at: None,
     };
-    let reply = node.lookup(&request).await;
+    let reply = node.lookups().lookup(&request).await;
     assert!(reply.is_ok(), "{:?}", reply.err());
     node.shutdown().await.expect("stops");
 }
@@ -130,13 +130,13 @@ async fn damage_in_one_view_does_not_stop_compaction_of_others() {
         view.name = "others".parse().expect("a name");
     }
     other.services.clear();
-    node.apply(&tester(), &other, false).await.expect("applies");
+    node.definitions().apply(&tester(), &other, false).await.expect("applies");
     let views = [view(&node), view_named(&node, "others")];
     let load = async |node: &Node, value| {
         for view in &views {
             let mut request = load_request(node, line("a", value)).await;
             request.view = view.name.as_str().parse().expect("a name");
-            node.ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+            node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
         }
     };
     let most = limits::SEGMENTS_BEFORE_COMPACTION as i64;
@@ -148,14 +148,14 @@ async fn damage_in_one_view_does_not_stop_compaction_of_others() {
         let sealed = rows.history(views[0].history).and_then(|history| history.sealed.values().next());
         sealed.expect("a segment of the first view").segment.segment
     };
-    node.blobs().delete(&damaged).expect("is damaged");
+    node.files().blobs().delete(&damaged).expect("is damaged");
     // Closes the file, so that it is read again.
     node.shutdown().await.expect("stops");
     drop(node);
     let node = open(dir.path(), SteppingClock::default()).await;
     load(&node, most).await;
     // Each view has nine segments. Compaction leaves at most two in the second one.
-    eventually("the compaction of the second view", || node.status().segments <= 11).await;
+    eventually("the compaction of the second view", || node.health().status().segments <= 11).await;
     node.shutdown().await.expect("stops");
 }
 
@@ -168,16 +168,16 @@ async fn the_largest_open_runs_are_sealed_when_memory_is_short() {
         view.name = "others".parse().expect("a name");
     }
     other.services.clear();
-    node.apply(&tester(), &other, false).await.expect("applies");
+    node.definitions().apply(&tester(), &other, false).await.expect("applies");
     let lines = |rows| (0..rows).map(|key| line(&format!("key-{key}"), 1)).collect::<String>();
     push(&node, &view(&node), lines(1_000)).await;
     push(&node, &view_named(&node, "others"), lines(400)).await;
-    node.bound_open_runs(usize::MAX).await.expect("nothing to do");
-    assert_eq!((node.status().open_rows, node.status().sealed_rows), (1_400, 0));
+    node.maintenance().bound_open_runs(usize::MAX).await.expect("nothing to do");
+    assert_eq!((node.health().status().open_rows, node.health().status().sealed_rows), (1_400, 0));
     let bytes = node.rows().read().unsealed_bytes();
-    node.bound_open_runs(bytes / 2).await.expect("freezes");
-    eventually("the sealing of the larger run", || node.status().sealed_rows == 1_000).await;
-    assert_eq!(node.status().open_rows, 400);
+    node.maintenance().bound_open_runs(bytes / 2).await.expect("freezes");
+    eventually("the sealing of the larger run", || node.health().status().sealed_rows == 1_000).await;
+    assert_eq!(node.health().status().open_rows, 400);
     node.shutdown().await.expect("stops");
 }
 
@@ -187,7 +187,8 @@ async fn a_rejected_model_leaves_no_artifact() {
     let node = open(dir.path(), SteppingClock::default()).await;
     let blobs = || {
         let mut count = 0;
-        node.blobs()
+        node.files()
+            .blobs()
             .list(&mut |_, _| {
                 count += 1;
                 Ok(())
@@ -196,7 +197,7 @@ async fn a_rejected_model_leaves_no_artifact() {
         count
     };
     let before = blobs();
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write("weights".into()).await.expect("writes");
     let request = ModelRequest {
         project: None,
@@ -209,7 +210,7 @@ async fn a_rejected_model_leaves_no_artifact() {
         run: None,
         foreign: Default::default(),
     };
-    node.register_model(&tester(), request).await.expect_err("a metric is a number");
+    node.records().register_model(&tester(), request).await.expect_err("a metric is a number");
     eventually_async!(blobs() == before, "{} blobs, {before} before", blobs());
     node.shutdown().await.expect("stops");
 }

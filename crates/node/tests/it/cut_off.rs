@@ -51,9 +51,9 @@ async fn value(node: &Node) -> Option<i64> {
 }
 
 async fn assert_nothing_is_left(node: &Node) {
-    eventually("an end of everything", || node.unfinished() == Unfinished::default()).await;
+    eventually("an end of everything", || node.tasks().unfinished() == Unfinished::default()).await;
     // A segment consists of two blobs.
-    eventually("the removal of unused blobs", || blobs(node) == 2 * node.status().segments).await;
+    eventually("the removal of unused blobs", || blobs(node) == 2 * node.health().status().segments).await;
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn cancelled_loads_are_atomic_and_leave_nothing_behind() {
             let (progress, reached) = after_steps(steps);
             let request = request(&node, next).await;
             let tester = tester();
-            let mut load = Box::pin(node.ingest(&tester, request, progress));
+            let mut load = Box::pin(node.writes().ingest(&tester, request, progress));
             if steps == 0 {
                 // Cancelled after its first poll, which may have come to any point.
                 let polled = poll_fn(|context| std::task::Poll::Ready(load.as_mut().poll(context))).await;
@@ -96,7 +96,7 @@ fn cancelled_loads_are_atomic_and_leave_nothing_behind() {
     runtime.block_on(async {
         let next = newest.get().0 + 1;
         let request = request(&node, next).await;
-        node.ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+        node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
         assert_eq!(value(&node).await, Some(next));
         assert_nothing_is_left(&node).await;
         node.shutdown().await.expect("stops");
@@ -113,7 +113,7 @@ async fn a_stopping_node_cancels_its_loads_first() {
         let request = request(&node, next).await;
         let mut loading = tokio::spawn({
             let node = node.clone();
-            async move { node.ingest(&tester(), request, progress).await }
+            async move { node.writes().ingest(&tester(), request, progress).await }
         });
         // Segments that are written at the same time are reported as one step, so there may be fewer.
         let ended = tokio::select! {
@@ -128,7 +128,7 @@ async fn a_stopping_node_cancels_its_loads_first() {
         let loaded = ended.expect("ends").is_ok();
         drop(node);
         let node = open(directory.path(), limits::CACHE_BYTES).await;
-        assert_eq!(node.unfinished(), Unfinished::default());
+        assert_eq!(node.tasks().unfinished(), Unfinished::default());
         let after = value(&node).await;
         assert_eq!(after, if loaded { Some(next) } else { before });
         before = after;
@@ -140,15 +140,16 @@ async fn a_stopping_node_cancels_its_loads_first() {
 async fn a_cancelled_upload_leaves_no_file() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), limits::CACHE_BYTES).await;
-    let mut sink = node.upload().await.expect("begins");
+    let mut sink = node.writes().upload().await.expect("begins");
     sink.write("some bytes".into()).await.expect("writes");
-    assert_eq!(node.unfinished().uploads, 1);
+    assert_eq!(node.tasks().unfinished().uploads, 1);
     drop(sink);
-    assert_eq!(node.unfinished().uploads, 0);
-    let mut beginning = Box::pin(node.upload());
+    assert_eq!(node.tasks().unfinished().uploads, 0);
+    let mut beginning = Box::pin(node.writes().upload());
     drop(poll_fn(|context| std::task::Poll::Ready(beginning.as_mut().poll(context))).await);
     drop(beginning);
-    eventually("the end of an upload that was cancelled early", || node.unfinished().uploads == 0).await;
+    eventually("the end of an upload that was cancelled early", || node.tasks().unfinished().uploads == 0)
+        .await;
     let left = std::fs::read_dir(node.data_dir().tmp_dir()).expect("lists").count();
     assert_eq!(left, 0);
     node.shutdown().await.expect("stops");

@@ -38,32 +38,33 @@ fn without_label() -> Definitions {
 
 async fn open(path: &Path) -> Node {
     let node = open_with(path, limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("the store opens");
-    node.apply(&tester(), &definitions(&json!({})), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(&json!({})), false).await.expect("applies");
     node
 }
 
 /// Applies definitions after their plan was looked at.
 async fn confirm(node: &Node, file: &Definitions) {
-    let plan = node.apply(&tester(), file, true).await.expect("plans");
+    let plan = node.definitions().apply(&tester(), file, true).await.expect("plans");
     assert!(!plan.changed_answers.is_empty());
-    node.apply_confirmed(&tester(), file, plan.catalog_version).await.expect("applies");
+    node.definitions().apply_confirmed(&tester(), file, plan.catalog_version).await.expect("applies");
 }
 
 async fn push(node: &Node, view: &str, lines: &str) -> Result<u64, Error> {
-    let pusher = node.pusher_named(&tester(), None, &view.parse().expect("a name"), &Reading::default())?;
+    let pusher =
+        node.writes().pusher_named(&tester(), None, &view.parse().expect("a name"), &Reading::default())?;
     let rows = pusher.prepare(InputRows::Ndjson(lines.to_owned().into()), 0, None).await?;
     Ok(pusher.write(rows).await?.await?.rows)
 }
 
 async fn load(node: &Node, view: &str, lines: &str) -> Result<LoadReport, Error> {
-    let mut sink = node.upload().await?;
+    let mut sink = node.writes().upload().await?;
     sink.write(lines.to_owned().into()).await?;
     let upload = sink.finish().await?;
     let files = vec![LoadFile { path: "rows.ndjson".into(), upload: upload.id, hash: Some(upload.hash) }];
     let view = view.parse().expect("a name");
     let reading = Reading::default();
     let request = LoadRequest { project: None, view, files, again: false, run: None, reading };
-    node.ingest(&tester(), request, Arc::new(|_| ())).await
+    node.writes().ingest(&tester(), request, Arc::new(|_| ())).await
 }
 
 async fn value(node: &Node, service: &str, id: &str) -> Option<i64> {
@@ -74,27 +75,30 @@ async fn value(node: &Node, service: &str, id: &str) -> Option<i64> {
         entities: RecordBatch::try_from_iter([("id", ids)]).expect("a table"),
         at: None,
     };
-    values(&node.lookup(&request).await.expect("answers"))[0]
+    values(&node.lookups().lookup(&request).await.expect("answers"))[0]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_plans_confirmed_at_the_same_time_one_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path()).await;
-    node.apply(&tester(), &definitions(&json!({"ttl": "3d"})), false).await.expect("there are no rows yet");
+    node.definitions()
+        .apply(&tester(), &definitions(&json!({"ttl": "3d"})), false)
+        .await
+        .expect("there are no rows yet");
     push(&node, "counters", &line("a", 1)).await.expect("is written");
     let (one, two) = (definitions(&json!({"ttl": "1d"})), definitions(&json!({"ttl": "2d"})));
-    let refused = node.apply(&tester(), &one, false).await.expect_err("it is not confirmed");
+    let refused = node.definitions().apply(&tester(), &one, false).await.expect_err("it is not confirmed");
     assert!(matches!(refused, Error::Unconfirmed { .. }), "{refused}");
     assert!(refused.to_string().contains("rows count for 1d instead of for 3d"), "{refused}");
 
-    let plan = node.apply(&tester(), &one, true).await.expect("plans");
-    let same = node.apply(&tester(), &two, true).await.expect("plans");
+    let plan = node.definitions().apply(&tester(), &one, true).await.expect("plans");
+    let same = node.definitions().apply(&tester(), &two, true).await.expect("plans");
     assert_eq!(plan.catalog_version, same.catalog_version);
     let (principal, version) = (tester(), plan.catalog_version);
     let (first, second) = tokio::join!(
-        node.apply_confirmed(&principal, &one, version),
-        node.apply_confirmed(&principal, &two, version),
+        node.definitions().apply_confirmed(&principal, &one, version),
+        node.definitions().apply_confirmed(&principal, &two, version),
     );
     let (applied, refused) = if first.is_ok() { (first, second) } else { (second, first) };
     assert!(applied.expect("one of them").applied);
@@ -143,7 +147,11 @@ async fn rows_that_do_not_fit_an_earlier_version_in_use_are_refused_with_the_rea
         assert!(refused.to_string().contains(expected), "{refused}");
         assert_eq!(refused.kind(), ErrorKind::Invalid);
     }
-    assert_eq!(node.status().open_rows + node.status().sealed_rows, 1, "neither version has the rows");
+    assert_eq!(
+        node.health().status().open_rows + node.health().status().sealed_rows,
+        1,
+        "neither version has the rows"
+    );
     push(&node, "counters@v2", &half).await.expect("is written");
     push(&node, "counters", &line("a", 2)).await.expect("fits both");
     assert_eq!(value(&node, "s@v1", "a").await, Some(2));
@@ -163,7 +171,8 @@ async fn a_version_that_started_empty_is_filled_once_with_the_rows_of_the_one_be
 
     let fill = async || {
         let view = "counters".parse().expect("a name");
-        let mut filled = node.fill(&tester(), None, &view, None, Arc::new(|_| ())).await.expect("fills");
+        let mut filled =
+            node.writes().fill(&tester(), None, &view, None, Arc::new(|_| ())).await.expect("fills");
         assert_eq!((filled.view.as_str(), filled.sources.len()), ("counters@v2", 1));
         filled.sources.remove(0)
     };
@@ -205,7 +214,7 @@ async fn a_repeated_fill_brings_what_was_written_since() {
     confirm(&node, &without_label()).await;
     let fill = async || {
         let view = "counters".parse().expect("a name");
-        let filled = node.fill(&tester(), None, &view, None, Arc::new(|_| ())).await.expect("fills");
+        let filled = node.writes().fill(&tester(), None, &view, None, Arc::new(|_| ())).await.expect("fills");
         filled.sources.iter().map(|source| source.rows).sum::<u64>()
     };
     assert_eq!((fill().await, fill().await), (1, 0));
@@ -229,7 +238,8 @@ async fn a_value_that_does_not_fit_its_new_type_keeps_a_version_empty() {
     let features = json!([{"name": "value", "type": "int32"}]);
     confirm(&node, &definitions(&json!({"features": features}))).await;
     let (name, progress) = ("counters".parse().expect("a name"), Arc::new(|_| ()) as _);
-    let refused = node.fill(&tester(), None, &name, None, progress).await.expect_err("it is too large");
+    let refused =
+        node.writes().fill(&tester(), None, &name, None, progress).await.expect_err("it is too large");
     assert_eq!(refused.kind(), ErrorKind::Invalid);
     assert!(refused.to_string().contains("counters@v2 cannot be filled from counters@v1"), "{refused}");
     assert!(refused.to_string().contains("value"), "{refused}");
@@ -250,14 +260,20 @@ async fn what_is_removed_leaves_its_records_and_no_files() {
             Some(project) => Removable::Project(project.parse().expect("a name")),
             None => Removable::Node(what.parse().expect("a node")),
         };
-        node.remove(&tester(), &wanted, "no longer needed", Arc::new(|_| ()))
+        node.definitions()
+            .remove(&tester(), &wanted, "no longer needed", Arc::new(|_| ()))
             .await
             .map_err(|error| error.to_string())
     };
     let refused = remove("view:counters@v1").await.expect_err("s@v1 reads it");
     assert!(refused.contains("it is used by service:s@v1"), "{refused}");
     let in_use = Removable::Node("view:counters@v1".parse().expect("a node"));
-    let planned = node.removable(&in_use).map(|nodes| nodes.titles).expect_err("s@v1 reads it").to_string();
+    let planned = node
+        .definitions()
+        .removable(&in_use)
+        .map(|nodes| nodes.titles)
+        .expect_err("s@v1 reads it")
+        .to_string();
     assert!(planned.contains("it is used by service:s@v1"), "{planned}");
     let refused = remove("service:s@v2").await.expect_err("s@v1 would take its place");
     assert!(refused.contains("`s` would mean v1"), "{refused}");
@@ -270,19 +286,20 @@ async fn what_is_removed_leaves_its_records_and_no_files() {
     assert!(remove("view:counters@v1").await.expect_err("is gone").contains("removed"));
     // Nothing reads the old version: rows go to the new one alone.
     push(&node, "counters", &line("a", 3)).await.expect("is written");
-    assert_eq!(node.status().open_rows + node.status().sealed_rows, 1);
+    assert_eq!(node.health().status().open_rows + node.health().status().sealed_rows, 1);
     assert!(push(&node, "counters@v1", &line("a", 3)).await.is_err());
     assert_eq!(value(&node, "s", "a").await, Some(3));
 
     remove("service:s").await.expect("is removed");
     remove("view:counters").await.expect("is removed");
     remove("project:p").await.expect("is removed");
-    assert_eq!((node.catalog().projects().len(), node.status().segments), (0, 0));
+    assert_eq!((node.catalog().projects().len(), node.health().status().segments), (0, 0));
     // A name that comes back goes on with its versions.
-    let applied = node.apply(&tester(), &definitions(&json!({})), false).await.expect("applies");
+    let applied =
+        node.definitions().apply(&tester(), &definitions(&json!({})), false).await.expect("applies");
     let names: Vec<&str> = applied.changes.iter().map(|change| change.name.as_str()).collect();
     assert_eq!(names, ["thing", "counters@v3", "s@v3"]);
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("reads");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("reads");
     assert!(check.faults.is_empty(), "{:?}", check.faults);
     let catalog = node.catalog();
     node.shutdown().await.expect("stops");

@@ -21,7 +21,7 @@ async fn a_table_follows_the_segments_also_after_a_restart() {
     assert!(!dir.path().join("delta").exists(), "no table was requested");
 
     let node = open(dir.path(), limits::CACHE_BYTES).await;
-    let (linked, _) = node.link_delta_table(view(&node)).await.expect("links");
+    let (linked, _) = node.exports().link_delta_table(view(&node)).await.expect("links");
     assert_eq!((&linked.directory, linked.rows), (&dir.path().join("delta/p.counters.v1"), 2));
     let first = Table::open(&linked.directory).expect("opens").paths();
     assert_eq!(first.len(), 2);
@@ -45,7 +45,7 @@ async fn a_table_follows_the_segments_also_after_a_restart() {
 async fn a_cluster_refuses_a_table_in_place() {
     let cluster = Cluster::of(3, 0, None).await;
     let node = cluster.lead(async |node| Ok(node)).await;
-    let refused = node.link_delta_table(view(&node)).await.expect_err("a node may lack files");
+    let refused = node.exports().link_delta_table(view(&node)).await.expect_err("a node may lack files");
     assert!(refused.to_string().contains("is a cluster"), "{refused}");
     drop(node);
     cluster.stop().await;

@@ -72,12 +72,16 @@ async fn take(cluster: &Cluster, case: usize, step: &Step) {
         Step::Push(rows) => push(cluster, lines(case, rows)).await,
         Step::Load(rows) => cluster.load(lines(case, rows)).await,
         Step::Seal => {
-            let seal = async |node: Node| node.snapshot(None, &[view(&node).history]).await.map(drop);
+            let seal = async |node: Node| node.reads().snapshot(None, &[view(&node).history]).await.map(drop);
             cluster.lead(seal).await;
         }
         Step::Compact => {
             let bounds = CompactionBounds::down_to(1);
-            cluster.lead(async |node: Node| node.compact(view(&node).history, &bounds).await.map(drop)).await;
+            cluster
+                .lead(async |node: Node| {
+                    node.maintenance().compact(view(&node).history, &bounds).await.map(drop)
+                })
+                .await;
         }
     }
 }
@@ -89,12 +93,12 @@ async fn compare(cluster: &Cluster, case: usize) {
         let now = look(node, &ids).await;
         let then = look_at(node, &ids, Some(now.as_of)).await;
         let parts = |reply: &LookupReply| (reply.features.clone(), reply.statuses.clone());
-        assert_eq!(parts(&now), parts(&then), "node {} as of {}", node.peer(), now.as_of);
+        assert_eq!(parts(&now), parts(&then), "node {} as of {}", node.cluster().peer(), now.as_of);
     }
 }
 
 fn remote_hits(nodes: &[Node]) -> Vec<u64> {
-    nodes.iter().map(|node| node.cache_stats().remote_hits).collect()
+    nodes.iter().map(|node| node.lookups().cache_stats().remote_hits).collect()
 }
 
 #[test]
@@ -124,19 +128,19 @@ async fn each_entity_is_in_the_memory_of_two_nodes_also_when_one_is_gone() {
     let cluster = Cluster::start(limits::CACHE_BYTES).await;
     let ids: Vec<String> = (0..KEYS).map(|key| id(0, key)).collect();
     cluster.load(ids.iter().map(|id| line(id, 1)).collect()).await;
-    let cached = |nodes: &[&Node]| nodes.iter().map(|node| node.cache_stats().entries).sum::<u64>();
+    let cached = |nodes: &[&Node]| nodes.iter().map(|node| node.lookups().cache_stats().entries).sum::<u64>();
     let all: Vec<&Node> = cluster.nodes.iter().collect();
     until("two copies of each row", || cached(&all) == (COPIES * KEYS) as u64).await;
     push(&cluster, ids.iter().map(|id| line(id, 2)).collect()).await;
     for node in &all {
-        assert_eq!(values(&look(node, &ids).await), vec![Some(2); KEYS], "node {}", node.peer());
+        assert_eq!(values(&look(node, &ids).await), vec![Some(2); KEYS], "node {}", node.cluster().peer());
     }
     let asked = remote_hits(&cluster.nodes);
     assert!(asked.iter().all(|rows| *rows > 0), "{asked:?}");
 
     let rest = cluster.take_out_a_follower().await;
     for node in &rest {
-        assert_eq!(values(&look(node, &ids).await), vec![Some(2); KEYS], "node {}", node.peer());
+        assert_eq!(values(&look(node, &ids).await), vec![Some(2); KEYS], "node {}", node.cluster().peer());
     }
     until("two copies of each row on fewer nodes", || cached(&rest) == (COPIES * KEYS) as u64).await;
     push(&cluster, line(&ids[0], 3)).await;
@@ -144,7 +148,7 @@ async fn each_entity_is_in_the_memory_of_two_nodes_also_when_one_is_gone() {
     let mut expected = vec![Some(2); KEYS];
     expected[0] = Some(3);
     for node in &rest {
-        assert_eq!(values(&look(node, &ids).await), expected, "node {} reads files", node.peer());
+        assert_eq!(values(&look(node, &ids).await), expected, "node {} reads files", node.cluster().peer());
     }
     cluster.stop().await;
 }

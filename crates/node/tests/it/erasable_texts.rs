@@ -49,7 +49,7 @@ fn root(node: &Node) -> String {
 }
 
 fn text(node: &Node, commitment: Commitment) -> OpenedText {
-    node.open_text(commitment).expect("opens")
+    node.texts().open_text(commitment).expect("opens")
 }
 
 /// The number of referenced texts, without the names of agents.
@@ -83,7 +83,7 @@ async fn load_files(node: &Node, principal: &Principal, files: &[(&str, i64)], a
         let upload = load_request(node, line("a", *value)).await.files.remove(0).upload;
         request.files.push(LoadFile { path: (*path).to_owned(), upload, hash: None });
     }
-    node.ingest(principal, request, Arc::new(|_| ())).await.expect("loads");
+    node.writes().ingest(principal, request, Arc::new(|_| ())).await.expect("loads");
 }
 
 /// Pushes one row, as the first request of an epoch.
@@ -166,12 +166,12 @@ async fn a_damaged_text_affects_no_others_and_can_be_erased() {
     let node = open(place.path(), limits::CACHE_BYTES).await;
     assert_eq!(text(&node, second), OpenedText::Text("zq-second".into()));
     assert_eq!(values(&look(&node, &["a".into()]).await), [Some(2)]);
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     let [fault] = &check.faults[..] else { unreachable!("one blob is damaged: {:?}", check.faults) };
     assert!(fault.problem.ends_with("1 text is unreadable"), "{fault}");
-    node.erase(&tester(), &"load:l1".parse().expect("a node"), &[], None).await.expect("erases");
+    node.erasures().erase(&tester(), &"load:l1".parse().expect("a node"), &[], None).await.expect("erases");
     assert_eq!(holding(place.path(), "q-first"), Vec::<PathBuf>::new());
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert_eq!((check.faults, check.texts_gone), (Vec::new(), 2));
     close(node).await;
 }
@@ -183,7 +183,10 @@ async fn erasing_texts_changes_no_record_and_no_proof() {
     load_files(&node, &tester(), &[("zq-path", 1)], false).await;
     let ((path, agent), entry) = (committed(&node), node.meta().read().ledger().entries().last());
     let words = ["path".to_owned(), "principal".to_owned()];
-    node.erase(&tester(), &"load:l1".parse().expect("a node"), &words, None).await.expect("erases");
+    node.erasures()
+        .erase(&tester(), &"load:l1".parse().expect("a node"), &words, None)
+        .await
+        .expect("erases");
     assert_eq!(holding(place.path(), "zq-path"), Vec::<PathBuf>::new());
     assert_eq!(holding(place.path(), &tester().0), Vec::<PathBuf>::new());
     let before = root(&node);
@@ -192,7 +195,7 @@ async fn erasing_texts_changes_no_record_and_no_proof() {
     assert_eq!((text(&node, path), text(&node, agent)), (OpenedText::Erased, OpenedText::Erased));
     assert_eq!(root(&node), before);
     assert!(node.meta().read().ledger().entries().any(|known| Some(known) == entry));
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert_eq!((check.faults, check.texts_gone), (vec![], 2));
     load(&node, line("b", 2)).await;
     assert_ne!(committed(&node).1, agent, "who was erased is a new agent");
@@ -206,8 +209,8 @@ async fn the_secret_of_the_store_is_never_returned_as_a_salt() {
     load(&node, line("a", 1)).await;
     let genesis = node.meta().read().ledger().genesis().cloned().expect("is the first record");
     assert_eq!(text(&node, genesis.secret), OpenedText::Text(Vec::new()));
-    assert_eq!(node.salt(genesis.secret).expect("reads"), None);
-    assert!(node.salt(committed(&node).0).expect("reads").is_some());
+    assert_eq!(node.texts().salt(genesis.secret).expect("reads"), None);
+    assert!(node.texts().salt(committed(&node).0).expect("reads").is_some());
     close(node).await;
 }
 
@@ -217,7 +220,7 @@ async fn concurrent_first_requests_create_one_agent() {
     let node = open(place.path(), limits::CACHE_BYTES).await;
     let agents = || node.meta().read().agents().len();
     let (principal, before) = (Principal("many".into()), agents());
-    let opened = join_all((0..32).map(|_| node.open_session(&principal, None))).await;
+    let opened = join_all((0..32).map(|_| node.writes().open_session(&principal, None))).await;
     assert!(opened.iter().all(Result::is_ok), "{opened:?}");
     assert_eq!(agents(), before + 1);
     close(node).await;
@@ -229,12 +232,12 @@ async fn a_principal_is_one_agent_whichever_node_leads() {
     let ada = Principal("ada".into());
     // Returns the node that led, and the agent of each model so far.
     let register = async |node: Node| {
-        node.register_model(&ada, model("m", "zq", "0.5")).await?;
+        node.records().register_model(&ada, model("m", "zq", "0.5")).await?;
         let meta = node.meta().read();
         let records = meta.ledger().records().map(|record| record.expect("is read"));
         let models = records.filter(|record| matches!(record, Record::Model(_)));
         let agents: Vec<Commitment> = models.map(|record| record.principal().expect("an agent")).collect();
-        Ok::<_, Error>((node.peer(), agents))
+        Ok::<_, Error>((node.cluster().peer(), agents))
     };
     let (leader, before) = cluster.lead(&register).await;
     cluster.stop_node(leader).await;
@@ -271,22 +274,22 @@ async fn an_erased_principal_leaves_no_name_and_returns_as_a_new_agent() {
     let place = tempfile::tempdir().expect("a directory");
     let node = open(place.path(), limits::CACHE_BYTES).await;
     let ada = Principal("zq-unique".into());
-    let session = node.open_session(&ada, None).await.expect("opens");
+    let session = node.writes().open_session(&ada, None).await.expect("opens");
     push_in(&node, &ada, session).await.expect("pushes");
-    let resumed = node.open_session(&ada, Some(session.0)).await.expect("it is theirs");
+    let resumed = node.writes().open_session(&ada, Some(session.0)).await.expect("it is theirs");
     load_files(&node, &ada, &[("a.ndjson", 1)], false).await;
     let agent = committed(&node).1;
     let named = NodeRef::Id(agent.0);
-    node.erase(&tester(), &named, &["principal".into()], None).await.expect("erases");
+    node.erasures().erase(&tester(), &named, &["principal".into()], None).await.expect("erases");
     assert_eq!(holding(place.path(), &ada.0), Vec::<PathBuf>::new());
     close(node).await;
 
     let node = open(place.path(), limits::CACHE_BYTES).await;
     let refused = push_in(&node, &ada, resumed).await.expect_err("not theirs");
     assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
-    let refused = node.open_session(&ada, Some(session.0)).await.expect_err("not theirs");
+    let refused = node.writes().open_session(&ada, Some(session.0)).await.expect_err("not theirs");
     assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
-    let session = node.open_session(&ada, None).await.expect("opens");
+    let session = node.writes().open_session(&ada, None).await.expect("opens");
     push_in(&node, &ada, session).await.expect("pushes");
     load_files(&node, &ada, &[("b.ndjson", 2)], false).await;
     assert_ne!(committed(&node).1, agent);
@@ -314,7 +317,7 @@ async fn soon_after_an_erasure_no_file_holds_a_name_of_what_was_erased() {
     let place = tempfile::tempdir().expect("a directory");
     let open = || open_with(place.path(), 0, 512 * 1024);
     let node = open().await.expect("opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let mut erase = Vec::new();
     for (name, value) in [("zq-ada", 1), ("zq-bea", 2)] {
         load_files(&node, &Principal(name.into()), &[(name, value)], false).await;
@@ -330,7 +333,7 @@ async fn soon_after_an_erasure_no_file_holds_a_name_of_what_was_erased() {
     for (load, hashes) in &erase {
         assert!(!with_hashes(place.path(), hashes).is_empty(), "they are found while they are there");
         let words = ["path", "principal", "hashes"].map(ToOwned::to_owned);
-        node.erase(&tester(), &load.parse().expect("a node"), &words, None).await.expect("erases");
+        node.erasures().erase(&tester(), &load.parse().expect("a node"), &words, None).await.expect("erases");
     }
     // Once while the node works, and once because it ends.
     eventually_async!(
@@ -341,11 +344,11 @@ async fn soon_after_an_erasure_no_file_holds_a_name_of_what_was_erased() {
     load_files(&node, &Principal("zq-eve".into()), &[("zq-eve", 3)], false).await;
     let (path, _) = committed(&node);
     let blob = node.meta().read().texts().blob_of(&path.0).expect("is read").expect("is kept");
-    node.erase(&tester(), &"load:l3".parse().expect("a node"), &[], None).await.expect("erases");
+    node.erasures().erase(&tester(), &"load:l3".parse().expect("a node"), &[], None).await.expect("erases");
     close(node).await;
     assert_eq!(with_hashes(place.path(), &[blob]), Vec::<PathBuf>::new());
     let node = open().await.expect("opens");
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert_eq!((check.faults, check.unnamed_blobs), (vec![], 0));
     assert_eq!(values(&look(&node, &["a".into()]).await), [Some(3)]);
     close(node).await;
@@ -356,7 +359,7 @@ async fn hashed_records(node: &Node) -> Vec<(Hash, Commitment, Vec<Hash>)> {
     load(node, line("a", 1)).await;
     push(node, &view(node), line("b", 2)).await;
     seal(node).await;
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write(format!("event_timestamp,id,label\n{},a,7\n", happened(3)).into()).await.expect("writes");
     let request = DatasetRequest {
         project: None,
@@ -381,7 +384,7 @@ async fn hashed_records(node: &Node) -> Vec<(Hash, Commitment, Vec<Hash>)> {
             Record::Dataset(dataset) => (dataset.hashes, dataset.columns.len()),
             _ => return None,
         };
-        let hashes = node.open_hashes(commitment).expect("reads").expect("are kept");
+        let hashes = node.texts().open_hashes(commitment).expect("reads").expect("are kept");
         Some((record.id(), commitment, hashes[..count].to_vec()))
     });
     hashed.collect()
@@ -392,7 +395,7 @@ async fn logical_hashes_are_only_in_their_sealed_text_until_it_is_erased() {
     let place = tempfile::tempdir().expect("a directory");
     let open = || open_with(place.path(), 0, 512 * 1024);
     let mut node = open().await.expect("opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let records = hashed_records(&node).await;
     assert_eq!(records.iter().map(|(_, _, hashes)| hashes.len()).collect::<Vec<_>>(), [1, 1, 4]);
     // In the first round, the log has all commands. After an erasure, a checkpoint replaces them.
@@ -418,7 +421,10 @@ async fn logical_hashes_are_only_in_their_sealed_text_until_it_is_erased() {
 
         let Some((record, _, _)) = records.get(erased) else { break };
         node = open().await.expect("opens");
-        node.erase(&tester(), &NodeRef::Id(*record), &["hashes".into()], None).await.expect("erases");
+        node.erasures()
+            .erase(&tester(), &NodeRef::Id(*record), &["hashes".into()], None)
+            .await
+            .expect("erases");
     }
 }
 
@@ -432,7 +438,7 @@ async fn a_skipped_file_leaves_no_unreferenced_text() {
     assert_eq!(texts(&node), before, "nothing was loaded");
     load_files(&node, &tester(), &[("zq-path.ndjson", 1), ("b", 2), ("zq-path.ndjson", 2)], false).await;
     assert_eq!(texts(&node), before + 3, "one file was loaded: its path, its hash, that of its rows");
-    node.erase(&tester(), &"load:l1".parse().expect("a node"), &[], None).await.expect("erases");
+    node.erasures().erase(&tester(), &"load:l1".parse().expect("a node"), &[], None).await.expect("erases");
     gone(place.path(), "zq-path").await;
     close(node).await;
 }
@@ -443,7 +449,10 @@ async fn texts_of_rejected_commands_are_removed_from_shared_blobs() {
     let node = open(place.path(), limits::CACHE_BYTES).await;
     load(&node, line("a", 1)).await;
     let ((path, agent), before) = (committed(&node), texts(&node));
-    node.register_model(&tester(), model("m", "zq-alone", "no number")).await.expect_err("no number");
+    node.records()
+        .register_model(&tester(), model("m", "zq-alone", "no number"))
+        .await
+        .expect_err("no number");
     gone(place.path(), "zq-alone").await;
 
     let blobs = |node: &Node| node.meta().read().texts().blobs().count();
@@ -455,7 +464,8 @@ async fn texts_of_rejected_commands_are_removed_from_shared_blobs() {
         })
         .collect();
     let tester = tester();
-    let registered = join_all(models.into_iter().map(|model| node.register_model(&tester, model))).await;
+    let registered =
+        join_all(models.into_iter().map(|model| node.records().register_model(&tester, model))).await;
     assert_eq!(registered.iter().filter(|outcome| outcome.is_ok()).count(), 16);
     assert_eq!(texts(&node), before + 32);
     assert!(blobs(&node) < blobs_before + 16, "commands that come together share blobs");
@@ -467,8 +477,8 @@ async fn texts_of_rejected_commands_are_removed_from_shared_blobs() {
     assert_eq!((texts(&node), node.meta().read().texts().with_unreferenced().next()), (before + 32, None));
     assert_eq!(text(&node, path), OpenedText::Text("rows.ndjson".into()));
     assert_eq!(text(&node, agent), OpenedText::Text(tester.0.clone().into()));
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert_eq!(check.faults, []);
-    node.apply(&tester, &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester, &definitions(), false).await.expect("applies");
     close(node).await;
 }

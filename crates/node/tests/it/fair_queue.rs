@@ -13,7 +13,7 @@ use crate::store::{line, open, tester, view};
 async fn a_push_whose_client_reads_no_answers_holds_up_no_other() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), 1 << 20).await;
-    let pusher = node.pusher(&tester(), &view(&node));
+    let pusher = node.writes().pusher(&tester(), &view(&node));
     // Two of them are too large to be in the log together.
     let lines: String = (0..2_000).map(|row| line(&format!("{row:0>400}"), row)).collect();
     let prepare =

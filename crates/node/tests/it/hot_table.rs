@@ -100,12 +100,12 @@ impl Run<'_> {
 
     async fn open(&mut self) {
         let node = open_with(self.path, self.cache_bytes, limits::LOG_BYTES).await.expect("the store opens");
-        node.apply(&tester(), &definitions(self.additional), false).await.expect("applies");
+        node.definitions().apply(&tester(), &definitions(self.additional), false).await.expect("applies");
         self.node = Some(node);
     }
 
     fn lines(&self, case: usize, drafts: &[Draft]) -> String {
-        let now = self.node().now().0;
+        let now = self.node().time().now().0;
         let line = |Draft { key, event, value, deleted }: &Draft| {
             let text = value.map(|value| format!("text {value}"));
             let mut line = json!({
@@ -141,7 +141,7 @@ impl Run<'_> {
             Step::AddFeature => {
                 self.additional += 1;
                 let file = definitions(self.additional);
-                self.node().apply(&tester(), &file, false).await.expect("applies");
+                self.node().definitions().apply(&tester(), &file, false).await.expect("applies");
             }
             Step::Restart => {
                 self.node().shutdown().await.expect("stops");

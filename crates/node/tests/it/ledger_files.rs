@@ -92,22 +92,22 @@ async fn storing_the_state_spills_commitments_and_texts_stay_erasable() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), 0).await;
     let request = RunRequest { code: Some("revision".to_owned()), ..bare_run() };
-    let run = node.start_run(&tester(), request).await.expect("is recorded");
+    let run = node.records().start_run(&tester(), request).await.expect("is recorded");
     let texts = node.meta().read().texts_of(&run).expect("is read");
     let code = texts.iter().find(|text| text.what == "code").expect("is there").commitment;
     // Each parameter is a sealed text, and a spill file has 262,144.
     let parameters = (0..2_048).map(|number| (format!("p{number}"), String::new())).collect();
     let large = RunRequest { parameters, ..bare_run() };
     for _ in 0..128 {
-        node.start_run(&tester(), large.clone()).await.expect("is recorded");
+        node.records().start_run(&tester(), large.clone()).await.expect("is recorded");
     }
 
     // This stores the state.
     hashed(&node).await;
     eventually("a spill file", || SpillWriter::begin(node.meta().read().texts()).is_none()).await;
-    assert_eq!(node.open_text(code).expect("opens"), OpenedText::Text(b"revision".to_vec()));
-    node.erase(&tester(), &NodeRef::Id(run), &[], None).await.expect("erases");
-    assert_eq!(node.open_text(code).expect("opens"), OpenedText::Erased);
+    assert_eq!(node.texts().open_text(code).expect("opens"), OpenedText::Text(b"revision".to_vec()));
+    node.erasures().erase(&tester(), &NodeRef::Id(run), &[], None).await.expect("erases");
+    assert_eq!(node.texts().open_text(code).expect("opens"), OpenedText::Erased);
     assert_eq!(node.meta().read().texts().blob_of(&code.0).expect("is read"), None);
     node.shutdown().await.expect("stops");
 }
@@ -115,10 +115,10 @@ async fn storing_the_state_spills_commitments_and_texts_stay_erasable() {
 /// Makes a store with one ledger file, which has the record of a model. Returns the name of the file, too.
 async fn store_with_file(path: &Path) -> (Node, Hash) {
     let node = open_with(path, 0, limits::LOG_BYTES).await.expect("opens");
-    node.apply(&tester(), &tagged("a", TAGS), false).await.expect("applies");
-    node.register_model(&tester(), model("m", "text", "0.5")).await.expect("registers");
+    node.definitions().apply(&tester(), &tagged("a", TAGS), false).await.expect("applies");
+    node.records().register_model(&tester(), model("m", "text", "0.5")).await.expect("registers");
     for view in ["b", "c"] {
-        node.apply(&tester(), &tagged(view, TAGS), false).await.expect("applies");
+        node.definitions().apply(&tester(), &tagged(view, TAGS), false).await.expect("applies");
     }
     // This stores the state, and with it the file.
     hashed(&node).await;

@@ -23,7 +23,7 @@ async fn try_open(path: &Path) -> Result<Node, Error> {
 
 async fn open(path: &Path) -> Node {
     let node = try_open(path).await.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     node
 }
 
@@ -85,7 +85,7 @@ fn content(path: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
 async fn value(path: &Path) -> Option<i64> {
     let node = open(path).await;
     let found = values(&look(&node, &["a".into()]).await)[0];
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert!(check.faults.is_empty(), "{:?}", check.faults);
     close(node).await;
     found
@@ -198,7 +198,7 @@ async fn the_next_start_removes_the_remains_of_a_load() {
             taken.push((format!("{progress:?}"), image));
         }
     };
-    node.ingest(&tester(), request, Arc::new(progress)).await.expect("loads");
+    node.writes().ingest(&tester(), request, Arc::new(progress)).await.expect("loads");
     close(node).await;
     let taken = std::mem::take(&mut *taken.lock().expect("locks"));
     let mut left_over = 0;
@@ -207,7 +207,7 @@ async fn the_next_start_removes_the_remains_of_a_load() {
         let node = open(&image).await;
         let found = values(&look(&node, &["a".into()]).await)[0];
         assert!(found == Some(1) || found == Some(2), "{moment}");
-        assert_eq!(blobs(&node), 2 * node.status().segments, "{moment}");
+        assert_eq!(blobs(&node), 2 * node.health().status().segments, "{moment}");
         assert!(found == Some(2) || blobs(&node) == named, "{moment}");
         let pending = || fs::read_dir(image.join("blobs/pending")).expect("lists").count();
         eventually("an end of all that was pending", || pending() == 0).await;

@@ -21,10 +21,12 @@ async fn others_are_merged_without_a_lost_segment_which_is_reported() {
 
     let node = open(directory.path(), 0).await;
     let history = view(&node).history;
-    while node.compact(history, &CompactionBounds::down_to(1)).await.expect("merges the others") {}
+    while node.maintenance().compact(history, &CompactionBounds::down_to(1)).await.expect("merges the others")
+    {
+    }
     let left = segments(&node);
     assert_eq!((left.len(), left[0]), (2, lost));
-    let found = node.scrub().await.expect("reads");
+    let found = node.maintenance().scrub().await.expect("reads");
     assert!(found.damaged == 1 && found.damage[0].contains(&lost.to_string()), "{found:?}");
     node.shutdown().await.expect("stops");
 }
@@ -53,8 +55,8 @@ async fn keys_that_a_lost_segment_cannot_have_are_still_looked_up_in_memory() {
     let node = open(directory.path(), limits::CACHE_BYTES).await;
     folded(&node).await;
     assert_eq!(values(&look(&node, &ids[other..=other]).await), [Some(1)]);
-    let stats = node.cache_stats();
+    let stats = node.lookups().cache_stats();
     assert_eq!((stats.hits, stats.misses), (1, 0));
-    node.lookup(&lookup_request(&ids[..1], None)).await.expect_err("its segment is lost");
+    node.lookups().lookup(&lookup_request(&ids[..1], None)).await.expect_err("its segment is lost");
     node.shutdown().await.expect("stops");
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 async fn leader(cluster: &Cluster) -> PeerId {
-    cluster.lead(async |node: Node| Ok(node.peer())).await
+    cluster.lead(async |node: Node| Ok(node.cluster().peer())).await
 }
 
 /// Four nodes, of which one is stopped and is to get the vote of the leader. Returns the cluster, that node and the leader.
@@ -20,7 +20,7 @@ async fn with_a_plan() -> (Cluster, PeerId, PeerId) {
     let giver = leader(&cluster).await;
     cluster.change(|members, _| members.with(taker, true).with(giver, false)).await;
     let is_planned = |members: Members| members.promoted == [taker] && members.demoted == [giver];
-    until("the plan", || cluster.nodes.iter().all(|node| is_planned(node.members()))).await;
+    until("the plan", || cluster.nodes.iter().all(|node| is_planned(node.cluster().members()))).await;
     (cluster, taker, giver)
 }
 
@@ -29,7 +29,8 @@ async fn until_finished(cluster: &Cluster, learners: &[PeerId]) {
     let is_finished = |members: Members| {
         !members.is_changing() && members.voters.len() == 3 && members.learners == learners
     };
-    until("the end of the change", || cluster.nodes.iter().all(|node| is_finished(node.members()))).await;
+    until("the end of the change", || cluster.nodes.iter().all(|node| is_finished(node.cluster().members())))
+        .await;
     cluster.load(line("key-0", 1)).await;
 }
 
@@ -45,7 +46,7 @@ async fn a_vote_moves_although_the_leader_that_planned_it_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vote_moves_although_all_nodes_are_restarted() {
     let (mut cluster, taker, giver) = with_a_plan().await;
-    let running: Vec<PeerId> = cluster.nodes.iter().map(Node::peer).collect();
+    let running: Vec<PeerId> = cluster.nodes.iter().map(|node| node.cluster().peer()).collect();
     for peer in &running {
         cluster.stop_node(*peer).await;
     }

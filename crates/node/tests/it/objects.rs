@@ -32,9 +32,10 @@ async fn open(path: &Path, objects: Option<ObjectOptions>) -> Node {
         signing_key: None,
     };
     let node = Node::open(options).await.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     // The status is published a moment after the first read is answered. Until then, no files are moved.
-    until("an applied entry of this term", || node.log().applied_term == node.log().term).await;
+    until("an applied entry of this term", || node.health().log().applied_term == node.health().log().term)
+        .await;
     node
 }
 
@@ -48,7 +49,7 @@ async fn open_with_rows(path: &Path, objects: &UnreliableObjects) -> Node {
 }
 
 async fn move_files(node: &Node) {
-    while node.move_old_files().await.expect("moves") {}
+    while node.maintenance().move_old_files().await.expect("moves") {}
 }
 
 /// Checks all files, and that the newest rows are found.
@@ -58,7 +59,7 @@ async fn check(node: &Node) {
 }
 
 async fn damage(node: &Node) -> Vec<Damage> {
-    node.verify_store(Arc::new(|_| ())).await.expect("checks").faults
+    node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks").faults
 }
 
 /// Whether none of some files is on the disk of a node.
@@ -73,17 +74,17 @@ async fn old_files_are_read_in_the_object_store_until_nothing_needs_them() {
     move_files(&node).await;
     let old = segments(&node);
     assert!(are_moved(&node, &old));
-    let status = node.object_status();
+    let status = node.health().object_status();
     assert_eq!((status.files, status.problem), (3, None));
     assert_eq!(objects.count().await, 3);
     check(&node).await;
-    assert_eq!(node.scrub().await.expect("reads").damaged, 0);
+    assert_eq!(node.maintenance().scrub().await.expect("reads").damaged, 0);
 
     node.shutdown().await.expect("stops");
     drop(node);
     let node = open(directory.path(), Some(objects.options(Duration::ZERO))).await;
     check(&node).await;
-    let copy = node.copy_store().await.expect("begins");
+    let copy = node.exports().copy_store().await.expect("begins");
     compact(&node).await;
     move_files(&node).await;
     assert!(objects.count().await == 4 && are_moved(&node, &segments(&node)), "a backup needs the old ones");
@@ -103,12 +104,12 @@ async fn a_table_in_place_is_deleted_when_the_store_gets_an_object_store() {
     let (directory, objects) = (tempfile::tempdir().expect("a directory"), UnreliableObjects::default());
     let node = open(directory.path(), None).await;
     load(&node, line("a", 1)).await;
-    let (linked, _) = node.link_delta_table(view(&node)).await.expect("links");
+    let (linked, _) = node.exports().link_delta_table(view(&node)).await.expect("links");
     node.shutdown().await.expect("stops");
     drop(node);
 
     let node = open(directory.path(), Some(objects.options(LONG))).await;
-    let refused = node.link_delta_table(view(&node)).await.expect_err("its files move");
+    let refused = node.exports().link_delta_table(view(&node)).await.expect_err("its files move");
     assert!(refused.to_string().contains("object store"), "{refused}");
     node.shutdown().await.expect("stops");
     assert!(!linked.directory.exists());
@@ -127,15 +128,15 @@ async fn without_the_object_store_files_stay_and_errors_contain_no_credentials()
         (Fault::Full, "507 Insufficient Storage"),
     ] {
         objects.set(fault);
-        let error = node.move_old_files().await.expect_err("it fails").to_string();
+        let error = node.maintenance().move_old_files().await.expect_err("it fails").to_string();
         assert!(error.contains(expected) && !error.contains("secret"), "{error}");
-        assert_eq!(node.object_status().problem, Some(error));
+        assert_eq!(node.health().object_status().problem, Some(error));
         assert!(!are_moved(&node, &old[..1]) && !are_moved(&node, &old[2..]));
         check(&node).await;
     }
     objects.set(Fault::None);
     move_files(&node).await;
-    assert!(are_moved(&node, &old) && node.object_status().problem.is_none());
+    assert!(are_moved(&node, &old) && node.health().object_status().problem.is_none());
 
     objects.set(Fault::Away);
     load(&node, line("c", 1)).await;
@@ -153,12 +154,12 @@ async fn requests_that_take_effect_late_or_twice_do_no_harm() {
     let (directory, objects) = (tempfile::tempdir().expect("a directory"), UnreliableObjects::default());
     objects.set(Fault::Late);
     let node = open_with_rows(directory.path(), &objects).await;
-    node.move_old_files().await.expect_err("the upload is on its way");
+    node.maintenance().move_old_files().await.expect_err("the upload is on its way");
     objects.set(Fault::Repeated);
     move_files(&node).await;
     objects.set(Fault::Late);
     compact(&node).await;
-    node.move_old_files().await.expect_err("the deletion is on its way");
+    node.maintenance().move_old_files().await.expect_err("the deletion is on its way");
     objects.set(Fault::None);
     move_files(&node).await;
     assert_eq!(objects.count().await, 1);
@@ -209,7 +210,7 @@ async fn a_lost_object_is_reported_and_a_wrong_place_is_left_alone() {
 
     let elsewhere = UnreliableObjects::default();
     let node = open(directory.path(), Some(elsewhere.options(Duration::ZERO))).await;
-    let error = node.move_old_files().await.expect_err("the objects are elsewhere").to_string();
+    let error = node.maintenance().move_old_files().await.expect_err("the objects are elsewhere").to_string();
     assert!(error.contains("owner"), "{error}");
     let lost = damage(&node).await;
     assert!(lost.len() == 3 && lost.iter().all(|found| found.kind == ErrorKind::Corrupt), "{lost:?}");
@@ -219,7 +220,7 @@ async fn a_lost_object_is_reported_and_a_wrong_place_is_left_alone() {
     objects.lose_one().await;
     let node = open(directory.path(), Some(objects.options(Duration::ZERO))).await;
     move_files(&node).await;
-    let status = node.file_status();
+    let status = node.health().file_status();
     assert!(status.damaged == 1 && status.damage[0].contains("object store"), "{status:?}");
     node.shutdown().await.expect("stops");
 }
@@ -252,26 +253,28 @@ async fn older_copy_keeps_objects(expected: usize, change: impl AsyncFnOnce(&Nod
     for _ in 0..2 {
         let node = open(&older, Some(objects.options(Duration::ZERO))).await;
         move_files(&node).await;
-        assert_eq!(node.object_status().files, 3);
+        assert_eq!(node.health().object_status().files, 3);
         assert_eq!(objects.count().await, expected, "only these objects have the newer rows");
         node.shutdown().await.expect("stops");
     }
 }
 
 async fn move_all(node: Node) -> Result<(), Error> {
-    while node.move_old_files().await? {}
+    while node.maintenance().move_old_files().await? {}
     Ok(())
 }
 
 async fn merge(node: Node) -> Result<bool, Error> {
-    node.compact(view(&node).history, &CompactionBounds::down_to(1)).await
+    node.maintenance().compact(view(&node).history, &CompactionBounds::down_to(1)).await
 }
 
 /// Lets the leader work until an upload is on its way, with [`Fault::Late`]. Returns the leader.
 async fn upload_late(cluster: &Cluster, objects: &UnreliableObjects) -> PeerId {
     let deadline = Deadline::start();
     loop {
-        let upload = async |node: Node| Ok((node.move_old_files().await.is_err(), node.peer()));
+        let upload = async |node: Node| {
+            Ok((node.maintenance().move_old_files().await.is_err(), node.cluster().peer()))
+        };
         if let (true, leader) = cluster.lead(upload).await
             && objects.has_late_requests()
         {
@@ -302,13 +305,14 @@ async fn the_nodes_of_a_cluster_keep_no_copies_and_any_leader_goes_on() {
     objects.set(Fault::None);
     objects.arrive().await;
     let hand_over = async |node: Node| {
-        if node.peer() == replaced {
-            node.hand_over(PATIENCE).await;
+        if node.cluster().peer() == replaced {
+            node.cluster().hand_over(PATIENCE).await;
         }
         Ok(())
     };
     cluster.lead(hand_over).await;
-    let is_replaced = || cluster.nodes.iter().any(|node| node.log().leads && node.peer() != replaced);
+    let is_replaced =
+        || cluster.nodes.iter().any(|node| node.health().log().leads && node.cluster().peer() != replaced);
     until("another leader", is_replaced).await;
 
     settle(&cluster, &objects, 3).await;
@@ -373,15 +377,15 @@ async fn no_leader_deletes_leftovers_while_a_file_is_on_no_node() {
     }
 
     // This one never had the file, so it does not miss it itself.
-    let next = *others.iter().find(|node| !node.log().leads).expect("a follower");
+    let next = *others.iter().find(|node| !node.health().log().leads).expect("a follower");
     let replace = async |leader: Node| {
-        if leader.peer() != next.peer() {
-            leader.let_lead(next.peer(), PATIENCE).await;
+        if leader.cluster().peer() != next.cluster().peer() {
+            leader.cluster().let_lead(next.cluster().peer(), PATIENCE).await;
         }
         Ok(())
     };
     let leads = || {
-        let log = next.log();
+        let log = next.health().log();
         log.leads && log.applied_term == log.term
     };
     cluster.lead(replace).await;
@@ -415,18 +419,19 @@ async fn a_node_without_settings_keeps_its_copies_and_reads_other_files_through_
     while objects.count().await != 3 {
         deadline.pause_async(format!("there are {} objects", objects.count().await)).await;
         let move_elsewhere = async |node: Node| {
-            if node.peer() == bare {
-                node.hand_over(PATIENCE).await;
+            if node.cluster().peer() == bare {
+                node.cluster().hand_over(PATIENCE).await;
             }
             move_all(node).await
         };
         cluster.lead(move_elsewhere).await;
     }
-    let others_have_none =
-        || cluster.nodes.iter().filter(|node| node.peer() != bare).all(|node| are_moved(node, &old));
+    let others_have_none = || {
+        cluster.nodes.iter().filter(|node| node.cluster().peer() != bare).all(|node| are_moved(node, &old))
+    };
     until("the removal of the other copies", others_have_none).await;
     let node = cluster.nodes.last().expect("it was started");
-    assert_eq!(node.peer(), bare);
+    assert_eq!(node.cluster().peer(), bare);
     check(node).await;
     cluster.stop().await;
 }

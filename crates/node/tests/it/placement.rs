@@ -52,14 +52,14 @@ fn copies(nodes: &[&Node], file: &Hash) -> usize {
 
 /// Waits until all nodes have seen which files are named now. They remove files soon if they have seen them, and others after a minute.
 async fn all_have_looked(nodes: &[&Node]) {
-    let applied = nodes.iter().map(|node| node.log().applied).max();
-    let have_looked = || nodes.iter().all(|node| Some(node.file_status().copied_index) >= applied);
+    let applied = nodes.iter().map(|node| node.health().log().applied).max();
+    let have_looked = || nodes.iter().all(|node| Some(node.health().file_status().copied_index) >= applied);
     until("a look at all files", have_looked).await;
 }
 
 /// Merges some segments. Returns false if there is nothing to merge.
 async fn compact(node: Node) -> Result<bool, Error> {
-    node.compact(view(&node).history, &CompactionBounds::down_to(1)).await
+    node.maintenance().compact(view(&node).history, &CompactionBounds::down_to(1)).await
 }
 
 /// Waits until two nodes have each file, and checks that all of them find all rows and can read all files.
@@ -68,7 +68,7 @@ async fn check(nodes: &[&Node]) {
     until("two copies of each file", is_balanced).await;
     for node in nodes {
         assert_eq!(values(&look(node, &keys()).await), vec![Some(LAST); keys().len()]);
-        let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+        let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
         assert!(check.faults.is_empty(), "{:?}", check.faults);
     }
 }
@@ -86,13 +86,13 @@ async fn files_are_spread_over_the_nodes_and_copied_again_when_one_is_gone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_leaders_seal_and_compact() {
     let cluster = Cluster::start(0).await;
-    let term = || cluster.nodes.iter().map(|node| node.log().term).max().expect("there are nodes");
-    let first_term = cluster.lead(async |node: Node| Ok(node.log().term)).await;
+    let term = || cluster.nodes.iter().map(|node| node.health().log().term).max().expect("there are nodes");
+    let first_term = cluster.lead(async |node: Node| Ok(node.health().log().term)).await;
     for value in 0..=LAST {
         let push_and_seal = async |node: Node| {
             let (counters, lines) = (view(&node), keys().iter().map(|key| line(key, value)).collect());
             push_as(&node, &tester(), &counters, lines, None).await?;
-            node.snapshot(None, &[counters.history]).await.map(drop)
+            node.reads().snapshot(None, &[counters.history]).await.map(drop)
         };
         cluster.lead(push_and_seal).await;
     }
@@ -100,7 +100,7 @@ async fn only_leaders_seal_and_compact() {
     let all: Vec<&Node> = cluster.nodes.iter().collect();
     all_have_looked(&all).await;
 
-    let statuses: Vec<_> = all.iter().map(|node| node.status()).collect();
+    let statuses: Vec<_> = all.iter().map(|node| node.health().status()).collect();
     let sealers = statuses.iter().filter(|status| status.new_segment_bytes > 0).count() as u64;
     let compactors = statuses.iter().filter(|status| status.rewritten_segment_bytes > 0).count() as u64;
     // A busy machine can cause elections.
@@ -125,7 +125,7 @@ async fn nodes_without_a_vote_answer_like_the_others_and_no_write_needs_them() {
     let all: Vec<&Node> = cluster.nodes.iter().collect();
     check(&all).await;
 
-    let learners = cluster.lead(async |node: Node| Ok(node.members().learners)).await;
+    let learners = cluster.lead(async |node: Node| Ok(node.cluster().members().learners)).await;
     assert_eq!(learners.len(), 2);
     learners.iter().for_each(|learner| cluster.cut_off(*learner));
     // A majority of four nodes could not be reached.
@@ -141,7 +141,7 @@ async fn a_file_that_another_node_reads_stays_until_it_is_closed() {
     let replaced = files(all[0], true);
     let read = *replaced.first().expect("a file");
     let reader = *all.iter().find(|node| copies(&[**node], &read) == 0).expect("two nodes lack it");
-    let open = reader.blobs().open(&read).expect("opens");
+    let open = reader.files().blobs().open(&read).expect("opens");
 
     all_have_looked(&all).await;
     while cluster.lead(compact).await {}
@@ -162,11 +162,13 @@ async fn a_file_stays_on_its_nodes_while_a_command_is_about_to_name_it_again() {
     let replaced = files(all[0], true);
     // The first one that would be removed.
     let needed = *replaced.first().expect("a file");
-    let holder =
-        all.iter().find(|node| !node.log().leads && copies(&[**node], &needed) > 0).expect("a follower");
+    let holder = all
+        .iter()
+        .find(|node| !node.health().log().leads && copies(&[**node], &needed) > 0)
+        .expect("a follower");
     // As for a command, by whichever of the other nodes leads.
-    let leases = all.iter().filter(|node| node.peer() != holder.peer()).map(|node| {
-        let lease = node.lease_blobs();
+    let leases = all.iter().filter(|node| node.cluster().peer() != holder.cluster().peer()).map(|node| {
+        let lease = node.files().lease_blobs();
         lease.hold(needed).expect("is noted");
         lease
     });
@@ -189,7 +191,7 @@ async fn a_backup_keeps_its_files_on_all_nodes_and_no_others() {
     let cluster = start().await;
     let all: Vec<&Node> = cluster.nodes.iter().collect();
     check(&all).await;
-    let copy = all[0].copy_store().await.expect("begins");
+    let copy = all[0].exports().copy_store().await.expect("begins");
     let needed = files(all[0], true);
     assert!(needed.iter().all(|file| copy.is_needed(file)));
 
@@ -240,11 +242,11 @@ async fn a_file_that_no_node_has_is_reported_as_lost_and_delays_nothing() {
     cluster.start_again(peer).await;
     let node = cluster.nodes.last().expect("it was started");
     until("a look at all files", || {
-        let status = node.file_status();
-        status.damaged == 1 && status.missing == 0 && status.copied_index >= node.log().applied
+        let status = node.health().file_status();
+        status.damaged == 1 && status.missing == 0 && status.copied_index >= node.health().log().applied
     })
     .await;
-    let damage = node.file_status().damage;
+    let damage = node.health().file_status().damage;
     assert!(damage[0].contains(&lost.to_string()) && damage[0].contains("lost"), "{damage:?}");
     cluster.stop().await;
 }
@@ -259,14 +261,20 @@ async fn a_lost_file_is_copied_again_to_the_node_that_held_it() {
         all.iter().copied().partition(|node| path(node, &lost).exists());
     let holder = holders[0];
     // From then on it knows that it holds the file.
-    until("a look at all files", || holder.file_status().copied_index >= holder.log().applied).await;
+    until("a look at all files", || {
+        holder.health().file_status().copied_index >= holder.health().log().applied
+    })
+    .await;
     fs::remove_file(path(holder, &lost)).expect("loses the file");
 
     for node in others {
-        let found = node.scrub().await.expect("reads");
+        let found = node.maintenance().scrub().await.expect("reads");
         assert_eq!((found.repaired, found.damaged), (0, 0), "{found:?}");
     }
-    eventually_async!(holder.scrub().await.expect("reads").repaired != 0, "the file is not copied again");
+    eventually_async!(
+        holder.maintenance().scrub().await.expect("reads").repaired != 0,
+        "the file is not copied again"
+    );
     assert_eq!((copies(&holders, &lost), copies(&all, &lost)), (2, 2));
     cluster.stop().await;
 }
@@ -287,24 +295,24 @@ async fn a_damaged_file_that_a_verification_finds_is_replaced() {
     let deadline = Deadline::start();
     let found = loop {
         fs::write(&place, &damaged).expect("damages the file");
-        let found = holder.verify_store(Arc::new(|_| ())).await.expect("checks");
+        let found = holder.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
         if !found.faults.is_empty() {
             break found;
         }
         deadline.pause_async("the damage is not found").await;
     };
-    let node = holder.peer().node();
+    let node = holder.cluster().peer().node();
     assert!(found.node == Some(node) && found.repairing.contains(&file), "{found:?}");
     assert!(found.faults[0].problem.contains(&format!("node {node} is replacing")), "{:?}", found.faults);
 
     let is_intact = || fs::read(&place).is_ok_and(|bytes| bytes == intact);
-    until("the repair", || holder.file_status().repaired > 0 && is_intact()).await;
+    until("the repair", || holder.health().file_status().repaired > 0 && is_intact()).await;
 
     fs::remove_file(&place).expect("loses the file");
     let deadline = Deadline::start();
     // The node may not know yet that it holds the file.
     while !is_intact() {
-        holder.verify_store(Arc::new(|_| ())).await.expect("checks");
+        holder.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
         deadline.pause_async("the file is not copied again").await;
     }
     check(&all).await;

@@ -54,19 +54,20 @@ fn marks(minute: i64) -> String {
 
 /// Writes rows. Each view has one large segment, and the counters also a small one.
 async fn fill(cluster: &Cluster) {
-    cluster.lead(async |node: Node| node.apply(&tester(), &definitions(), false).await).await;
+    cluster.lead(async |node: Node| node.definitions().apply(&tester(), &definitions(), false).await).await;
     for minute in 0..3 {
         cluster.load((0..KEYS).map(|key| line(&id(key), minute)).collect()).await;
         let load = async |node: Node| {
             let view = "marks".parse().expect("a name");
             let request = LoadRequest { view, ..load_request(&node, marks(minute)).await };
-            node.ingest(&tester(), request, Arc::new(|_| ())).await
+            node.writes().ingest(&tester(), request, Arc::new(|_| ())).await
         };
         cluster.lead(load).await;
     }
     for name in ["counters", "marks"] {
         let bounds = CompactionBounds::down_to(1);
-        let compact = async |node: Node| node.compact(view_named(&node, name).history, &bounds).await;
+        let compact =
+            async |node: Node| node.maintenance().compact(view_named(&node, name).history, &bounds).await;
         while cluster.lead(&compact).await {}
     }
     let push =
@@ -89,7 +90,7 @@ fn labels() -> String {
 /// Creates a training set. Returns its name and the hashes of its columns.
 async fn create(cluster: &Cluster, mode: Option<MatchMode>) -> (VersionedName, Vec<Hash>) {
     let create = async |node: Node| {
-        let mut sink = node.upload().await?;
+        let mut sink = node.writes().upload().await?;
         sink.write(labels().into()).await?;
         let request = DatasetRequest {
             project: None,
@@ -108,7 +109,7 @@ async fn create(cluster: &Cluster, mode: Option<MatchMode>) -> (VersionedName, V
             lineate_training::Error::Node(error) => error,
             error => Error::Internal(error.to_string()),
         })?;
-        let hashes = node.open_hashes(Commitment(created.draft.hashes))?.expect("are kept");
+        let hashes = node.texts().open_hashes(Commitment(created.draft.hashes))?.expect("are kept");
         let name = VersionedName { name: created.versioned.name, version: Some(created.versioned.version) };
         Ok::<_, Error>((name, hashes[..created.draft.columns.len()].to_vec()))
     };
@@ -119,17 +120,17 @@ async fn create(cluster: &Cluster, mode: Option<MatchMode>) -> (VersionedName, V
 async fn verify(node: &Node, name: &VersionedName) {
     let deadline = Deadline::start();
     let verify = async || {
-        node.include_acknowledged().await?;
+        node.cluster().include_acknowledged().await?;
         lineate_training::verify(node, None, name, Arc::new(|_| ())).await
     };
     loop {
         match verify().await {
-            Ok(report) => return assert!(report.verified, "node {}: {report:?}", node.peer()),
+            Ok(report) => return assert!(report.verified, "node {}: {report:?}", node.cluster().peer()),
             // Another node is about to lead.
             Err(error) => {
                 let is_temporary = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::NotLeader);
-                assert!(is_temporary, "node {}: {error}", node.peer());
-                deadline.pause_async(format!("node {}: {error}", node.peer())).await;
+                assert!(is_temporary, "node {}: {error}", node.cluster().peer());
+                deadline.pause_async(format!("node {}: {error}", node.cluster().peer())).await;
             }
         }
     }
@@ -147,7 +148,7 @@ async fn verify_everywhere(cluster: &Cluster, names: &[VersionedName]) {
 }
 
 fn remote_joins(cluster: &Cluster) -> u64 {
-    cluster.nodes.iter().map(Node::remote_joins).sum()
+    cluster.nodes.iter().map(|node| node.cluster().remote_joins()).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,8 +186,14 @@ async fn training_sets_are_the_same_from_any_number_of_nodes_and_when_one_dies()
 async fn outputs_are_reused_only_for_the_same_rows_and_never_to_verify() {
     let cluster = Cluster::of(2, limits::CACHE_BYTES, None).await;
     fill(&cluster).await;
-    let reused =
-        || cluster.nodes.iter().filter_map(Node::kept_outputs).map(|kept| kept.counts().reused).sum();
+    let reused = || {
+        cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.cluster().kept_outputs())
+            .map(|kept| kept.counts().reused)
+            .sum()
+    };
     let mut expected = Vec::new();
     for mode in MODES {
         expected.push(create(&cluster, mode).await.1);
@@ -220,7 +227,7 @@ async fn no_node_is_asked_to_match_labels_as_before_a_correction_of_the_clock() 
     assert!(asked > 0);
 
     let correct = async |node: Node| {
-        let time = node.now().saturating_sub(DurationUs(1_000_000));
+        let time = node.time().now().saturating_sub(DurationUs(1_000_000));
         node.propose(&tester(), Command::CorrectClock { time }).await.map(drop)
     };
     cluster.lead(correct).await;

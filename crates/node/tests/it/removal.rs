@@ -30,7 +30,7 @@ async fn compaction_removes_its_inputs_despite_open_snapshots() {
         load(&node, ids.iter().map(|id| line(id, value)).collect()).await;
     }
     let history = view(&node).history;
-    let snapshot = node.snapshot(None, &[history]).await.expect("a snapshot");
+    let snapshot = node.reads().snapshot(None, &[history]).await.expect("a snapshot");
     // The segments of a small load cover all buckets.
     let runs = || snapshot.runs(history, BucketRange(7), TimestampUs::MAX).expect("opens");
     let open = runs();
@@ -56,7 +56,7 @@ async fn a_copy_of_the_store_has_its_files_until_it_ends() {
         let sealed = rows.histories().flat_map(|(_, history)| history.sealed.values());
         sealed.map(|sealed| sealed.segment.segment).collect()
     };
-    let copy = node.copy_store().await.expect("begins");
+    let copy = node.exports().copy_store().await.expect("begins");
     compact(&node).await;
     assert_eq!(files.len(), 3);
     for file in &files {
@@ -71,7 +71,7 @@ async fn a_copy_of_the_store_has_its_files_until_it_ends() {
     copy.log_part(next).expect_err("there is no such entry");
     drop(copy);
     eventually("the removal of what was compacted", || blobs(&node) == 2).await;
-    let copy = node.copy_store().await.expect("begins");
+    let copy = node.exports().copy_store().await.expect("begins");
     assert!(files.iter().all(|file| !copy.is_needed(file) && copy.open(file).expect("looks").is_none()));
     drop(copy);
     node.shutdown().await.expect("stops");
@@ -87,9 +87,9 @@ async fn full_segments_remain_while_others_are_merged() {
     let history = view(&node).history;
     for value in 0..8 {
         load(&node, ids.iter().map(|id| line(id, value)).collect()).await;
-        while node.compact(history, &bounds).await.expect("compacts") {}
+        while node.maintenance().compact(history, &bounds).await.expect("compacts") {}
     }
-    let snapshot = node.snapshot(None, &[history]).await.expect("a snapshot");
+    let snapshot = node.reads().snapshot(None, &[history]).await.expect("a snapshot");
     let runs = snapshot.runs(history, BucketRange(7), TimestampUs::MAX).expect("opens");
     let rows: Vec<usize> = runs.iter().map(|run| run.keys().expect("reads").rows()).collect();
     assert!(rows.iter().all(|rows| *rows <= 120), "{rows:?}");
@@ -122,7 +122,7 @@ async fn blobs_of_another_store_are_not_removed() {
     for (place, value) in [(&here, 1), (&there, 2)] {
         let node = open(place.path(), limits::CACHE_BYTES).await;
         assert_eq!(values(&look(&node, &["a".into()]).await), [Some(value)]);
-        let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+        let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
         assert_eq!(check.faults, []);
         node.shutdown().await.expect("stops");
     }

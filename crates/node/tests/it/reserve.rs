@@ -39,7 +39,7 @@ async fn store(path: &Path) -> (Node, Left) {
     let left = Left(Arc::new(AtomicU64::new(PLENTY)));
     let node = open_on(path, limits::CACHE_BYTES, limits::LOG_BYTES, Arc::new(left.clone())).await;
     let node = node.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     (node, left)
 }
 
@@ -59,16 +59,16 @@ async fn an_upload_cannot_use_the_reserve() {
     let dir = tempfile::tempdir().expect("a directory");
     let (node, left) = store(dir.path()).await;
     let before = files(dir.path());
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write(vec![1; 1000].into()).await.expect("there is room");
     left.set(999);
     let refused = sink.write(vec![2; 1000].into()).await.expect_err("the rest is kept free");
     assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "{refused}");
     assert!(refused.to_string().contains("more are needed"), "{refused}");
     drop(sink);
-    assert_eq!((node.uploads().count(), files(dir.path())), (0, before));
+    assert_eq!((node.writes().uploads().count(), files(dir.path())), (0, before));
     left.set(PLENTY);
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write(vec![2; 1000].into()).await.expect("there is room");
     assert_eq!(sink.finish().await.expect("finishes").bytes, 1000);
     node.shutdown().await.expect("stops");
@@ -83,7 +83,8 @@ async fn loads_and_model_files_cannot_use_the_reserve() {
     let LoadRequest { files: handed, .. } = load_request(&node, line("a", 1)).await;
     let request = load_request(&node, line("a", 1)).await;
     left.set(1);
-    let refused = node.ingest(&tester(), request, Arc::new(|_| ())).await.expect_err("no room for segments");
+    let refused =
+        node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect_err("no room for segments");
     assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "{refused}");
     let artifact = handed.iter().take(1).map(|file| (file.path.clone(), file.upload)).collect();
     let model = ModelRequest {
@@ -97,9 +98,9 @@ async fn loads_and_model_files_cannot_use_the_reserve() {
         run: None,
         foreign: Default::default(),
     };
-    let refused = node.register_model(&tester(), model).await.expect_err("no room for its file");
+    let refused = node.records().register_model(&tester(), model).await.expect_err("no room for its file");
     assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "{refused}");
-    assert_eq!(node.unfinished(), Unfinished::default());
+    assert_eq!(node.tasks().unfinished(), Unfinished::default());
     assert_eq!(files(dir.path()), before);
     node.shutdown().await.expect("stops");
 }
@@ -125,7 +126,7 @@ async fn two_segments(node: &Node) -> HistoryId {
 }
 
 async fn compact(node: &Node, history: HistoryId) -> Result<bool, Error> {
-    node.compact(history, &CompactionBounds::down_to(1)).await
+    node.maintenance().compact(history, &CompactionBounds::down_to(1)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,14 +136,14 @@ async fn compaction_does_not_start_without_disk_space() {
     let history = two_segments(&node).await;
     let before = files(dir.path());
     // The output is about as large as the inputs.
-    for beside in [0, node.status().segment_bytes - 1] {
+    for beside in [0, node.health().status().segment_bytes - 1] {
         left.set(beside);
         assert!(!compact(&node, history).await.expect("is put off"), "{beside}");
-        assert_eq!((node.status().segments, files(dir.path())), (2, before));
+        assert_eq!((node.health().status().segments, files(dir.path())), (2, before));
     }
     left.set(PLENTY);
     assert!(compact(&node, history).await.expect("compacts"));
-    assert_eq!(node.status().segments, 1);
+    assert_eq!(node.health().status().segments, 1);
     node.shutdown().await.expect("stops");
 }
 
@@ -152,14 +153,14 @@ async fn a_compaction_that_reaches_the_reserve_leaves_nothing() {
     let disk = Arc::new(Filling(AtomicU64::new(u64::MAX)));
     let node = open_on(dir.path(), limits::CACHE_BYTES, limits::LOG_BYTES, disk.clone()).await;
     let node = node.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let history = two_segments(&node).await;
     let before = files(dir.path());
     // There is space when the compaction starts, but not when it writes.
     disk.0.store(1, Ordering::SeqCst);
     let refused = compact(&node, history).await.expect_err("no room");
     assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "{refused}");
-    assert_eq!((node.status().segments, files(dir.path())), (2, before));
+    assert_eq!((node.health().status().segments, files(dir.path())), (2, before));
     disk.0.store(u64::MAX, Ordering::SeqCst);
     assert!(compact(&node, history).await.expect("compacts"));
     node.shutdown().await.expect("stops");

@@ -11,13 +11,13 @@ use crate::store::{
 
 /// A row that happens now.
 fn recent(node: &Node, id: &str, value: i64) -> String {
-    let now = node.now();
+    let now = node.time().now();
     format!("{{\"id\": \"{id}\", \"happened\": \"{now}\", \"value\": {value}, \"label\": \"{id}\"}}\n")
 }
 
 /// The number of rows in memory and in segments.
 fn rows(node: &Node) -> u64 {
-    let status = node.status();
+    let status = node.health().status();
     status.open_rows + status.sealed_rows
 }
 
@@ -27,7 +27,7 @@ async fn old_rows_go_and_newer_ones_stay() {
     let node = open_with(dir.path(), limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("the store opens");
     let mut file = definitions();
     file.views[0].ttl = Some("1d".to_owned());
-    node.apply(&tester(), &file, false).await.expect("applies");
+    node.definitions().apply(&tester(), &file, false).await.expect("applies");
     // A segment with old and new rows, one with old rows only, and a run in memory.
     load(&node, line("a", 1) + &line("b", 2) + &recent(&node, "a", 3)).await;
     load(&node, line("c", 4)).await;
@@ -37,13 +37,14 @@ async fn old_rows_go_and_newer_ones_stay() {
     assert_eq!(statuses[0], [Status::Present, Status::Expired, Status::Expired, Status::Present]);
 
     file.views[0].retention = Some("2d".to_owned());
-    let plan = node.apply(&tester(), &file, true).await.expect("plans");
+    let plan = node.definitions().apply(&tester(), &file, true).await.expect("plans");
     let counted: Vec<(u64, u64)> = plan.old_rows.iter().map(|old| (old.rows, old.all)).collect();
     assert_eq!(counted, [(4, 6)]);
-    let refused = node.apply(&tester(), &file, false).await.expect_err("it is not confirmed").to_string();
+    let refused =
+        node.definitions().apply(&tester(), &file, false).await.expect_err("it is not confirmed").to_string();
     assert!(refused.contains("4 of 6 rows of counters would be removed"), "{refused}");
     assert_eq!(rows(&node), 6);
-    node.apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
+    node.definitions().apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
     // Caches the old rows, unless they are gone already.
     look(&node, &ids).await;
     eventually("the removal of old rows", || rows(&node) == 2).await;
@@ -53,9 +54,9 @@ async fn old_rows_go_and_newer_ones_stay() {
 
     // An old row that comes later goes the next time.
     load(&node, line("e", 7)).await;
-    node.remove_old_rows(view(&node).history).await.expect("removes");
+    node.maintenance().remove_old_rows(view(&node).history).await.expect("removes");
     assert_eq!(rows(&node), 2);
-    let check = node.verify_store(Arc::new(|_| ())).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks");
     assert_eq!(check.faults, []);
     node.shutdown().await.expect("stops");
     drop(node);
@@ -70,7 +71,7 @@ async fn a_lost_segment_keeps_only_old_rows_of_its_time() {
     let node = open_with(dir.path(), 0, limits::LOG_BYTES).await.expect("the store opens");
     let mut file = definitions();
     file.views[0].ttl = Some("1d".to_owned());
-    node.apply(&tester(), &file, false).await.expect("applies");
+    node.definitions().apply(&tester(), &file, false).await.expect("applies");
     load(&node, line("a", 1)).await;
     load(&node, line("b", 2) + &recent(&node, "b", 4)).await;
     load(&node, line("c", 3)).await;
@@ -81,15 +82,15 @@ async fn a_lost_segment_keeps_only_old_rows_of_its_time() {
 
     let node = open_with(dir.path(), 0, limits::LOG_BYTES).await.expect("the store opens");
     file.views[0].retention = Some("2d".to_owned());
-    let plan = node.apply(&tester(), &file, true).await.expect("plans");
+    let plan = node.definitions().apply(&tester(), &file, true).await.expect("plans");
     assert_eq!((plan.old_rows[0].rows, plan.old_rows[0].all), (2, 4));
-    node.apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
+    node.definitions().apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
     eventually("the removal of the first row", || rows(&node) == 3).await;
     let history = view(&node).history;
-    assert_eq!(node.remove_old_rows(history).await.expect("waits"), 0);
+    assert_eq!(node.maintenance().remove_old_rows(history).await.expect("waits"), 0);
 
     fs::rename(&aside, &path).expect("copies it from a backup");
-    assert_eq!(node.remove_old_rows(history).await.expect("removes"), 2);
+    assert_eq!(node.maintenance().remove_old_rows(history).await.expect("removes"), 2);
     assert_eq!(rows(&node), 1);
     node.shutdown().await.expect("stops");
 }

@@ -9,14 +9,14 @@ use lineate_types::{TimestampUs, ViewDefinition, limits};
 use crate::store::{line, load, open, push, seal, view};
 
 async fn now(node: &Node) -> TimestampUs {
-    node.lookup_time(None, Freshness::default()).await.expect("now").read_point()
+    node.lookups().lookup_time(None, Freshness::default()).await.expect("now").read_point()
 }
 
 /// The values in a range, each with the ordinal of its row.
 async fn values(node: &Node, view: &Arc<ViewDefinition>, range: &RowRange) -> Vec<(i64, i64)> {
     let schema = ranked_history_schema(view);
     let columns = ["value", "__ordinal"].map(|name| schema.index_of(name).expect("a column"));
-    let rows = node.open_row_range(view.clone(), range).await.expect("opens");
+    let rows = node.reads().open_row_range(view.clone(), range).await.expect("opens");
     let mut found = Vec::new();
     let read = rows.read(range.buckets.clone(), &columns, None, &mut |batch| {
         let [values, ordinals] = [0, 1].map(|at| batch.column(at).as_primitive::<Int64Type>().clone());
@@ -52,11 +52,16 @@ async fn a_range_has_the_rows_of_its_commits_before_and_after_they_are_merged() 
     for merged in [false, true] {
         if merged {
             seal(&node).await;
-            let before = node.status().segments;
-            while node.compact(view.history, &CompactionBounds::down_to(1)).await.expect("merges") {}
-            assert!(node.status().segments < before);
+            let before = node.health().status().segments;
+            while node
+                .maintenance()
+                .compact(view.history, &CompactionBounds::down_to(1))
+                .await
+                .expect("merges")
+            {}
+            assert!(node.health().status().segments < before);
         }
-        let counts = node.count_rows(view.history, ranges.clone()).await.expect("counts");
+        let counts = node.reads().count_rows(view.history, ranges.clone()).await.expect("counts");
         assert_eq!(counts[..5], [2, 3, 1, 6, 0], "merged: {merged}");
         assert_eq!(counts[5] + counts[6], 4);
         for (range, count) in ranges.iter().zip(counts) {

@@ -15,7 +15,7 @@ async fn a_flipped_bit_is_reported_until_it_is_gone() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), 0).await;
     load(&node, line("a", 1)).await;
-    let intact = node.scrub().await.expect("reads");
+    let intact = node.maintenance().scrub().await.expect("reads");
     assert_eq!((intact.damaged, intact.damage.len()), (0, 0), "{intact:?}");
     assert!(intact.read_bytes > 0);
 
@@ -32,23 +32,23 @@ async fn a_flipped_bit_is_reported_until_it_is_gone() {
         file.write_all_at(&[byte], 40).expect("writes");
     };
     write(byte ^ 1);
-    let FileStatus { damaged, damage, repaired, .. } = node.scrub().await.expect("reads");
+    let FileStatus { damaged, damage, repaired, .. } = node.maintenance().scrub().await.expect("reads");
     assert_eq!((damaged, repaired), (1, 0), "there is no other node");
     assert!(damage[0].contains(&segment.to_string()), "{damage:?}");
-    assert_eq!(node.file_status().damage, damage, "it stays known");
+    assert_eq!(node.health().file_status().damage, damage, "it stays known");
 
     write(byte);
-    assert_eq!(node.scrub().await.expect("reads").damaged, 0);
+    assert_eq!(node.maintenance().scrub().await.expect("reads").damaged, 0);
     node.shutdown().await.expect("stops");
 }
 
 /// Hashes the state after a log entry of its own.
 pub(crate) async fn hashed(node: &Node) -> StateHash {
-    let before = node.state_hash();
-    node.compare_states().await.expect("is applied");
+    let before = node.cluster().state_hash();
+    node.cluster().compare_states().await.expect("is applied");
     let deadline = Deadline::start();
     loop {
-        match node.state_hash() {
+        match node.cluster().state_hash() {
             Some(hashed) if Some(hashed) != before => return hashed,
             _ => deadline.pause_async("the state is not hashed").await,
         }
@@ -59,7 +59,7 @@ pub(crate) async fn hashed(node: &Node) -> StateHash {
 async fn a_state_has_the_same_hash_until_it_changes() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), 0).await;
-    assert_eq!(node.state_hash(), None);
+    assert_eq!(node.cluster().state_hash(), None);
     load(&node, line("a", 1)).await;
     let (first, second) = (hashed(&node).await, hashed(&node).await);
     assert!(first.index < second.index && first.hash == second.hash, "{first:?} {second:?}");

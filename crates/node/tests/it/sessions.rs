@@ -48,7 +48,7 @@ async fn seen(node: &Node, round: usize) -> Vec<bool> {
 }
 
 async fn resume(node: &Node, session: SessionId) -> (SessionId, u32) {
-    node.open_session(&tester(), Some(session)).await.expect("the next epoch")
+    node.writes().open_session(&tester(), Some(session)).await.expect("the next epoch")
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn no_request_of_an_epoch_is_applied_after_the_next_one_starts() {
     let outcome = runner.run(&(0..4_000_u64, any::<bool>()), |(spins, rivals)| {
         let round = rounds.fetch_add(1, Ordering::Relaxed);
         let (before, after) = runtime.block_on(async {
-            let opened = node.open_session(&tester(), None).await.expect("a session");
+            let opened = node.writes().open_session(&tester(), None).await.expect("a session");
             let late = tokio::spawn({
                 let node = node.clone();
                 async move { send(&node, &tester(), round, opened, 1).await }
@@ -93,7 +93,7 @@ fn no_request_of_an_epoch_is_applied_after_the_next_one_starts() {
 async fn retried_requests_get_the_original_answer_after_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path(), limits::CACHE_BYTES).await;
-    let session = node.open_session(&tester(), None).await.expect("a session");
+    let session = node.writes().open_session(&tester(), None).await.expect("a session");
     let first = send(&node, &tester(), 1, session, 1).await.expect("is written");
     assert!(!first.repeated);
     let again = Written { repeated: true, ..first };
@@ -108,7 +108,7 @@ async fn retried_requests_get_the_original_answer_after_a_restart() {
     let node = open(dir.path(), limits::CACHE_BYTES).await;
     assert_eq!(send(&node, &tester(), 1, session, 1).await.expect("is answered"), again);
     send(&node, &tester(), 2, session, 2).await.expect("is the next");
-    assert_eq!(node.status().open_rows, 2 * ROWS as u64);
+    assert_eq!(node.health().status().open_rows, 2 * ROWS as u64);
     node.shutdown().await.expect("stops");
 }
 
@@ -116,7 +116,7 @@ async fn retried_requests_get_the_original_answer_after_a_restart() {
 async fn concurrent_copies_of_a_load_are_applied_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path(), limits::CACHE_BYTES).await;
-    let (session, epoch) = node.open_session(&tester(), None).await.expect("a session");
+    let (session, epoch) = node.writes().open_session(&tester(), None).await.expect("a session");
     for sequence in 1..=5 {
         let position = SessionPosition { session, epoch, sequence, fingerprint: Fingerprint::default() };
         let requester = Requester { principal: tester(), position: Some(position) };
@@ -124,7 +124,7 @@ async fn concurrent_copies_of_a_load_are_applied_once() {
         let copies = [load_request(&node, lines.clone()).await, load_request(&node, lines).await];
         let loads = copies.map(|request| {
             let (node, requester) = (node.clone(), requester.clone());
-            tokio::spawn(async move { node.ingest(requester, request, Arc::new(|_| ())).await })
+            tokio::spawn(async move { node.writes().ingest(requester, request, Arc::new(|_| ())).await })
         });
         let reports = join_all(loads).await.into_iter().map(|load| load.expect("no panic").expect("loads"));
         let reports: Vec<LoadReport> = reports.collect();
@@ -135,7 +135,7 @@ async fn concurrent_copies_of_a_load_are_applied_once() {
         assert_eq!(values(&look(&node, &[id(0, 1)]).await), [Some(sequence as i64)]);
     }
     // A segment consists of two blobs.
-    eventually("the removal of unused blobs", || blobs(&node) == 2 * node.status().segments).await;
+    eventually("the removal of unused blobs", || blobs(&node) == 2 * node.health().status().segments).await;
     node.shutdown().await.expect("stops");
 }
 
@@ -143,7 +143,7 @@ async fn concurrent_copies_of_a_load_are_applied_once() {
 async fn a_repeated_removal_says_what_it_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path(), limits::CACHE_BYTES).await;
-    let (session, epoch) = node.open_session(&tester(), None).await.expect("a session");
+    let (session, epoch) = node.writes().open_session(&tester(), None).await.expect("a session");
     let service = Removable::Node("service:s".parse().expect("a node"));
     let project = Removable::Project("p".parse().expect("a name"));
     let view = Removable::Node("view:counters".parse().expect("a node"));
@@ -151,10 +151,13 @@ async fn a_repeated_removal_says_what_it_removed() {
     for (sequence, (wanted, title)) in (1..).zip(removals) {
         let position = SessionPosition { session, epoch, sequence, fingerprint: Fingerprint::default() };
         let requester = Requester { principal: tester(), position: Some(position) };
-        let removed =
-            node.remove(requester.clone(), &wanted, "is old", Arc::new(|_| ())).await.expect("removes");
+        let removed = node
+            .definitions()
+            .remove(requester.clone(), &wanted, "is old", Arc::new(|_| ()))
+            .await
+            .expect("removes");
         assert_eq!(removed.titles, [title]);
-        let again = node.remove(requester, &wanted, "is old", Arc::new(|_| ())).await;
+        let again = node.definitions().remove(requester, &wanted, "is old", Arc::new(|_| ())).await;
         assert_eq!(again.expect("is answered as before"), removed);
     }
     node.shutdown().await.expect("stops");
@@ -164,7 +167,7 @@ async fn a_repeated_removal_says_what_it_removed() {
 async fn only_the_latest_epoch_of_a_session_may_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path(), limits::CACHE_BYTES).await;
-    let (session, _) = node.open_session(&tester(), None).await.expect("a session");
+    let (session, _) = node.writes().open_session(&tester(), None).await.expect("a session");
     let mut opened = join_all((0..16).map(|_| resume(&node, session))).await;
     opened.sort();
     assert_eq!(opened.iter().map(|(_, epoch)| *epoch).collect::<Vec<_>>(), Vec::from_iter(2..18));
@@ -182,10 +185,10 @@ async fn a_session_cannot_be_used_by_another_principal() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(dir.path(), limits::CACHE_BYTES).await;
     let stranger = Principal("local:stranger".into());
-    let session = node.open_session(&tester(), None).await.expect("a session");
+    let session = node.writes().open_session(&tester(), None).await.expect("a session");
     let refused = send(&node, &stranger, 1, session, 1).await.expect_err("is another's");
     assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
-    let refused = node.open_session(&stranger, Some(session.0)).await.expect_err("is another's");
+    let refused = node.writes().open_session(&stranger, Some(session.0)).await.expect_err("is another's");
     assert_eq!(refused.kind(), ErrorKind::PermissionDenied, "{refused}");
     assert_eq!(seen(&node, 1).await, [false; ROWS]);
     // The session is still in the same epoch.
@@ -198,18 +201,18 @@ async fn a_sequence_number_cannot_be_reused_for_another_request() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), limits::CACHE_BYTES).await;
     load(&node, line("a", 1)).await;
-    let (session, epoch) = node.open_session(&tester(), None).await.expect("a session");
+    let (session, epoch) = node.writes().open_session(&tester(), None).await.expect("a session");
     let position =
         |sequence| SessionPosition { session, epoch, sequence, fingerprint: Fingerprint::default() };
     let asks = |sequence| Requester { principal: tester(), position: Some(position(sequence)) };
     push_as(&node, &tester(), &view(&node), line("b", 1), Some(position(1))).await.expect("is written");
     let load = "load:l1".parse().expect("a node");
-    let refused = node.erase(asks(1), &load, &[], None).await.expect_err("it was a push");
+    let refused = node.erasures().erase(asks(1), &load, &[], None).await.expect_err("it was a push");
     assert!(matches!(refused, Error::Refused(Refusal::SequenceReused { .. })), "{refused}");
-    let refused = node.apply(asks(1), &definitions(), false).await.expect_err("it was a push");
+    let refused = node.definitions().apply(asks(1), &definitions(), false).await.expect_err("it was a push");
     assert!(matches!(refused, Error::Refused(Refusal::SequenceReused { .. })), "{refused}");
-    let erased = node.erase(asks(2), &load, &[], None).await.expect("erases");
-    let again = node.erase(asks(2), &load, &[], None).await.expect("is answered as before");
+    let erased = node.erasures().erase(asks(2), &load, &[], None).await.expect("erases");
+    let again = node.erasures().erase(asks(2), &load, &[], None).await.expect("is answered as before");
     assert_eq!((again.records, again.texts), (erased.records, erased.texts));
     node.shutdown().await.expect("stops");
 }
@@ -232,7 +235,7 @@ pub(crate) fn bare_run() -> RunRequest {
 
 /// Opens a session, and returns the requester of its first request.
 async fn first_of_session(node: &Node) -> Requester {
-    let (session, epoch) = node.open_session(&tester(), None).await.expect("a session");
+    let (session, epoch) = node.writes().open_session(&tester(), None).await.expect("a session");
     let position =
         SessionPosition { session, epoch, sequence: 1, fingerprint: Fingerprint::of(&[7; 32], b"run") };
     Requester { principal: tester(), position: Some(position) }
@@ -249,7 +252,7 @@ async fn attempts_to_start_a_run_at_the_same_time_record_one() {
     let node = open(dir.path(), limits::CACHE_BYTES).await;
     let requester = first_of_session(&node).await;
     let request = RunRequest { code: Some("revision".to_owned()), ..bare_run() };
-    let attempt = || node.start_run(requester.clone(), request.clone());
+    let attempt = || node.records().start_run(requester.clone(), request.clone());
     let mut answers = join_all((0..8).map(|_| attempt())).await;
     answers.push(attempt().await);
     let runs = recorded_runs(&node);
@@ -271,19 +274,21 @@ fn runs_are_committed_while_an_earlier_command_is_in_flight() {
 
     // The apply thread cannot finish this command, nor begin a later one, while the rows are locked.
     let locked = node.rows().read();
-    let before = node.log().last_index;
+    let before = node.health().log().last_index;
     let blocked = requests.spawn({
         let node = node.clone();
         async move { node.propose(&tester(), Command::Freeze(Vec::new())).await }
     });
-    requests.block_on(eventually("the first entry", || node.log().commit > before));
+    requests.block_on(eventually("the first entry", || node.health().log().commit > before));
     let start = |requester: Requester| {
         let node = node.clone();
-        requests.spawn(async move { node.start_run(requester, bare_run()).await })
+        requests.spawn(async move { node.records().start_run(requester, bare_run()).await })
     };
     let attempts: Vec<_> =
         requesters.into_iter().map(|requester| [start(requester.clone()), start(requester)]).collect();
-    requests.block_on(eventually("the entries of the runs", || node.log().commit > before + SESSIONS as u64));
+    requests.block_on(eventually("the entries of the runs", || {
+        node.health().log().commit > before + SESSIONS as u64
+    }));
     drop(locked);
 
     requests.block_on(blocked).expect("does not panic").expect("is applied");

@@ -19,7 +19,7 @@ fn row(file: usize) -> String {
 async fn request(node: &Node, files: &[usize], again: bool) -> LoadRequest {
     let mut uploads = Vec::new();
     for file in files {
-        let mut sink = node.upload().await.expect("uploads");
+        let mut sink = node.writes().upload().await.expect("uploads");
         sink.write(row(*file).into()).await.expect("writes");
         let path = format!("file-{file}.ndjson");
         let upload = sink.finish().await.expect("finishes").id;
@@ -37,7 +37,7 @@ async fn request(node: &Node, files: &[usize], again: bool) -> LoadRequest {
 
 async fn load(node: &Node, files: &[usize], again: bool) -> LoadReport {
     let request = request(node, files, again).await;
-    node.ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads")
+    node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads")
 }
 
 fn skipped(report: &LoadReport) -> Vec<bool> {
@@ -45,7 +45,7 @@ fn skipped(report: &LoadReport) -> Vec<bool> {
 }
 
 fn rows(node: &Node) -> u64 {
-    node.status().open_rows + node.status().sealed_rows
+    node.health().status().open_rows + node.health().status().sealed_rows
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +84,7 @@ async fn concurrent_loads_of_the_same_files_load_each_file_once() {
         }
         let loads = requests.into_iter().map(|request| {
             let node = node.clone();
-            tokio::spawn(async move { node.ingest(&tester(), request, Arc::new(|_| ())).await })
+            tokio::spawn(async move { node.writes().ingest(&tester(), request, Arc::new(|_| ())).await })
         });
         let reports = join_all(loads).await.into_iter().map(|load| load.expect("no panic").expect("loads"));
         let reports: Vec<LoadReport> = reports.collect();

@@ -69,7 +69,7 @@ pub(crate) async fn open_on(
 
 pub(crate) async fn open(path: &Path, cache_bytes: usize) -> Node {
     let node = open_with(path, cache_bytes, limits::LOG_BYTES).await.expect("the store opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     node
 }
 
@@ -105,19 +105,19 @@ pub(crate) async fn push_as(
     lines: String,
     position: Option<SessionPosition>,
 ) -> Result<Written, Error> {
-    let pusher = node.pusher(principal, view);
+    let pusher = node.writes().pusher(principal, view);
     let rows = pusher.prepare(InputRows::Ndjson(lines.into()), 0, position).await?;
     pusher.write(rows).await?.await
 }
 
 pub(crate) async fn load(node: &Node, lines: String) {
     let request = load_request(node, lines).await;
-    node.ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+    node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
 }
 
 /// A load request for some lines, which are already uploaded.
 pub(crate) async fn load_request(node: &Node, lines: String) -> LoadRequest {
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write(lines.into()).await.expect("writes");
     let upload = sink.finish().await.expect("finishes");
     LoadRequest {
@@ -131,16 +131,16 @@ pub(crate) async fn load_request(node: &Node, lines: String) -> LoadRequest {
 }
 
 pub(crate) async fn seal(node: &Node) {
-    node.snapshot(None, &[view(node).history]).await.expect("seals");
+    node.reads().snapshot(None, &[view(node).history]).await.expect("seals");
 }
 
 pub(crate) async fn compact(node: &Node) {
-    node.compact(view(node).history, &CompactionBounds::down_to(1)).await.expect("compacts");
+    node.maintenance().compact(view(node).history, &CompactionBounds::down_to(1)).await.expect("compacts");
 }
 
 /// Waits until all sealed rows are in the cache, as far as there is room.
 pub(crate) async fn folded(node: &Node) {
-    eventually_async!(node.cache_stats().folding == 0, "{:?}", node.cache_stats());
+    eventually_async!(node.lookups().cache_stats().folding == 0, "{:?}", node.lookups().cache_stats());
     // What was merged counts from then on, and the time of a lookup can be a little earlier.
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
@@ -150,7 +150,7 @@ pub(crate) async fn look(node: &Node, ids: &[String]) -> LookupReply {
 }
 
 pub(crate) async fn look_at(node: &Node, ids: &[String], at: Option<TimestampUs>) -> LookupReply {
-    node.lookup(&lookup_request(ids, at)).await.expect("answers")
+    node.lookups().lookup(&lookup_request(ids, at)).await.expect("answers")
 }
 
 pub(crate) fn lookup_request(ids: &[String], at: Option<TimestampUs>) -> LookupRequest {
@@ -191,7 +191,7 @@ pub(crate) fn segments(node: &Node) -> Vec<Hash> {
 pub(crate) fn blobs(node: &Node) -> u64 {
     let texts: Vec<_> = node.meta().read().texts().blobs().map(|(blob, _)| *blob).collect();
     let mut count = 0;
-    let counted = node.blobs().list(&mut |blob, _| {
+    let counted = node.files().blobs().list(&mut |blob, _| {
         count += u64::from(!texts.contains(&blob));
         Ok(())
     });

@@ -14,7 +14,7 @@ use crate::store::{definitions_with, line, load, open, push, push_as, seal, test
 
 /// Runs a trace and finds the unsealed rows for it, in the same way as the server.
 fn trace(node: &Node, start: &str, trace: &WalkOptions) -> (WalkPage, BTreeMap<Hash, Unsealed>) {
-    let runs = node.unsealed_runs();
+    let runs = node.records().unsealed_runs();
     let walk = {
         let meta = node.meta().read();
         let graph = meta.ledger().graph();
@@ -48,7 +48,7 @@ async fn every_pushed_row_is_either_unsealed_or_recorded() {
     let (walk, unsealed) = trace(&node, "view:counters", &down());
     let rows = *unsealed.get(&walk.start).expect("unsealed rows");
     assert_eq!((rows.rows, rows.at_most), (100, false));
-    assert!(rows.since <= node.now());
+    assert!(rows.since <= node.time().now());
     assert_eq!(trace(&node, "view:counters", &WalkOptions::default()).1.get(&walk.start), Some(&rows));
 
     load(&node, line("loaded", 1)).await;
@@ -83,9 +83,9 @@ async fn traces_omit_unsealed_rows_that_are_irrelevant() {
 async fn traces_of_the_past_show_rows_as_unsealed() {
     let place = tempfile::tempdir().expect("a directory");
     let node = open(place.path(), limits::CACHE_BYTES).await;
-    let before = node.now();
+    let before = node.time().now();
     push_rows(&node, 10).await;
-    let between = node.now();
+    let between = node.time().now();
     push_rows(&node, 10).await;
     seal(&node).await;
     let at = |time: TimestampUs| WalkOptions { at: At::Time(time), ..down() };
@@ -94,7 +94,7 @@ async fn traces_of_the_past_show_rows_as_unsealed() {
     let rows = unsealed.get(&walk.start).expect("unsealed then, though recorded since");
     assert_eq!((rows.rows, rows.at_most), (20, true));
     assert_eq!(recorded(&walk), 0);
-    assert!(trace(&node, "view:counters", &at(node.now())).1.is_empty());
+    assert!(trace(&node, "view:counters", &at(node.time().now())).1.is_empty());
     node.shutdown().await.expect("ends");
 }
 
@@ -105,7 +105,7 @@ async fn rows_of_one_run_belong_to_all_their_view_versions() {
     let first = view(&node);
     push(&node, &first, line("a", 1)).await;
     let wider = definitions_with(&[("extra", "int64")]);
-    node.apply(&tester(), &wider, false).await.expect("applies");
+    node.definitions().apply(&tester(), &wider, false).await.expect("applies");
     let second = view(&node);
     assert_eq!((second.version, second.history), (2, first.history));
     push(&node, &second, line("a", 2).replace("\"label\"", "\"extra\": 7, \"label\"")).await;
@@ -143,7 +143,7 @@ async fn a_seal_counts_the_rows_of_each_agent_across_a_restart() {
     seal(&node).await;
     let (record, _) = only_seal(&node);
     let mut rows: Vec<(String, u64)> =
-        record.agents.iter().map(|(agent, rows)| (node.shown_text(*agent), *rows)).collect();
+        record.agents.iter().map(|(agent, rows)| (node.texts().shown_text(*agent), *rows)).collect();
     rows.sort();
     assert_eq!(rows, [("ada".to_owned(), 5), ("bea".to_owned(), 10)]);
     node.shutdown().await.expect("ends");

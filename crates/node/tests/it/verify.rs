@@ -44,7 +44,7 @@ async fn verification_ignores_records_that_are_added_meanwhile() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path(), 0).await;
     for view in 0..60 {
-        node.apply(&tester(), &tagged(&format!("v{view}"), 40), false).await.expect("applies");
+        node.definitions().apply(&tester(), &tagged(&format!("v{view}"), 40), false).await.expect("applies");
     }
     let (size, root) = {
         let meta = node.meta().read();
@@ -62,9 +62,9 @@ async fn verification_ignores_records_that_are_added_meanwhile() {
         assert!(progress.done - last.swap(progress.done, Ordering::Relaxed) <= AT_ONCE);
         // This would wait forever if the ledger were locked.
         let later = tagged(&format!("later{}", count.fetch_add(1, Ordering::Relaxed)), 1);
-        runtime.block_on(writer.apply(&tester(), &later, false)).expect("applies");
+        runtime.block_on(writer.definitions().apply(&tester(), &later, false)).expect("applies");
     };
-    let check = node.verify_store(Arc::new(progress)).await.expect("checks");
+    let check = node.maintenance().verify_store(Arc::new(progress)).await.expect("checks");
     assert_eq!((check.entries, check.root), (size, root));
     assert_eq!(check.faults, []);
     assert!(appended.load(Ordering::Relaxed) >= size / AT_ONCE);
@@ -74,7 +74,7 @@ async fn verification_ignores_records_that_are_added_meanwhile() {
 }
 
 pub(crate) async fn faults(node: &Node) -> Vec<Fault> {
-    node.verify_store(Arc::new(|_| ())).await.expect("checks").faults
+    node.maintenance().verify_store(Arc::new(|_| ())).await.expect("checks").faults
 }
 
 /// Flips bytes of a file in place, so that a process that has it open is affected. Returns the original bytes.
@@ -140,7 +140,7 @@ async fn lost_texts_are_reported_with_their_records() {
     assert_eq!(faults(&node).await, []);
     let texts: Vec<_> = node.meta().read().texts().blobs().map(|(blob, _)| *blob).collect();
     for blob in &texts {
-        node.blobs().delete(blob).expect("removes");
+        node.files().blobs().delete(blob).expect("removes");
     }
     // The node still has the earlier content of the files in memory.
     let found = faults(&node).await;
@@ -161,7 +161,7 @@ async fn lost_texts_are_reported_with_their_records() {
 async fn verification_finds_no_faults_in_a_busy_store() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open_with(directory.path(), limits::CACHE_BYTES, 512 * 1024).await.expect("opens");
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let is_done = Arc::new(AtomicBool::new(false));
     let writing = tokio::spawn({
         let (node, is_done) = (node.clone(), is_done.clone());
@@ -181,7 +181,7 @@ async fn verification_finds_no_faults_in_a_busy_store() {
         }
     });
     let mut checks = 0;
-    while checks < 10 || node.log().checkpoint.is_none() {
+    while checks < 10 || node.health().log().checkpoint.is_none() {
         assert_eq!(faults(&node).await, [], "check {checks}");
         checks += 1;
         assert!(!writing.is_finished(), "the writer failed");

@@ -113,7 +113,7 @@ impl Engine {
         let until = Instant::now() + timeouts.query;
         let statement = query.statement.chars().take(SHOWN_CHARACTERS).collect();
         let cancelled = query.cancelled.clone();
-        let listed = self.served.node.list_work("query", None, statement);
+        let listed = self.served.node.tasks().list_work("query", None, statement);
         let mut answering = self.answering(query, Purpose::Run).await?;
         let first = cancelled.run_until_cancelled(answering.next()).await.ok_or(NodeError::Cancelled)?;
         let Some(Output::Columns(schema)) = first? else { return Err(out_of_order()) };

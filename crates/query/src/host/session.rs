@@ -57,7 +57,7 @@ impl ServedNode {
     /// Returns the newest catalog. Needs no other thread unless it has changed.
     async fn catalog(&self) -> Result<Arc<Catalog>> {
         let known = Arc::clone(&self.last_catalog());
-        if known.version() == self.node.catalog_version() {
+        if known.version() == self.node.definitions().catalog_version() {
             return Ok(known);
         }
         let node = self.node.clone();
@@ -89,7 +89,7 @@ impl Session {
     /// # Errors
     /// Its project is invalid, or the leader of the cluster cannot be reached.
     pub(crate) async fn begin(served: &ServedNode, query: &Query) -> Result<Arc<Self>> {
-        let now = served.node.lookup_time(None, Freshness::default()).await?.read_point();
+        let now = served.node.lookups().lookup_time(None, Freshness::default()).await?.read_point();
         let (up_to, catalog) = (query.up_to.map_or(now, |up_to| up_to.min(now)), served.catalog().await?);
         let project = query.project.as_ref().or(catalog.default_project());
         let schema = project.map_or_else(|| SYSTEM.to_owned(), ToString::to_string);
@@ -100,7 +100,7 @@ impl Session {
         Ok(Arc::new(Self {
             served: served.clone(),
             catalog,
-            corrections: served.node.clock_corrections(),
+            corrections: served.node.time().clock_corrections(),
             up_to,
             schema,
             scanned: query.scanned.clone(),
@@ -128,7 +128,7 @@ impl Session {
     /// # Errors
     /// The time is in the future.
     pub(crate) fn commit_time_at(&self, time: TimestampUs) -> Result<TimestampUs> {
-        let now = self.served.node.now();
+        let now = self.served.node.time().now();
         if time > now {
             return Err(Error::Invalid(format!("{time} is in the future; the current time is {now}")));
         }

@@ -42,7 +42,11 @@ fn definitions(with_extra: bool) -> Value {
 
 /// Waits until the hot table has merged all rows.
 async fn filled(store: &Store) {
-    eventually_async!(store.node.cache_stats().folding == 0, "{:?}", store.node.cache_stats());
+    eventually_async!(
+        store.node.lookups().cache_stats().folding == 0,
+        "{:?}",
+        store.node.lookups().cache_stats()
+    );
 }
 
 async fn batches(store: &Store, statement: &str, up_to: Option<TimestampUs>) -> Vec<RecordBatch> {
@@ -93,9 +97,9 @@ async fn the_hot_table_returns_the_same_row_as_a_scan() {
     filled(&store).await;
     for select in ["* FROM shop.items", "* FROM shop.items@v1", "extra, id, known, label FROM shop.items"] {
         for (id, rows) in [(1, 1), (2, 1), (3, 0), (4, 0), (5, 0), (6, 0)] {
-            let hits = store.node.cache_stats().hits;
+            let hits = store.node.lookups().cache_stats().hits;
             assert_eq!(compare(&store, select, id, None).await, rows, "{select} of {id}");
-            assert_eq!(store.node.cache_stats().hits, hits + 1, "{select} of {id}");
+            assert_eq!(store.node.lookups().cache_stats().hits, hits + 1, "{select} of {id}");
         }
     }
     // A ticket of Flight SQL reads up to the commit time at which it was made.
@@ -127,7 +131,8 @@ async fn an_erased_row_is_not_returned_while_the_hot_table_still_has_it() {
     let items = VersionedName { name: name("items"), version: None };
     let view = node.catalog().view(&name("shop"), &items).expect("is defined").clone();
     let key = EntityKey::encode(&[KeyValue::String("top"), KeyValue::Int64(1)]).expect("a key");
-    let hot_rows = || node.hot_row(&view, &key, before, &[0]).expect("reads").map(|rows| rows.num_rows());
+    let hot_rows =
+        || node.lookups().hot_row(&view, &key, before, &[0]).expect("reads").map(|rows| rows.num_rows());
     assert_eq!(hot_rows(), Some(1));
 
     let keys = EntityKeys::from([((name("shop"), name("item")), [key.clone()].into())]);

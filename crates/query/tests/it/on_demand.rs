@@ -122,14 +122,15 @@ async fn lookups_training_sets_and_queries_have_the_same_values() {
 
     let mut payments = payments(&mut random);
     let entities = entities(&payments, &REQUEST);
-    let reply = store.node.lookup(&lookup(entities.clone(), None)).await.expect("answers");
+    let reply = store.node.lookups().lookup(&lookup(entities.clone(), None)).await.expect("answers");
     let answers = lines_of(&reply.features, "NULL");
     assert!(answers.iter().any(|row| !row.contains(&"NULL".to_owned())), "{answers:?}");
-    let again = store.node.lookup(&lookup(entities.clone(), Some(reply.as_of.into()))).await;
+    let again = store.node.lookups().lookup(&lookup(entities.clone(), Some(reply.as_of.into()))).await;
     assert_eq!(lines_of(&again.expect("answers").features, "NULL"), answers);
     // Small lookups are answered on the thread that asks.
     for first in (0..answers.len()).step_by(50) {
-        let some = store.node.lookup(&lookup(entities.slice(first, 50), None)).await.expect("answers");
+        let some =
+            store.node.lookups().lookup(&lookup(entities.slice(first, 50), None)).await.expect("answers");
         assert_eq!(lines_of(&some.features, "NULL"), answers[first..first + 50]);
     }
 
@@ -153,7 +154,7 @@ async fn a_request_without_their_data_is_refused() {
     let store = Store::open().await;
     store.apply(definitions(&EXPRESSIONS)).await.expect("applies");
     let payments = payments(&mut SeededRng::new(1));
-    let refusal = store.node.lookup(&lookup(entities(&payments, &REQUEST[..3]), None)).await;
+    let refusal = store.node.lookups().lookup(&lookup(entities(&payments, &REQUEST[..3]), None)).await;
     let refusal = refusal.expect_err("it lacks columns").to_string();
     assert!(refusal.contains("items"), "{refusal}");
 }

@@ -68,7 +68,7 @@ impl Store {
 
     pub(crate) async fn apply(&self, definitions: serde_json::Value) -> Result<DefinitionChanges, Error> {
         let definitions = serde_json::from_value(definitions).expect("definitions");
-        self.node.apply(&tester(), &definitions, false).await
+        self.node.definitions().apply(&tester(), &definitions, false).await
     }
 
     /// With the rows in `tests/sql`: in a segment and in memory, one of them replaced, one deleted and one in the future.
@@ -87,7 +87,7 @@ impl Store {
     async fn push_lines(&self, project: &str, view: &str, lines: String) {
         let view = view.parse().expect("a name");
         let view = self.node.catalog().view(&name(project), &view).expect("defined").clone();
-        let pusher = self.node.pusher(&tester(), &view);
+        let pusher = self.node.writes().pusher(&tester(), &view);
         let rows = pusher.prepare(InputRows::Ndjson(lines.into()), 0, None).await.expect("fits");
         pusher.write(rows).await.expect("is taken").await.expect("is written");
     }
@@ -106,7 +106,7 @@ impl Store {
             run: None,
             reading: Default::default(),
         };
-        self.node.ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+        self.node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
     }
 
     /// Creates the training set `late` from the labels in `tests/sql`.
@@ -133,14 +133,14 @@ impl Store {
     }
 
     async fn upload(&self, content: String) -> u64 {
-        let mut sink = self.node.upload().await.expect("uploads");
+        let mut sink = self.node.writes().upload().await.expect("uploads");
         sink.write(content.into()).await.expect("writes");
         sink.finish().await.expect("finishes").id
     }
 
     /// A time that includes all rows so far, and none of the later ones.
     pub(crate) async fn now(&self) -> TimestampUs {
-        self.node.lookup_time(None, Freshness::default()).await.expect("a time").read_point()
+        self.node.lookups().lookup_time(None, Freshness::default()).await.expect("a time").read_point()
     }
 
     /// The result of a statement as CSV.

@@ -91,7 +91,7 @@ fn with_features(labels: &Schema, plan: &ServicePlan) -> Schema {
 }
 
 impl LabelJoin {
-    /// Opens the rows of a service that were committed up to a time that was obtained with [`Node::lookup_time`], or before that. `reads`
+    /// Opens the rows of a service that were committed up to a time that was obtained with [`lineate_node::LookupsHandle::lookup_time`], or before that. `reads`
     /// counts what is read from segments.
     ///
     /// # Errors
@@ -110,7 +110,7 @@ impl LabelJoin {
                 Some(opened) => opened,
                 None => {
                     let (view, reads) = (view.view.clone(), reads.clone());
-                    Arc::new(node.open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?)
+                    Arc::new(node.reads().open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?)
                 }
             };
             histories.insert(view.view.history, of_view.clone());
@@ -121,7 +121,7 @@ impl LabelJoin {
             default_mode: view.view.default_mode(),
             snapshot: up_to,
             ttl: view.view.ttl,
-            corrections: node.clock_corrections(),
+            corrections: node.time().clock_corrections(),
         });
         Ok(Self {
             intake: spine_intake(&plan, time_column)?,

@@ -178,7 +178,7 @@ impl QuerySearch<'_> {
 
     /// Returns `None` if the text is erased.
     fn text(&self, commitment: Commitment) -> Result<Option<String>> {
-        Ok(match self.node.open_text(commitment)? {
+        Ok(match self.node.texts().open_text(commitment)? {
             OpenedText::Text(text) => Some(String::from_utf8_lossy(&text).into_owned()),
             OpenedText::Erased => None,
         })

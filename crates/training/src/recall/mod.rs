@@ -42,7 +42,7 @@ pub struct Corrections {
     pub view: Name,
     /// The rows were committed after this time.
     pub after: TimestampUs,
-    /// The greatest commit time of the rows. It was obtained with [`Node::lookup_time`], or is before that.
+    /// The greatest commit time of the rows. It was obtained with [`lineate_node::LookupsHandle::lookup_time`], or is before that.
     pub up_to: TimestampUs,
 }
 
@@ -109,7 +109,8 @@ pub async fn recall(
     progress: OnProgress,
 ) -> Result<Recall> {
     let reader = node.clone();
-    node.work(|cancellation| async move { find(reader, corrections, datasets, progress, cancellation).await })
+    node.tasks()
+        .work(|cancellation| async move { find(reader, corrections, datasets, progress, cancellation).await })
         .await
 }
 
@@ -131,7 +132,8 @@ async fn find(
     let mut opened = Vec::new();
     for (history, plans) in views {
         let Some(view) = plans.first().map(|plan| plan.view.clone()) else { continue };
-        let rows = node.open_rows(view, corrections.up_to, WantedRows::EVERYTHING, Arc::default()).await?;
+        let rows =
+            node.reads().open_rows(view, corrections.up_to, WantedRows::EVERYTHING, Arc::default()).await?;
         opened.push((history, rows, plans));
     }
     tokio::task::spawn_blocking(move || {
@@ -156,7 +158,7 @@ fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> Result<
         return Ok(None);
     }
     let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
-    let plan = node.service_plan(Some(&draft.project), &service)?;
+    let plan = node.definitions().service_plan(Some(&draft.project), &service)?;
     let is_corrected =
         |view: &ViewDefinition| view.project == corrections.project && view.name == corrections.view;
     let views: Vec<ViewPlan> = plan.views.iter().filter(|plan| is_corrected(&plan.view)).cloned().collect();
@@ -171,14 +173,15 @@ fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> Result<
         on_demand: plan.on_demand.clone(),
     };
     let before = draft.snapshot.max(corrections.after);
-    let clock_corrections = node.clock_corrections().recorded_by(dataset.created);
+    let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
     Ok(Some(Pinned { dataset, plan, before, clock_corrections }))
 }
 
 impl Comparison {
     /// Returns what would change in a training set; `None` if nothing would.
     fn changes(&self, pinned: &Pinned) -> Result<Option<ChangedDataset>> {
-        let spine = StoredSpine::open(self.node.blobs().as_ref(), &pinned.dataset.draft.spine.physical)?;
+        let spine =
+            StoredSpine::open(self.node.files().blobs().as_ref(), &pinned.dataset.draft.spine.physical)?;
         let (mut labels, mut columns) = (0, BTreeMap::new());
         let mut stored: Vec<Option<StoredValues<'_>>> = pinned
             .plan

@@ -164,7 +164,7 @@ fn answer(
 }
 
 async fn check(node: &Node, number: u32, case: &Case) {
-    let begun = node.now().0;
+    let begun = node.time().now().0;
     let name = |key: usize| format!("case{number}-{key}");
     let mut rows = Vec::new();
     let mut commits = Vec::new();
@@ -215,7 +215,7 @@ async fn check(node: &Node, number: u32, case: &Case) {
     let snapshot = case.snapshot.map(|load| TimestampUs(commit(load)));
     let made = create_named(node, "random", "s", &spine, case.mode, snapshot).await.expect("joins");
     let version = format!("random@v{}", made.versioned.version).parse().expect("a name");
-    let dataset = node.dataset(&"p".parse().expect("a name"), &version).expect("exists");
+    let dataset = node.records().dataset(&"p".parse().expect("a name"), &version).expect("exists");
     let batches = DatasetRows::new(node, &dataset).expect("stored").map(|batch| batch.expect("readable"));
     let read: Vec<Vec<Option<String>>> = batches
         .flat_map(|batch| {
@@ -248,7 +248,7 @@ fn training_sets_follow_the_point_in_time_contract() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = runtime.block_on(async {
         let node = open(directory.path()).await;
-        node.apply(&tester(), &definitions(), false).await.expect("applies");
+        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
         node
     });
     let mut runner =

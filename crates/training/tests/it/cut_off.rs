@@ -36,7 +36,7 @@ fn after_steps(steps: usize) -> (OnProgress, Arc<Notify>) {
 
 pub(crate) fn stored(node: &Node) -> BTreeSet<Hash> {
     let mut hashes = BTreeSet::new();
-    let listed = node.blobs().list(&mut |hash, _| {
+    let listed = node.files().blobs().list(&mut |hash, _| {
         hashes.insert(hash);
         Ok(())
     });
@@ -60,7 +60,7 @@ pub(crate) fn recorded(node: &Node) -> BTreeSet<Hash> {
 async fn disconnected_caller_leaves_a_complete_set_or_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let row = r#"{"origin":"JFK","event_timestamp":"2013-06-01T09:00:00Z","created_timestamp":null,"temp":1.5,"wind_dir":3}"#;
     ingest(&node, "weather", row).await.expect("loads");
     let before = stored(&node);
@@ -83,10 +83,10 @@ async fn disconnected_caller_leaves_a_complete_set_or_nothing() {
         let deadline = Deadline::start();
         let is_clean = || {
             let named: BTreeSet<Hash> = before.union(&recorded(&node)).copied().collect();
-            node.unfinished() == Unfinished::default() && stored(&node) == named
+            node.tasks().unfinished() == Unfinished::default() && stored(&node) == named
         };
         while !is_clean() {
-            deadline.pause_async(format!("{:?}", node.unfinished())).await;
+            deadline.pause_async(format!("{:?}", node.tasks().unfinished())).await;
         }
     }
     assert!(ways.contains(&None), "nothing was cut off");

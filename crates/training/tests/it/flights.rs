@@ -80,7 +80,7 @@ async fn ingest(node: &Node, view: &str, content: Vec<u8>) {
         run: None,
         reading: Default::default(),
     };
-    node.ingest(&tester(), request, quiet()).await.expect("loads");
+    node.writes().ingest(&tester(), request, quiet()).await.expect("loads");
 }
 
 /// Creates a training set, and returns the logical hash of each column.
@@ -115,7 +115,7 @@ async fn flights_training_set_does_not_depend_on_the_loads() {
     let Some(directory) = data() else { return };
     let store = tempfile::tempdir().expect("a directory");
     let node = open(store.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     for view in LOGS {
         for part in dealt(log_of(&directory, view), 3) {
             ingest(&node, view, part).await;
@@ -123,12 +123,12 @@ async fn flights_training_set_does_not_depend_on_the_loads() {
     }
     let before = create(&node, &directory, MatchMode::Known).await;
     assert_ne!(create(&node, &directory, MatchMode::Event).await, before, "the modes differ on this data");
-    let segments = node.status().segments;
+    let segments = node.health().status().segments;
     let histories: Vec<HistoryId> = node.catalog().views().map(|view| view.history).collect();
     for history in histories {
-        while node.compact(history, &CompactionBounds::down_to(1)).await.expect("compacts") {}
+        while node.maintenance().compact(history, &CompactionBounds::down_to(1)).await.expect("compacts") {}
     }
-    assert!(node.status().segments * 3 <= segments, "{segments} segments before");
+    assert!(node.health().status().segments * 3 <= segments, "{segments} segments before");
     assert_eq!(create(&node, &directory, MatchMode::Known).await, before);
     assert_verified(&node, "after compaction").await;
     node.shutdown().await.expect("stops");
@@ -139,7 +139,7 @@ async fn flights_training_set_does_not_depend_on_the_loads() {
 
     let whole = tempfile::tempdir().expect("a directory");
     let node = open(whole.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     for view in LOGS {
         ingest(&node, view, log_of(&directory, view)).await;
     }

@@ -34,7 +34,7 @@ fn bucket(airport: usize) -> Bucket {
 /// Returns a join, and the rows of a training set with the same snapshot.
 async fn join_and_training_set(directory: &Path) -> (LabelJoin, RecordBatch) {
     let node = open(directory).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let all: Vec<String> = (0..AIRPORTS).map(|airport| weather(airport, 10)).collect();
     ingest(&node, "weather", &all.concat()).await.expect("loads");
     // Segments that have only the first or the last bucket of a range.
@@ -46,11 +46,13 @@ async fn join_and_training_set(directory: &Path) -> (LabelJoin, RecordBatch) {
     let labels: Vec<String> = (0..LABELS).map(label).collect();
     let spine = format!("event_timestamp,origin,dest\n{}", labels.concat());
     let draft = create(&node, &spine, None, None).await.expect("joins").draft;
-    let dataset = node.dataset(&draft.project, &"delays@v1".parse().expect("a name")).expect("exists");
+    let dataset =
+        node.records().dataset(&draft.project, &"delays@v1".parse().expect("a name")).expect("exists");
     let rows = DatasetRows::new(&node, &dataset).expect("is stored");
     let schema = rows.schema().clone();
     let batches: Vec<RecordBatch> = rows.map(|batch| batch.expect("is readable")).collect();
-    let plan = node.service_plan(None, &"delay_model".parse().expect("a name")).expect("exists");
+    let plan =
+        node.definitions().service_plan(None, &"delay_model".parse().expect("a name")).expect("exists");
     let join = LabelJoin::open(&node, plan, "event_timestamp", draft.snapshot, &Arc::default()).await;
     (join.expect("opens"), concat_batches(&schema, &batches).expect("have one schema"))
 }

@@ -156,18 +156,22 @@ impl<'a> Store<'a> {
     }
 
     async fn seal(&self) {
-        self.node().snapshot(None, &self.histories()).await.expect("seals");
+        self.node().reads().snapshot(None, &self.histories()).await.expect("seals");
     }
 
     async fn fold(&self) {
-        while self.node().cache_stats().folding > 0 {
+        while self.node().lookups().cache_stats().folding > 0 {
             tokio::task::yield_now().await;
         }
     }
 
     async fn compact(&self) {
         for history in self.histories() {
-            self.node().compact(history, &CompactionBounds::down_to(1)).await.expect("compacts");
+            self.node()
+                .maintenance()
+                .compact(history, &CompactionBounds::down_to(1))
+                .await
+                .expect("compacts");
         }
     }
 }
@@ -232,7 +236,7 @@ impl Case<'_, '_> {
     }
 
     async fn push(&mut self, known: bool, drafts: &[Draft]) {
-        let now = self.node().now().0;
+        let now = self.node().time().now().0;
         let name = if known { "known" } else { "plain" };
         let project = "p".parse().expect("a name");
         let view =
@@ -240,7 +244,7 @@ impl Case<'_, '_> {
         // Pushes one row at a time, so that the commit time of each row is known.
         for draft in drafts {
             let text = self.ndjson(known, std::slice::from_ref(draft), now);
-            let pusher = self.node().pusher(&tester(), &view);
+            let pusher = self.node().writes().pusher(&tester(), &view);
             let row = pusher.prepare(InputRows::Ndjson(text.into()), 0, None).await.expect("fits");
             let written = pusher.write(row).await.expect("is taken").await.expect("is written");
             self.committed(known, now, 0, draft, written.commit_time);
@@ -248,7 +252,7 @@ impl Case<'_, '_> {
     }
 
     async fn load(&mut self, known: bool, drafts: &[Draft]) {
-        let now = self.node().now().0;
+        let now = self.node().time().now().0;
         let name = if known { "known" } else { "plain" };
         let report = ingest(self.node(), name, &self.ndjson(known, drafts, now)).await.expect("loads");
         for (row, draft) in drafts.iter().enumerate() {
@@ -265,7 +269,7 @@ impl Case<'_, '_> {
             entities: entities.expect("a table"),
             at: None,
         };
-        let reply = self.node().lookup(&request).await.expect("answers");
+        let reply = self.node().lookups().lookup(&request).await.expect("answers");
         let mut values: [Vec<Option<i64>>; 2] = Default::default();
         for (column, (rows, heeds_created, ttl)) in
             [(&self.plain, false, Some(TTL.0)), (&self.known, true, None)].into_iter().enumerate()
@@ -296,7 +300,7 @@ impl Case<'_, '_> {
             let version = report.expect("joins").versioned.version;
             let project = "p".parse().expect("a name");
             let name = format!("looks@v{version}").parse().expect("a name");
-            let dataset = self.node().dataset(&project, &name).expect("exists");
+            let dataset = self.node().records().dataset(&project, &name).expect("exists");
             let batch = DatasetRows::new(self.node(), &dataset)
                 .expect("stored")
                 .next()
@@ -317,7 +321,7 @@ fn check_histories(cache_bytes: usize, cases: u32) {
     let directory = tempfile::tempdir().expect("a directory");
     let store = runtime.block_on(async {
         let store = Store::open(directory.path(), cache_bytes).await;
-        store.node().apply(&tester(), &definitions(), false).await.expect("applies");
+        store.node().definitions().apply(&tester(), &definitions(), false).await.expect("applies");
         store
     });
     let store = std::cell::RefCell::new(store);

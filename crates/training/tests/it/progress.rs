@@ -38,7 +38,7 @@ fn phases(steps: &Mutex<Vec<Progress>>) -> Vec<&'static str> {
 async fn loads_training_sets_and_recalls_report_progress() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let line = |airport: usize, minute: usize| {
         format!(
             "A{airport},2013-06-01T09:{:02}:00Z,,{minute}.5,{}\n",
@@ -57,7 +57,7 @@ async fn loads_training_sets_and_recalls_report_progress() {
     let (progress, steps) = recorder();
     let reading = Default::default();
     let load = LoadRequest { project: None, view, files, again: false, run: None, reading };
-    node.ingest(&tester(), load, progress).await.expect("loads");
+    node.writes().ingest(&tester(), load, progress).await.expect("loads");
     assert_eq!(phases(&steps), ["reading", "sorting and storing", "committing"]);
 
     let spine: String = (0..70_000).map(|row| format!("A{},JFK,2013-06-01T10:00:00Z\n", row % 100)).collect();

@@ -155,7 +155,9 @@ fn project() -> Name {
 }
 
 fn dataset(node: &Node, name: &str, version: u32) -> DatasetState {
-    node.dataset(&project(), &format!("{name}@v{version}").parse().expect("a name")).expect("exists")
+    node.records()
+        .dataset(&project(), &format!("{name}@v{version}").parse().expect("a name"))
+        .expect("exists")
 }
 
 /// The names and the values of the columns in the files of a training set. No value of these tests is shown like a null.
@@ -197,7 +199,7 @@ const fn only(commit: TimestampUs) -> [TimestampUs; 2] {
 
 /// Returns the number of labels of the first training set that each load changes.
 async fn check(node: &Node, number: u32, steps: &[Step]) -> Vec<u64> {
-    let begun = node.now().0;
+    let begun = node.time().now().0;
     let at = |step: i64| TimestampUs(begun + step * STEP_US).to_string();
     let (mut history, mut pinned) = (History { begun, loads: Vec::new() }, Vec::new());
     for Step { view, rows, labels, mode } in steps {
@@ -225,7 +227,7 @@ async fn check(node: &Node, number: u32, steps: &[Step]) -> Vec<u64> {
         let state = dataset(node, "pinned", made.version);
         pinned.push(Pinned { state, spine, labels: labels.clone(), mode: *mode });
     }
-    let now = node.lookup_time(None, Freshness::default()).await.expect("a time").read_point();
+    let now = node.lookups().lookup_time(None, Freshness::default()).await.expect("a time").read_point();
     let mut periods: Vec<_> = history.loads.iter().map(|(view, commit, _)| (*view, only(*commit))).collect();
     periods.extend((0..VIEWS.len()).map(|view| (view, [TimestampUs::MIN, now])));
     periods.extend(history.loads.get(1).map(|(view, commit, _)| (*view, [*commit, now])));
@@ -250,7 +252,7 @@ async fn check(node: &Node, number: u32, steps: &[Step]) -> Vec<u64> {
 async fn a_load_is_compared_with_the_set_and_not_with_the_load_before() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     // The key, the event time and the value of each load, and whether it changes the set that was made after the first one.
     let loads = [
         (0, -6, 1, false),
@@ -279,8 +281,8 @@ async fn a_set_is_compared_by_its_files_after_its_rows_were_removed() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
     let mut file = definitions();
-    node.apply(&tester(), &file, false).await.expect("applies");
-    let now = node.now().0;
+    node.definitions().apply(&tester(), &file, false).await.expect("applies");
+    let now = node.time().now().0;
     let ago = |days: i64| TimestampUs(now - days * 86_400_000_000).to_string();
     let row = |key: &str, days: i64, number: Option<i64>| {
         format!(
@@ -297,18 +299,21 @@ async fn a_set_is_compared_by_its_files_after_its_rows_were_removed() {
     let state = dataset(&node, "pinned", made.expect("joins").versioned.version);
 
     file.views[0].retention = Some("2d".to_owned());
-    let plan = node.apply(&tester(), &file, true).await.expect("plans");
-    node.apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
-    let history = node.service_plan(Some(&project()), &"s".parse().expect("a name")).expect("exists").views
-        [0]
-    .view
-    .history;
-    node.remove_old_rows(history).await.expect("removes");
+    let plan = node.definitions().apply(&tester(), &file, true).await.expect("plans");
+    node.definitions().apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
+    let history = node
+        .definitions()
+        .service_plan(Some(&project()), &"s".parse().expect("a name"))
+        .expect("exists")
+        .views[0]
+        .view
+        .history;
+    node.maintenance().remove_old_rows(history).await.expect("removes");
     // Without a retention, the late rows stay.
     file.views[0].retention = None;
-    let plan = node.apply(&tester(), &file, true).await.expect("plans");
-    node.apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
-    assert_eq!(node.status().open_rows + node.status().sealed_rows, 0);
+    let plan = node.definitions().apply(&tester(), &file, true).await.expect("plans");
+    node.definitions().apply_confirmed(&tester(), &file, plan.catalog_version).await.expect("applies");
+    assert_eq!(node.health().status().open_rows + node.health().status().sealed_rows, 0);
 
     for (late, expected) in [(row("same", 9, Some(1)), 0), (row("gone", 9, None), 1)] {
         let commit = ingest(&node, "marks", &late).await.expect("loads").commit_time;
@@ -322,7 +327,7 @@ fn check_cases(runtime: &Runtime, cases: u32) {
     let directory = tempfile::tempdir().expect("a directory");
     let node = runtime.block_on(async {
         let node = open(directory.path()).await;
-        node.apply(&tester(), &definitions(), false).await.expect("applies");
+        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
         node
     });
     let mut runner = TestRunner::new(ProptestConfig { cases, max_shrink_iters: 20, ..Default::default() });

@@ -37,7 +37,7 @@ async fn training_set_may_not_use_the_disk_reserve() {
     let disk = Looks::default();
     disk.0.store(u64::MAX, Ordering::SeqCst);
     let node = open_on(directory.path(), Arc::new(disk.clone())).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let row = r#"{"origin":"JFK","event_timestamp":"2013-06-01T09:00:00Z","created_timestamp":null,"temp":1.5,"wind_dir":3}"#;
     ingest(&node, "weather", row).await.expect("loads");
     let before = stored(&node);
@@ -53,8 +53,8 @@ async fn training_set_may_not_use_the_disk_reserve() {
         assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "after {looks} looks: {refused}");
         refusals += 1;
         let deadline = Deadline::start();
-        while node.unfinished() != Unfinished::default() || stored(&node) != before {
-            deadline.pause_async(format!("after {looks} looks: {:?}", node.unfinished())).await;
+        while node.tasks().unfinished() != Unfinished::default() || stored(&node) != before {
+            deadline.pause_async(format!("after {looks} looks: {:?}", node.tasks().unfinished())).await;
         }
     }
     // The checks are made for the spine, for the output, and for recording.

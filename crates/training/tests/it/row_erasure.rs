@@ -45,7 +45,7 @@ fn lga() -> EntityKeys {
 
 /// The labels and the temperatures of a training set.
 fn rows(node: &Node, name: &VersionedName) -> Vec<(i64, Option<f64>)> {
-    let dataset = node.dataset(&"flights".parse().expect("a name"), name).expect("exists");
+    let dataset = node.records().dataset(&"flights".parse().expect("a name"), name).expect("exists");
     let mut rows = Vec::new();
     for batch in DatasetRows::new(node, &dataset).expect("is stored") {
         let batch = batch.expect("is readable");
@@ -63,7 +63,7 @@ fn rows(node: &Node, name: &VersionedName) -> Vec<(i64, Option<f64>)> {
 async fn an_erasure_counts_segments_and_labels() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", WEATHER).await.expect("loads");
     create(&node, SPINE, None, None).await.expect("joins");
     let (progress, steps) = recorder();
@@ -88,7 +88,7 @@ async fn training_sets_lose_the_rows_of_an_erased_entity_and_say_so() {
     for is_interrupted in [false, true] {
         let directory = tempfile::tempdir().expect("a directory");
         let node = open(directory.path()).await;
-        node.apply(&tester(), &definitions(), false).await.expect("applies");
+        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
         ingest(&node, "weather", WEATHER).await.expect("loads");
         create(&node, SPINE, None, None).await.expect("joins");
         create_named(&node, "other", "delay_model", ALL_OF_LGA, None, None).await.expect("joins");
@@ -106,7 +106,7 @@ async fn training_sets_lose_the_rows_of_an_erased_entity_and_say_so() {
         assert_eq!(planned, expected);
         if is_interrupted {
             let requester = Requester::from(&tester());
-            node.row_eraser().begin(&requester, &lga(), "order").await.expect("begins");
+            node.erasures().row_eraser().begin(&requester, &lga(), "order").await.expect("begins");
             finish_row_erasures(&node).await.expect("completes");
         } else {
             let erased = erase_rows(&node, &tester(), lga(), "order".into(), quiet()).await.expect("erases");
@@ -116,7 +116,7 @@ async fn training_sets_lose_the_rows_of_an_erased_entity_and_say_so() {
         assert_eq!((rows(&node, &first), rows(&node, &other)), (left.to_vec(), vec![]));
         let refused = verify(&node, None, &first, quiet()).await.expect_err("its hashes are gone");
         assert!(matches!(refused, Error::RowsErased { rows: 3, .. }), "{refused}");
-        let check = node.verify_store(quiet()).await.expect("checks");
+        let check = node.maintenance().verify_store(quiet()).await.expect("checks");
         assert!(check.faults.is_empty(), "{check:?}");
 
         let created = create(&node, SPINE, None, None).await.expect("joins");
@@ -133,7 +133,7 @@ async fn an_erasure_waits_for_a_lost_segment_and_does_everything_else() {
     const EARLIER: &str = r#"{"origin":"LGA","event_timestamp":"2013-06-01T08:00:00Z","created_timestamp":"2013-06-01T08:15:00Z","temp":1.0,"wind_dir":9}"#;
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", EARLIER).await.expect("loads");
     let segment = {
         let rows = node.rows().read();
@@ -159,14 +159,14 @@ async fn an_erasure_waits_for_a_lost_segment_and_does_everything_else() {
     assert_eq!(rows(&node, &first), [(2, Some(20.5)), (5, None)]);
     assert!(node.meta().read().erased_at() > 0, "the log is truncated");
     finish_row_erasures(&node).await.expect("has nothing to do");
-    let waiting = node.row_eraser().unfinished();
+    let waiting = node.erasures().row_eraser().unfinished();
     assert_eq!(waiting.len(), 1);
 
     fs::rename(&aside, &path).expect("copies it from a backup");
     finish_row_erasures(&node).await.expect("completes");
-    assert!(node.row_eraser().unfinished().is_empty());
+    assert!(node.erasures().row_eraser().unfinished().is_empty());
     assert_eq!(count_rows(&node, lga(), quiet()).await.expect("counts"), RowsOfKeys::default());
-    let check = node.verify_store(quiet()).await.expect("checks");
+    let check = node.maintenance().verify_store(quiet()).await.expect("checks");
     assert!(check.faults.is_empty(), "{check:?}");
     node.shutdown().await.expect("stops");
 }
@@ -176,7 +176,7 @@ const OUTCOMES: &str = "event_timestamp,prediction_id\n2014-01-01T00:00:00Z,a\n2
 
 /// Adds a log in which prediction `a` is about LGA, an empty one, and a service that reads only its outputs.
 async fn with_predictions(node: &Node) {
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let texts =
         ["model", "service", "origin", "dest", "output"].map(|name| json!({"name": name, "type": "string"}));
     let view =
@@ -188,7 +188,10 @@ async fn with_predictions(node: &Node) {
         "views": views,
         "services": [{"name": "outputs", "features": ["log.output"]}]
     });
-    node.apply(&tester(), &serde_json::from_value(log).expect("valid"), false).await.expect("applies");
+    node.definitions()
+        .apply(&tester(), &serde_json::from_value(log).expect("valid"), false)
+        .await
+        .expect("applies");
     let row = |id: &str, dest: &str| {
         json!({
             "prediction_id": id, "as_of": "2013-06-01T11:20:00Z", "model": "flights/m@v1", "service": "delay_model@v1",
@@ -223,11 +226,11 @@ async fn predictions_and_queries_are_erased_whichever_step_is_interrupted() {
         drop(node);
 
         let node = open(directory.path()).await;
-        assert_eq!(node.row_eraser().unfinished().len(), 1, "{phase}");
+        assert_eq!(node.erasures().row_eraser().unfinished().len(), 1, "{phase}");
         finish_row_erasures(&node).await.expect("completes without the key");
         assert_eq!(plan_erasure(&node, lga(), quiet()).await.expect("counts"), Default::default(), "{phase}");
         let rows: Vec<u64> = node.meta().read().datasets().map(|dataset| dataset.draft.rows).collect();
-        assert_eq!((rows, node.status().sealed_rows), (vec![1, 2], 1), "{phase}");
+        assert_eq!((rows, node.health().status().sealed_rows), (vec![1, 2], 1), "{phase}");
         node.shutdown().await.expect("stops");
     }
 }
@@ -237,7 +240,7 @@ async fn a_training_set_of_predictions_waits_for_an_erasure_that_has_begun() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
     with_predictions(&node).await;
-    node.row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
+    node.erasures().row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
     let created = create_named(&node, "joined", "outputs", OUTCOMES, None, None).await.expect("joins");
     assert_eq!(created.draft.matches[0].filled, 1, "only prediction `b`");
     node.shutdown().await.expect("stops");
@@ -248,11 +251,11 @@ async fn filling_a_log_leaves_out_predictions_that_are_being_erased() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
     with_predictions(&node).await;
-    node.row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
+    node.erasures().row_eraser().begin(&Requester::from(&tester()), &lga(), "order").await.expect("begins");
     let [to, from]: [VersionedName; 2] = ["archive", "log"].map(|name| name.parse().expect("a name"));
-    node.fill(&tester(), None, &to, Some(&from), quiet()).await.expect("fills");
+    node.writes().fill(&tester(), None, &to, Some(&from), quiet()).await.expect("fills");
     let found = count_rows(&node, lga(), quiet()).await.expect("counts");
     assert_eq!(found.views, [RowsOfView { view: "flights/log@v1".into(), rows: 1 }]);
-    assert_eq!(node.status().sealed_rows, 3, "prediction `b` is copied");
+    assert_eq!(node.health().status().sealed_rows, 3, "prediction `b` is copied");
     node.shutdown().await.expect("stops");
 }

@@ -59,7 +59,7 @@ pub(crate) async fn open_on(path: &Path, disk: Arc<dyn DiskSpace>) -> Node {
 }
 
 pub(crate) async fn upload(node: &Node, content: impl Into<Bytes>) -> u64 {
-    let mut sink = node.upload().await.expect("uploads");
+    let mut sink = node.writes().upload().await.expect("uploads");
     sink.write(content.into()).await.expect("writes");
     sink.finish().await.expect("finishes").id
 }
@@ -74,7 +74,7 @@ pub(crate) async fn ingest(node: &Node, view: &str, content: &str) -> lineate_no
         run: None,
         reading: Default::default(),
     };
-    node.ingest(&tester(), request, quiet()).await
+    node.writes().ingest(&tester(), request, quiet()).await
 }
 
 pub(crate) async fn create(
@@ -116,6 +116,7 @@ pub(crate) async fn request(node: &Node, name: &str, service: &str, spine: &str)
 
 /// Returns the logical hash of each column of a training set.
 pub(crate) fn column_hashes(node: &Node, draft: &CreateDataset) -> Vec<Hash> {
-    let hashes = node.open_hashes(Commitment(draft.hashes)).expect("are kept").expect("are not erased");
+    let hashes =
+        node.texts().open_hashes(Commitment(draft.hashes)).expect("are kept").expect("are not erased");
     hashes[..draft.columns.len()].to_vec()
 }

@@ -37,7 +37,7 @@ event_timestamp,origin,dest,label
 fn show(node: &Node, version: u32, expected: &Expect) {
     let project = "flights".parse().expect("a name");
     let name = format!("delays@v{version}").parse().expect("a name");
-    let dataset = node.dataset(&project, &name).expect("exists");
+    let dataset = node.records().dataset(&project, &name).expect("exists");
     let rows = DatasetRows::new(node, &dataset).expect("stored");
     let names: Vec<String> = rows.schema().fields().iter().map(|field| field.name().clone()).collect();
     let mut text = names.join(",") + "\n";
@@ -72,7 +72,7 @@ fn without_zone(batch: &RecordBatch) -> RecordBatch {
 async fn training_set_has_the_known_values_and_verifies() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let load = ingest(&node, "weather", WEATHER).await.expect("loads");
     assert_eq!((load.rows, load.already_loaded), (4, false));
 
@@ -122,7 +122,7 @@ async fn training_set_has_the_known_values_and_verifies() {
     assert!(report.verified, "after a restart: {report:?}");
     let replayed = create(&node, SPINE, None, Some(known.draft.snapshot)).await.expect("joins");
     assert_eq!(column_hashes(&node, &replayed.draft), column_hashes(&node, &known.draft));
-    let check = node.verify_store(quiet()).await.expect("checks");
+    let check = node.maintenance().verify_store(quiet()).await.expect("checks");
     assert!(check.faults.is_empty(), "{check:?}");
     node.shutdown().await.expect("stops");
 }
@@ -131,7 +131,7 @@ async fn training_set_has_the_known_values_and_verifies() {
 async fn a_notice_about_a_view_without_rows_is_about_the_snapshot() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     let before = create(&node, SPINE, None, None).await.expect("joins");
     assert!(before.notices.iter().any(|notice| notice.message.ends_with("with `lineate ingest`")));
     ingest(&node, "weather", WEATHER).await.expect("loads");
@@ -148,7 +148,7 @@ async fn a_notice_about_a_view_without_rows_is_about_the_snapshot() {
 async fn a_notice_says_why_no_label_found_a_row() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", WEATHER).await.expect("loads");
     // At 10:05, the row of 10:00 was not known yet, and LGA had none.
     let labels = |keys: &str| format!("event_timestamp,origin,dest\n2013-06-01T10:05:00Z,{keys}\n");
@@ -177,7 +177,7 @@ async fn a_notice_says_why_no_label_found_a_row() {
 async fn compaction_never_changes_a_training_set() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     for hour in 0..7 {
         let row = |airport| {
             format!(
@@ -191,10 +191,10 @@ async fn compaction_never_changes_a_training_set() {
     create(&node, spine, Some(MatchMode::Event), None).await.expect("joins");
     let name = "delays".parse().expect("a name");
     let history = node.catalog().views().next().expect("defined").history;
-    let before = node.status();
+    let before = node.health().status();
     assert_eq!((before.segments, before.rewritten_segment_bytes), (7, 0));
-    while node.compact(history, &CompactionBounds::down_to(1)).await.expect("compacts") {}
-    let after = node.status();
+    while node.maintenance().compact(history, &CompactionBounds::down_to(1)).await.expect("compacts") {}
+    let after = node.health().status();
     assert_eq!((after.segments, after.new_segment_bytes), (1, before.new_segment_bytes));
     assert!(after.rewritten_segment_bytes > 0, "both are the write amplification");
     let report = verify(&node, None, &name, quiet()).await.expect("verifies");
@@ -203,14 +203,15 @@ async fn compaction_never_changes_a_training_set() {
     drop(node);
 
     let node = open(directory.path()).await;
-    assert_eq!((node.status().segments, node.status().sealed_rows), (1, 14));
+    assert_eq!((node.health().status().segments, node.health().status().sealed_rows), (1, 14));
     let report = verify(&node, None, &name, quiet()).await.expect("verifies");
     assert!(report.verified, "after a restart: {report:?}");
     // Only referenced blobs are left: a segment with its key index, the spine, the output, and sealed texts.
     let texts = node.meta().read().texts().blobs().count();
-    assert_eq!(node.verify_store(quiet()).await.expect("checks").blobs, 4 + texts as u64);
+    assert_eq!(node.maintenance().verify_store(quiet()).await.expect("checks").blobs, 4 + texts as u64);
     let mut stored = 0;
-    node.blobs()
+    node.files()
+        .blobs()
         .list(&mut |_, _| {
             stored += 1;
             Ok(())
@@ -224,7 +225,7 @@ async fn compaction_never_changes_a_training_set() {
 async fn training_set_does_not_depend_on_the_window_size() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", WEATHER).await.expect("loads");
     // The spine has more rows than two stored batches.
     let mut spine = "event_timestamp,origin,dest,label\n".to_owned();
@@ -276,7 +277,7 @@ fn walk(directory: &Path) -> Vec<PathBuf> {
 async fn errors_say_which_file_is_damaged() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", WEATHER).await.expect("loads");
     let report = create(&node, SPINE, None, None).await.expect("joins");
     let name = "delays".parse().expect("a name");
@@ -287,7 +288,8 @@ async fn errors_say_which_file_is_damaged() {
     let named = [output.physical, report.draft.spine.physical];
     let node = open(directory.path()).await;
     let mut others = Vec::new();
-    node.blobs()
+    node.files()
+        .blobs()
         .list(&mut |hash, bytes| {
             others.push((bytes, hash));
             Ok(())
@@ -336,7 +338,7 @@ async fn long_rows_are_joined_in_small_parts() {
         }],
         "services": [{"name": "notes", "features": ["notes.text"]}]
     }));
-    node.apply(&tester(), &definitions.expect("valid"), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions.expect("valid"), false).await.expect("applies");
     let text = "x".repeat(1_040_000);
     let row = format!(r#"{{"origin":"JFK","event_timestamp":"2013-06-01T10:00:00Z","text":"{text}"}}"#);
     ingest(&node, "notes", &row).await.expect("loads");
@@ -344,7 +346,8 @@ async fn long_rows_are_joined_in_small_parts() {
     let spine = format!("event_timestamp,origin\n{}", "2013-06-01T11:00:00Z,JFK\n".repeat(labels));
     let report = create_named(&node, "notes", "notes", &spine, None, None).await.expect("joins");
     assert_eq!((report.draft.rows, report.draft.matches[0].filled), (labels as u64, labels as u64));
-    let dataset = node.dataset(&"flights".parse().expect("a name"), &"notes".parse().expect("a name"));
+    let dataset =
+        node.records().dataset(&"flights".parse().expect("a name"), &"notes".parse().expect("a name"));
     let rows = DatasetRows::new(&node, &dataset.expect("exists")).expect("stored");
     let read: usize = rows.map(|batch| batch.expect("readable").num_rows()).sum();
     assert_eq!(read, labels);
@@ -370,7 +373,7 @@ fn holding(directory: &Path, wanted: &[u8]) -> Vec<PathBuf> {
 async fn hashes_of_values_are_sealed_and_can_be_erased() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.apply(&tester(), &definitions(), false).await.expect("applies");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
     ingest(&node, "weather", WEATHER).await.expect("loads");
     let made = create(&node, SPINE, None, None).await.expect("joins");
     let hashes = column_hashes(&node, &made.draft);
@@ -383,11 +386,11 @@ async fn hashes_of_values_are_sealed_and_can_be_erased() {
 
     let node = open(directory.path()).await;
     let (dataset, what) = ("dataset:delays".parse().expect("a node"), ["hashes".to_owned()]);
-    node.erase(&tester(), &dataset, &what, Some("request 17")).await.expect("erases");
+    node.erasures().erase(&tester(), &dataset, &what, Some("request 17")).await.expect("erases");
     let name = "delays".parse().expect("a name");
     let refused = verify(&node, None, &name, quiet()).await.expect_err("nothing to compare with");
     assert!(refused.to_string().contains("were erased"), "{refused}");
-    let check = node.verify_store(quiet()).await.expect("checks");
+    let check = node.maintenance().verify_store(quiet()).await.expect("checks");
     assert!(check.faults.is_empty(), "{check:?}");
     node.shutdown().await.expect("stops");
     assert_eq!(holding(directory.path(), of_label.as_bytes()), [] as [PathBuf; 0]);

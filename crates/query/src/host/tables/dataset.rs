@@ -38,7 +38,7 @@ impl DatasetTable {
     /// # Errors
     /// It does not exist, or its rows cannot be read.
     pub(super) fn open(session: &Arc<Session>, project: &Name, name: &VersionedName) -> Result<Self> {
-        let dataset = Arc::new(session.served.node.dataset(project, name)?);
+        let dataset = Arc::new(session.served.node.records().dataset(project, name)?);
         let schema = DatasetRows::new(&session.served.node, &dataset)?.schema().clone();
         Ok(Self { session: session.clone(), dataset, schema })
     }

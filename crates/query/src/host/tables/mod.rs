@@ -141,7 +141,7 @@ fn open_stored(session: &Arc<Session>, table: &Qualified) -> Result<Box<dyn Tabl
     }
     match ViewTable::open(session, table) {
         Ok(table) => Ok(Box::new(table)),
-        Err(_) if session.served.node.dataset(&project, &of).is_ok() => {
+        Err(_) if session.served.node.records().dataset(&project, &of).is_ok() => {
             Err(Error::NotFound(format!("`{of}` is a training set; its table is `{of}__dataset`")))
         }
         Err(unknown) => Err(unknown),

@@ -70,7 +70,7 @@ impl ViewTable {
         let mut take = |batch: RecordBatch| if batch.num_rows() > 0 { take(batch) } else { Ok(()) };
         // The hot table only has the rows that lookups return.
         let is_latest = *versions == WantedVersions::LatestAt(session.corrections.time_of(*up_to));
-        if is_latest && let Some(row) = session.served.node.hot_row(view, &key, *up_to, &columns)? {
+        if is_latest && let Some(row) = session.served.node.lookups().hot_row(view, &key, *up_to, &columns)? {
             session.scanned.add(row.num_rows());
             return Ok(take(row)?);
         }
@@ -95,8 +95,11 @@ impl ViewTable {
             }
             // The node has applied all its rows, since it knows the training set.
             Time::Snapshot(dataset) => {
-                let dataset =
-                    session.served.node.dataset(&session.project_of(dataset)?, &versioned(dataset)?)?;
+                let dataset = session
+                    .served
+                    .node
+                    .records()
+                    .dataset(&session.project_of(dataset)?, &versioned(dataset)?)?;
                 let snapshot = dataset.draft.snapshot;
                 Ok(self.earlier(session.corrections.time_of(snapshot), snapshot))
             }

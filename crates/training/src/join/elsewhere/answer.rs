@@ -38,9 +38,9 @@ pub async fn match_labels(
 ) -> Result<()> {
     let matcher = node.clone();
     let matching = |cancellation| async move {
-        let snapshot = matcher.snapshot_of_other_node(task.snapshot, task.applied_index).await?;
-        let plan = matcher.service_plan(Some(&task.project), &task.service)?;
-        let corrections = matcher.clock_corrections();
+        let snapshot = matcher.reads().snapshot_of_other_node(task.snapshot, task.applied_index).await?;
+        let plan = matcher.definitions().service_plan(Some(&task.project), &task.service)?;
+        let corrections = matcher.time().clock_corrections();
         if (CONTRACT_VERSION, corrections.len() as u64) != (task.contract_version, task.clock_corrections) {
             return Err(Error::Invalid("this node would match the labels by other rules".to_owned()));
         }
@@ -58,7 +58,7 @@ pub async fn match_labels(
         };
         tokio::task::spawn_blocking(move || reuse_or_run(&worker, &task, send)).await?
     };
-    node.work(matching).await
+    node.tasks().work(matching).await
 }
 
 fn reuse_or_run(
@@ -70,7 +70,7 @@ fn reuse_or_run(
     let plan = plan.ok_or_else(|| {
         Error::Invalid(format!("service `{}` does not use a view as `{}`", task.service, task.view))
     })?;
-    let Some(kept) = worker.node.kept_outputs().filter(|_| !worker.is_verification) else {
+    let Some(kept) = worker.node.cluster().kept_outputs().filter(|_| !worker.is_verification) else {
         return run(worker, plan, task, send);
     };
     // Before any segment is looked at, so that an erasure in between is noticed.

@@ -35,7 +35,7 @@ pub(in crate::join) struct Received {
 /// Returns the ranges of buckets whose labels other nodes are to match with the rows of a view.
 pub(in crate::join) fn ranges_elsewhere(worker: &Worker, plan: &ViewPlan, labels: &Spine) -> BucketRanges {
     // Verification ignores clock corrections made after the training set. Other nodes match with all of them, and would refuse.
-    if worker.corrections.len() != worker.node.clock_corrections().len() {
+    if worker.corrections.len() != worker.node.time().clock_corrections().len() {
         return BucketRanges::default();
     }
     worker.snapshot.ranges_elsewhere(plan.view.history, |range| latest(labels, range))

@@ -15,7 +15,8 @@ pub(super) const NODES: SystemTable = SystemTable {
     name: "nodes",
     columns: &[("peer", Text), ("node", Number), ("votes", Flag), ("leads", Flag), ("answers", Flag)],
     read: |_, node| {
-        let (this, members, leader) = (node.peer(), node.members(), node.log().leader);
+        let (this, members, leader) =
+            (node.cluster().peer(), node.cluster().members(), node.health().log().leader);
         let peers: BTreeSet<_> = members.all().into_iter().chain([this]).collect();
         Page::all(peers.into_iter().map(|peer| {
             let leads = leader == Some(peer.0);

@@ -22,7 +22,7 @@ pub(super) const WORK: SystemTable = SystemTable {
         ("unit", Text),
     ],
     read: |session, node| {
-        let work = node.running_work().into_iter();
+        let work = node.tasks().running_work().into_iter();
         let work = work.filter(|work| session.may_read(work.project.as_ref()));
         let shown = |text: &'static str| Some(text).filter(|text| !text.is_empty());
         Page::all(work.map(|work| {

@@ -1,0 +1,35 @@
+//! What applying definitions changes.
+
+use lineate_state::catalog::{Change, ChangedAnswers};
+use lineate_types::{DurationUs, Name};
+
+/// The effects of applying a definition file.
+#[derive(Debug, Clone, Default)]
+pub struct DefinitionChanges {
+    /// The version of the catalog that the plan was made at.
+    pub catalog_version: u64,
+    /// One entry per definition, in file order. Empty if `repeated`.
+    pub changes: Vec<Change>,
+    /// The services whose answers change.
+    pub changed_answers: Vec<ChangedAnswers>,
+    /// The rows that are removed. They are only counted before the plan is confirmed.
+    pub old_rows: Vec<OldRows>,
+    /// Whether anything was applied.
+    pub applied: bool,
+    /// Whether the same request was already applied before. Its changes are not stored, so they cannot be repeated
+    /// here.
+    pub repeated: bool,
+}
+
+/// The rows of a view that exceed its new retention.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OldRows {
+    /// The view.
+    pub view: Name,
+    /// How long it will keep rows after their event time.
+    pub kept_for: DurationUs,
+    /// How many rows are older.
+    pub rows: u64,
+    /// How many rows there are.
+    pub all: u64,
+}

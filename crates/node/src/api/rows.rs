@@ -1,0 +1,141 @@
+//! Uploads, loads, fills and counts of rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_intake::{Notice, Reading};
+use lineate_state::LoadId;
+use lineate_types::{EntityKey, Hash, Name, RunRef, TimestampUs, VersionedName};
+
+/// A completely uploaded file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadInfo {
+    /// Identifies the file in later requests.
+    pub id: u64,
+    /// The BLAKE3 hash of its bytes.
+    pub hash: Hash,
+    /// Its size in bytes.
+    pub bytes: u64,
+}
+
+/// A bulk load.
+#[derive(Debug, Clone)]
+pub struct LoadRequest {
+    /// The project. `None` means the default one.
+    pub project: Option<Name>,
+    /// The view.
+    pub view: VersionedName,
+    /// The files, in order.
+    pub files: Vec<LoadFile>,
+    /// Whether to load files again that the view already contains, instead of skipping them.
+    pub again: bool,
+    /// The run that made the files.
+    pub run: Option<RunRef>,
+    /// How the columns of the files are found.
+    pub reading: Reading,
+}
+
+/// A file of a bulk load.
+#[derive(Debug, Clone)]
+pub struct LoadFile {
+    /// The path on the caller's machine.
+    pub path: String,
+    /// The upload that holds it.
+    pub upload: u64,
+    /// The BLAKE3 hash of its bytes. Required in a session, because the upload may be gone when the request is retried.
+    pub hash: Option<Hash>,
+}
+
+/// How a version of a view was filled with the rows of earlier ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Filled {
+    /// The version that was filled.
+    pub view: String,
+    /// The rows from each earlier version, newest first. There is at least one.
+    pub sources: Vec<FilledSource>,
+    /// What was converted.
+    pub notices: Vec<Notice>,
+}
+
+/// The rows that a version got from an earlier one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FilledSource {
+    /// The earlier version.
+    pub from: String,
+    /// How many rows were added.
+    pub rows: u64,
+    /// Rows that the version had already.
+    pub left_out: u64,
+    /// The commit time of the rows; none if there were none to add.
+    pub commit_time: Option<TimestampUs>,
+    /// The record of the load.
+    pub record: Option<Hash>,
+}
+
+/// Entity keys, by the project and the name of their entity.
+pub type EntityKeys = BTreeMap<(Name, Name), BTreeSet<EntityKey>>;
+
+/// The number of rows of some entity keys in a view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RowsOfView {
+    /// The project, name and version of the view. Versions with the same rows are counted once, as the newest of them.
+    pub view: String,
+    /// The number of rows.
+    pub rows: u64,
+}
+
+/// The rows of some entity keys in views.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CountedRows {
+    /// The number of rows in each view that has some.
+    pub views: Vec<RowsOfView>,
+    /// Lost segments that may have others, such as `segment b3:... of view p/v@v1`.
+    pub lost: Vec<String>,
+}
+
+/// The result of a bulk load.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoadReport {
+    /// The load. If there was nothing to load, the latest of the loads that contained the files.
+    pub load: LoadId,
+    /// Whether the view already contained every file, so that nothing was changed.
+    pub already_loaded: bool,
+    /// The view version.
+    pub view: String,
+    /// The commit time of the rows.
+    pub commit_time: TimestampUs,
+    /// The record of the load.
+    pub record: Hash,
+    /// Loaded rows, including tombstones.
+    pub rows: u64,
+    /// Loaded tombstones.
+    pub tombstones: u64,
+    /// The size of the new segments.
+    pub segment_bytes: u64,
+    /// New segments. A small load has one, a large one at least one for each range of buckets with rows.
+    pub segments: u64,
+    /// All requested files, in order.
+    pub files: Vec<LoadedFile>,
+    /// What was left out, renamed or converted.
+    pub notices: Vec<Notice>,
+    /// Whether the same request was already applied before. Then this is its original result.
+    pub repeated: bool,
+}
+
+/// A file of a load request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoadedFile {
+    /// The path on the caller's machine.
+    pub path: String,
+    /// The BLAKE3 hash of its bytes.
+    pub hash: Hash,
+    /// `parquet`, `csv`, `ndjson` or `arrow`.
+    pub format: &'static str,
+    /// The number of its rows.
+    pub rows: u64,
+    /// Whether it was skipped, because an earlier load or an earlier file of this one has the same bytes.
+    pub skipped: bool,
+    /// The commit time of its rows.
+    pub commit_time: TimestampUs,
+    /// The record of the load that contained it.
+    pub record: Hash,
+}

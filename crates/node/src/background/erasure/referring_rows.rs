@@ -1,0 +1,170 @@
+//! Finds the rows that have wanted keys in their foreign keys.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::datatypes::{FieldRef, Schema};
+use lineate_replica::{ForeignKey, Replica};
+use lineate_segment::{
+    Rank,
+    matcher::Visibility,
+    run::{KeyRef, RowSource, UnsortedRun, WantedTimes},
+    segment::SegmentInfo,
+};
+use lineate_state::rows::ErasedKey;
+use lineate_types::{Bucket, HistoryId, TimestampUs, ViewDefinition};
+
+use super::rows_of_keys::WantedRows;
+use crate::{Result, background::WantedKeys};
+
+/// The number of rows whose foreign keys are read at a time.
+const ROWS_AT_ONCE: usize = 16_384;
+
+/// Ranks of rows, by the view's own key.
+pub(super) type RanksByKey = BTreeMap<Vec<u8>, BTreeSet<Rank>>;
+
+/// The foreign keys of a view that refer to wanted entities.
+#[derive(Clone)]
+pub(super) struct WantedReferences(Arc<[(ForeignKey, WantedRows)]>);
+
+/// The keys of a view that have rows which refer to wanted entities.
+#[derive(Debug, Default)]
+pub struct ReferringRows {
+    referring: RanksByKey,
+    /// The other rows of these keys, except tombstones.
+    others: RanksByKey,
+}
+
+impl WantedReferences {
+    pub(super) fn of(replica: &Replica, view: &ViewDefinition, wanted: &WantedKeys) -> Self {
+        let keys = replica.foreign_keys(view);
+        let with_rows =
+            |key: &ForeignKey| Some((key.clone(), wanted.of_entity(&key.project, &key.entity)?.0));
+        Self(keys.iter().filter_map(with_rows).collect())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Finds the rows in a run, which has `rows` of them. Reads the foreign keys of all.
+    ///
+    /// # Errors
+    /// The run cannot be read.
+    pub(super) fn find(&self, run: &dyn RowSource, rows: u64) -> Result<RanksByKey> {
+        let mut found = RanksByKey::new();
+        let matches = self.matches(run, rows)?;
+        if matches.is_empty() {
+            return Ok(found);
+        }
+        let keys = run.keys()?;
+        for (position, key) in keys.keys().iter().enumerate() {
+            for entry in keys.rows_of(position) {
+                let Some(erased) = matches.get(&keys.row_number(position, entry)) else { continue };
+                let rank = keys.rank(entry);
+                if erased.iter().any(|erased| erased.covers(rank.event_time, rank.commit_time)) {
+                    found.entry(key.bytes.to_vec()).or_default().insert(rank);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the wanted keys in each row that has some, by the number of the row.
+    fn matches(&self, run: &dyn RowSource, rows: u64) -> Result<BTreeMap<u32, Vec<ErasedKey>>> {
+        let mut matches: BTreeMap<u32, Vec<ErasedKey>> = BTreeMap::new();
+        if self.is_empty() {
+            return Ok(matches);
+        }
+        let fields = self.0.iter().flat_map(|(key, _)| key.fields());
+        let fields: BTreeMap<&String, &FieldRef> = fields.map(|field| (field.name(), field)).collect();
+        let schema = Arc::new(Schema::new(fields.into_values().cloned().collect::<Vec<_>>()));
+        let rows = u32::try_from(rows).expect("invariant: the row numbers of a run fit in 32 bits");
+        for first in (0..rows).step_by(ROWS_AT_ONCE) {
+            let numbers: Vec<u32> = (first..rows).take(ROWS_AT_ONCE).collect();
+            let batch = run.gather(&numbers, &schema)?;
+            for (foreign_key, wanted) in self.0.iter() {
+                foreign_key.visit(&batch, |row, key| {
+                    if let Some((number, erased)) = numbers.get(row).zip(wanted.get(key)) {
+                        matches.entry(*number).or_default().push(erased);
+                    }
+                })?;
+            }
+        }
+        Ok(matches)
+    }
+}
+
+impl ReferringRows {
+    /// Searches all runs and segments of a view's history, except lost ones.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub(super) fn of(replica: &Replica, view: &ViewDefinition, wanted: &WantedKeys) -> Result<Self> {
+        let (mut found, references) = (Self::default(), WantedReferences::of(replica, view, wanted));
+        if references.is_empty() {
+            return Ok(found);
+        }
+        let _opening = replica.blobs.pin();
+        let (unsealed, segments) = runs_of(replica, view.history);
+        let each_run = |visit: &mut dyn FnMut(&dyn RowSource, u64) -> Result<()>| -> Result<()> {
+            for run in &unsealed {
+                visit(&run.sort()?, run.rows() as u64)?;
+            }
+            for info in &segments {
+                if let Some(segment) = replica.blobs.open_unless_lost(info)? {
+                    visit(&*segment, info.rows)?;
+                }
+            }
+            Ok(())
+        };
+        each_run(&mut |run, rows| {
+            for (key, ranks) in references.find(run, rows)? {
+                found.referring.entry(key).or_default().extend(ranks);
+            }
+            Ok(())
+        })?;
+        if !found.referring.is_empty() {
+            each_run(&mut |run, _| found.add_others(run))?;
+        }
+        Ok(found)
+    }
+
+    fn add_others(&mut self, run: &dyn RowSource) -> Result<()> {
+        let wanted = self.referring.keys().map(|key| KeyRef { bucket: Bucket::of_key(key), bytes: key });
+        let mut wanted: Vec<KeyRef<'_>> = wanted.collect();
+        wanted.sort_unstable();
+        let keys = run.keys_for(&wanted, WantedTimes::All)?;
+        for (position, key) in keys.keys().iter().enumerate() {
+            let Some(referring) = self.referring.get(key.bytes) else { continue };
+            let ranks = keys.rows_of(position).filter(|entry| !keys.is_deleted(*entry));
+            let others = ranks.map(|entry| keys.rank(entry)).filter(|rank| !referring.contains(rank));
+            self.others.entry(key.bytes.to_vec()).or_default().extend(others);
+        }
+        Ok(())
+    }
+
+    /// Whether no row refers to a wanted entity.
+    pub fn is_empty(&self) -> bool {
+        self.referring.is_empty()
+    }
+
+    /// Whether a label with a key of the view is about a wanted entity: all rows of the key refer to one, or the row that wins at the
+    /// time of the label does.
+    pub fn has_label(&self, key: &[u8], at: TimestampUs, visibility: &Visibility) -> bool {
+        let Some(referring) = self.referring.get(key) else { return false };
+        let winner = |ranks: &BTreeSet<Rank>| ranks.iter().rfind(|rank| visibility.admits(rank, at)).copied();
+        let others = self.others.get(key).filter(|others| !others.is_empty());
+        others.is_none_or(|others| winner(referring) > winner(others))
+    }
+}
+
+/// The runs in memory and the segments of a history, at one moment.
+pub(super) fn runs_of(replica: &Replica, history: HistoryId) -> (Vec<UnsortedRun>, Vec<SegmentInfo>) {
+    let rows = replica.rows();
+    let Some(history) = rows.history(history) else { return Default::default() };
+    let unsealed = history.unsealed().map(|(_, run)| run.rows.unsorted());
+    (unsealed.collect(), history.sealed.values().map(|run| run.segment.clone()).collect())
+}

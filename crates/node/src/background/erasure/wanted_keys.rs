@@ -1,0 +1,69 @@
+//! The entity keys that a preview counts, or that an erasure removes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use lineate_replica::ErasedKeys;
+use lineate_types::Name;
+
+use super::rows_of_keys::WantedRows;
+use crate::api::EntityKeys;
+
+/// Keys of any entities. Cheap to clone.
+#[derive(Clone)]
+pub struct WantedKeys(Source);
+
+#[derive(Clone)]
+enum Source {
+    /// By the project and the name of their entity.
+    Listed(Arc<BTreeMap<(Name, Name), WantedRows>>),
+    /// Those of an erasure, which are only known by their tags.
+    Tagged(ErasedKeys, u64),
+}
+
+/// The wanted keys of one entity. Cheap to clone.
+#[derive(Clone)]
+pub struct WantedEntity(pub(super) WantedRows);
+
+impl WantedKeys {
+    /// All rows of some keys.
+    pub fn all_of(keys: &EntityKeys) -> Self {
+        let listed = keys.iter().map(|(entity, keys)| (entity.clone(), WantedRows::all_of(keys)));
+        Self(Source::Listed(Arc::new(listed.collect())))
+    }
+
+    /// The rows of an erasure. Searches read less if its keys are given.
+    pub fn of_erasure(erased: ErasedKeys, erasure: u64, keys: Option<&EntityKeys>) -> Self {
+        let Some(keys) = keys else { return Self(Source::Tagged(erased, erasure)) };
+        let listed = keys.iter().map(|(entity, keys)| {
+            let erased = erased.of_entity(&entity.0, &entity.1);
+            (entity.clone(), WantedRows::of_erasure(&erased, erasure, keys))
+        });
+        Self(Source::Listed(Arc::new(listed.collect())))
+    }
+
+    /// Returns the keys of an entity. `None` if it is known to have none.
+    pub fn of_entity(&self, project: &Name, entity: &Name) -> Option<WantedEntity> {
+        let rows = match &self.0 {
+            Source::Listed(listed) => listed.get(&(project.clone(), entity.clone()))?.clone(),
+            Source::Tagged(erased, erasure) => {
+                WantedRows::Tagged(erased.of_entity(project, entity), *erasure)
+            }
+        };
+        Some(WantedEntity(rows))
+    }
+}
+
+impl WantedEntity {
+    /// Whether an encoded key is wanted.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.0.get(key).is_some()
+    }
+
+    /// The encoded keys. `None` if only their tags are known.
+    pub fn listed(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        match &self.0 {
+            WantedRows::Listed(keys) => Some(keys.keys().map(Vec::as_slice)),
+            WantedRows::Tagged(..) => None,
+        }
+    }
+}

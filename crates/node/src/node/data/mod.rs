@@ -1,0 +1,15 @@
+//! The handles for rows and files.
+
+mod erasures;
+mod exports;
+mod files;
+mod lookups;
+mod reads;
+mod writes;
+
+pub use erasures::ErasuresHandle;
+pub use exports::ExportsHandle;
+pub use files::FilesHandle;
+pub use lookups::LookupsHandle;
+pub use reads::ReadsHandle;
+pub use writes::WritesHandle;

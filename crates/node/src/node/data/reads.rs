@@ -1,0 +1,90 @@
+//! Reads the history of views, for training sets, queries and exports.
+
+use std::sync::Arc;
+
+use lineate_replica::{
+    Cancellation,
+    read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows},
+};
+use lineate_segment::segment::ReadCounts;
+use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+
+use crate::{
+    Result,
+    api::Freshness,
+    node::{Inner, Node},
+};
+
+/// Reads the history of views, for training sets, queries and exports. Returned by [`Node::reads`].
+#[derive(Clone, Copy)]
+pub struct ReadsHandle<'a> {
+    pub(in crate::node) node: &'a Node,
+}
+
+impl ReadsHandle<'_> {
+    /// Returns a snapshot of some histories at a commit time, or at the current time if `at` is `None`. Seals their
+    /// streamed rows up to that time first, so that the lineage of what is read is recorded.
+    ///
+    /// # Errors
+    /// Returns an error if the time is in the future, or if a run cannot be sealed.
+    pub async fn snapshot(self, at: Option<TimestampUs>, histories: &[HistoryId]) -> Result<Snapshot> {
+        let Inner { replica, background, .. } = self.node.inner.as_ref();
+        let (commands, freshness) = (&replica.commands, Freshness::default());
+        let at = match at {
+            Some(at) => {
+                commands.read_at("snapshot", self.node.time().time_of(at), freshness).await.map(|_| at)?
+            }
+            None => commands.read_present(freshness).await?,
+        };
+        background.sealer.seal(histories, at).await?;
+        Ok(Snapshot::new(replica.clone(), at))
+    }
+
+    /// Returns the snapshot that another node of the cluster has at a commit time. `applied_index` is its [`Snapshot::applied_index`].
+    ///
+    /// # Errors
+    /// Returns an error if this node does not apply the log as far within a moment.
+    pub async fn snapshot_of_other_node(self, at: TimestampUs, applied_index: u64) -> Result<Snapshot> {
+        let replica = &self.node.inner.replica;
+        replica.commands.apply_to(applied_index).await?;
+        Ok(Snapshot::new(replica.clone(), at))
+    }
+
+    /// Opens rows of a view that were committed up to a time that was obtained with [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time), or before that. Unlike
+    /// [`Self::snapshot`], this seals nothing, so any node of a cluster can do it. `reads` counts what is read of segments.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    pub async fn open_rows(
+        self,
+        view: Arc<ViewDefinition>,
+        up_to: TimestampUs,
+        wanted: WantedRows,
+        reads: Arc<ReadCounts>,
+    ) -> Result<ViewRows> {
+        let replica = self.node.inner.replica.clone();
+        tokio::task::spawn_blocking(move || ViewRows::open(&replica, view, up_to, wanted, &reads)).await?
+    }
+
+    /// Opens all versions of the rows that were committed within the time of a range. It must end as in [`Self::open_rows`].
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    pub async fn open_row_range(self, view: Arc<ViewDefinition>, range: &RowRange) -> Result<ViewRows> {
+        let (replica, range) = (self.node.inner.replica.clone(), range.clone());
+        tokio::task::spawn_blocking(move || ViewRows::open_range(&replica, view, &range)).await?
+    }
+
+    /// Returns the number of rows of a history in each range. They must end as in [`Self::open_rows`].
+    /// Dropping the returned future ends the work.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    pub async fn count_rows(self, history: HistoryId, ranges: Vec<RowRange>) -> Result<Vec<u64>> {
+        let replica = self.node.inner.replica.clone();
+        let count = move |cancellation: Cancellation| count_rows(&replica, history, &ranges, &cancellation);
+        let counting =
+            |cancellation| async move { tokio::task::spawn_blocking(move || count(cancellation)).await? };
+        self.node.tasks().work(counting).await
+    }
+}

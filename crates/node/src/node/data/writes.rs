@@ -1,0 +1,141 @@
+//! Writes rows. A retried request of a session takes effect only once and gets the same answer.
+
+use lineate_replica::Cancellation;
+use lineate_state::command::{Command, Reply};
+use lineate_types::{Name, Principal, Requester, SessionId, VersionedName, ViewDefinition};
+
+use crate::{
+    Error, Result,
+    api::{Filled, LoadReport, LoadRequest, OnProgress, Reading},
+    node::{Inner, Node},
+    write::{self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, Versions},
+};
+
+/// Writes rows. Returned by [`Node::writes`].
+#[derive(Clone, Copy)]
+pub struct WritesHandle<'a> {
+    pub(in crate::node) node: &'a Node,
+}
+
+impl<'a> WritesHandle<'a> {
+    /// Starts the upload of a file for a later request.
+    ///
+    /// # Errors
+    /// Returns an error if there are too many uploads, or if the file cannot be created.
+    pub async fn upload(self) -> Result<UploadSink<'a>> {
+        self.node.inner.uploads.begin(self.node.time().now()).await
+    }
+
+    /// The uploaded files that are not used yet.
+    pub fn uploads(self) -> &'a Uploads {
+        &self.node.inner.uploads
+    }
+
+    /// The notices of recent loads and training sets.
+    pub fn notices(self) -> &'a RecentNotices {
+        &self.node.inner.notices
+    }
+
+    /// Loads files into a view atomically. Skips files that the history of the view already contains, unless the
+    /// request says `again`. If the caller disconnects before the commit, the load is cancelled.
+    ///
+    /// # Errors
+    /// Returns an error if a file does not match the view, or if the disk is full. Then no row of the load ever becomes
+    /// visible.
+    pub async fn ingest(
+        self,
+        requester: impl Into<Requester>,
+        request: LoadRequest,
+        progress: OnProgress,
+    ) -> Result<LoadReport> {
+        let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();
+        let progress =
+            self.node.tasks().list_work("load", project, request.view.to_string()).following(progress);
+        let (node, requester) = (self.node.clone(), requester.into());
+        let load = |cancellation: Cancellation| async move {
+            let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
+            write::ingest(replica, uploads, notices, &requester, &request, &progress, &cancellation).await
+        };
+        self.node.tasks().work(load).await
+    }
+
+    /// Fills a version of a view, the newest if none is named, with rows that it lacks: those of the version `from`, which can be of another
+    /// view, or of all earlier versions, newest first. The rows of each version become visible as a whole. Can be repeated.
+    ///
+    /// # Errors
+    /// There is no such version with other rows and the same keys, the types do not allow it, or the disk is full. The rows of newer
+    /// versions may be there then.
+    pub async fn fill(
+        self,
+        principal: &Principal,
+        project: Option<&Name>,
+        view: &VersionedName,
+        from: Option<&VersionedName>,
+        progress: OnProgress,
+    ) -> Result<Filled> {
+        let (to, earlier) = {
+            let meta = self.node.meta().read();
+            let (to, earlier) = meta.catalog().filling(&meta.catalog().project(project)?, view, from)?;
+            (to.clone(), earlier.into_iter().cloned().collect::<Vec<_>>())
+        };
+        let progress =
+            self.node.tasks().list_work("fill", Some(to.project.clone()), to.to_string()).following(progress);
+        let mut filled = Filled { view: to.to_string(), ..Filled::default() };
+        for from in earlier {
+            let snapshot = self.node.reads().snapshot(None, &[from.history, to.history]).await?;
+            let versions = Versions { from, to: to.clone() };
+            let (node, principal, progress) = (self.node.clone(), principal.clone(), progress.clone());
+            let copying = |cancellation: Cancellation| async move {
+                write::fill(&node.inner.replica, &principal, versions, snapshot, &progress, &cancellation)
+                    .await
+            };
+            let (source, notices) = self.node.tasks().work(copying).await?;
+            filled.sources.push(source);
+            filled.notices.extend(notices);
+        }
+        Ok(filled)
+    }
+
+    /// Creates a session for a principal, or starts the next epoch of a session. Requests of earlier epochs are
+    /// rejected from then on. Returns the session and its epoch.
+    ///
+    /// # Errors
+    /// Returns an error if the session is unknown or belongs to another principal. A principal whose name was erased is
+    /// another principal.
+    pub async fn open_session(
+        self,
+        principal: &Principal,
+        resume: Option<SessionId>,
+    ) -> Result<(SessionId, u32)> {
+        let command = Command::OpenSession { resume };
+        match self.node.inner.replica.commands.propose(principal, None, command).await?.reply {
+            Reply::Session { session, epoch } => Ok((session, epoch)),
+            other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
+        }
+    }
+
+    /// Writes rows of a view version.
+    pub fn pusher(self, principal: &Principal, view: &ViewDefinition) -> Pusher {
+        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let receiver = Receiver { view: view.clone(), earlier: None };
+        let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
+        Pusher::new(replica.clone(), fair_queue, principal.clone(), vec![receiver], &reading)
+    }
+
+    /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still
+    /// reads. Columns are found as `reading` says.
+    ///
+    /// # Errors
+    /// There is no such view; the message suggests the nearest name.
+    pub fn pusher_named(
+        self,
+        principal: &Principal,
+        project: Option<&Name>,
+        view: &VersionedName,
+        reading: &Reading,
+    ) -> Result<Pusher> {
+        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let receivers = write::receivers(replica, project, view)?;
+        Ok(Pusher::new(replica.clone(), fair_queue.clone(), principal.clone(), receivers, reading))
+    }
+}

@@ -1,0 +1,56 @@
+//! Who the callers are, and what they may do.
+
+use std::sync::Arc;
+
+use lineate_state::access::Callers;
+use lineate_types::{Hash, Principal, Requester};
+
+use crate::{
+    Result,
+    meta::{self, AccessGrant},
+    node::Node,
+};
+
+/// Who the callers are, and what they may do. Returned by [`Node::access`].
+#[derive(Clone, Copy)]
+pub struct AccessHandle<'a> {
+    pub(in crate::node) node: &'a Node,
+}
+
+impl AccessHandle<'_> {
+    /// Grants an additional role to a caller.
+    ///
+    /// # Errors
+    /// Returns an error if the name is invalid, or if the first grant is not that of an operator.
+    pub async fn grant_access(self, requester: impl Into<Requester>, grant: AccessGrant) -> Result<()> {
+        let requester = requester.into();
+        self.node
+            .change(|node| async move { meta::grant_access(&node.inner.replica, &requester, grant).await })
+            .await
+    }
+
+    /// Revokes all roles and the token of a caller.
+    ///
+    /// # Errors
+    /// Returns an error if it has none, or if no caller could grant access any more.
+    pub async fn revoke_access(self, requester: impl Into<Requester>, caller: Principal) -> Result<()> {
+        let requester = requester.into();
+        self.node
+            .change(|node| async move { meta::revoke_access(&node.inner.replica, &requester, &caller).await })
+            .await
+    }
+
+    /// What callers may do, by their agents. Never waits.
+    #[inline]
+    pub fn callers(self) -> Arc<Callers> {
+        self.node.inner.callers.get()
+    }
+
+    /// Returns the agent of a principal. `None` if it never caused a record, or if its name was erased. Reads from disk.
+    ///
+    /// # Errors
+    /// Returns an error if the secret of the store cannot be read at the moment.
+    pub fn agent(self, principal: &Principal) -> Result<Option<Hash>> {
+        self.node.inner.replica.agent(principal)
+    }
+}

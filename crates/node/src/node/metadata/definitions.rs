@@ -1,0 +1,140 @@
+//! Applies, reads and removes definitions.
+
+use std::sync::Arc;
+
+use lineate_replica::read::ServicePlan;
+use lineate_state::catalog::authored;
+use lineate_types::{Name, NodeKind, Requester, VersionedName};
+
+use crate::{
+    Result,
+    api::{DefinitionChanges, OnProgress, Progress},
+    meta::{self, Annotations, Intent, Removable, RemovedNodes},
+    node::Node,
+};
+
+/// Applies, reads and removes definitions. Returned by [`Node::definitions`].
+#[derive(Clone, Copy)]
+pub struct DefinitionsHandle<'a> {
+    pub(in crate::node) node: &'a Node,
+}
+
+impl DefinitionsHandle<'_> {
+    /// Plans a definition file and, unless `plan_only` is set, applies it.
+    ///
+    /// # Errors
+    /// A definition is wrong or changes what never changes in place, or a live service would answer differently, which requires
+    /// [`Self::apply_confirmed`]. Nothing is applied then.
+    pub async fn apply(
+        self,
+        requester: impl Into<Requester>,
+        file: &authored::Definitions,
+        plan_only: bool,
+    ) -> Result<DefinitionChanges> {
+        let intent = if plan_only { Intent::Plan } else { Intent::Apply };
+        self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
+    }
+
+    /// Plans a definition file. Reports the rows that it reads to count those that a shorter retention removes.
+    ///
+    /// # Errors
+    /// A definition is wrong or changes what never changes in place.
+    pub async fn plan_with_progress(
+        self,
+        requester: Requester,
+        file: authored::Definitions,
+        progress: OnProgress,
+    ) -> Result<DefinitionChanges> {
+        self.apply_as(requester, file, Intent::Plan, progress).await
+    }
+
+    /// Applies the plan of a definition file that was made at a version of the catalog and confirmed, whatever it changes.
+    ///
+    /// # Errors
+    /// A definition is wrong, or the catalog has changed since. Nothing is applied then.
+    pub async fn apply_confirmed(
+        self,
+        requester: impl Into<Requester>,
+        file: &authored::Definitions,
+        catalog_version: u64,
+    ) -> Result<DefinitionChanges> {
+        let intent = Intent::ApplyConfirmed(catalog_version);
+        self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
+    }
+
+    /// Sets the project of names that are given without one.
+    ///
+    /// # Errors
+    /// Returns an error if the project does not exist.
+    pub async fn set_default_project(self, requester: impl Into<Requester>, project: Name) -> Result<()> {
+        let requester = requester.into();
+        self.node
+            .change(|node| async move {
+                meta::set_default_project(&node.inner.replica, &requester, project).await
+            })
+            .await
+    }
+
+    /// Returns what [`Self::remove`] would remove.
+    ///
+    /// # Errors
+    /// It does not exist, or something uses it. The error says what.
+    pub fn removable(self, wanted: &Removable) -> Result<RemovedNodes> {
+        meta::removable(&self.node.inner.replica, wanted)
+    }
+
+    /// Removes versions of a training set, model, service or view, an entity or an empty project, and records the removal with its reason.
+    /// Their records and all proofs remain.
+    ///
+    /// # Errors
+    /// It does not exist, or something uses it. The error says what. Nothing is removed then.
+    pub async fn remove(
+        self,
+        requester: impl Into<Requester>,
+        wanted: &Removable,
+        reason: &str,
+        progress: OnProgress,
+    ) -> Result<RemovedNodes> {
+        let (requester, wanted, reason) = (requester.into(), wanted.clone(), reason.to_owned());
+        self.node
+            .change(|node| async move {
+                progress(Progress { phase: "waiting for compaction", ..Progress::default() });
+                let _alone = node.compactor().lock().await;
+                meta::remove(&node.inner.replica, &requester, &wanted, &reason, &progress).await
+            })
+            .await
+    }
+
+    /// The current annotations of a view or service. Erased and damaged texts are marked as such.
+    pub fn annotations(self, kind: NodeKind, project: &Name, name: &Name) -> Annotations {
+        meta::annotations_of(&self.node.inner.replica, kind, project, name)
+    }
+
+    /// The version of the current catalog. Takes no lock. It includes all definitions up to an earlier [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time).
+    #[inline]
+    pub fn catalog_version(self) -> u64 {
+        self.node.inner.online.catalog_version()
+    }
+
+    /// Returns the resolved plan of a service, for training sets. It is computed once per catalog version.
+    ///
+    /// # Errors
+    /// Returns an error if the service does not exist. The message suggests the nearest name.
+    pub fn service_plan(self, project: Option<&Name>, service: &VersionedName) -> Result<Arc<ServicePlan>> {
+        Ok(self.node.lookups().lookup_plan(project, service)?.service().clone())
+    }
+
+    async fn apply_as(
+        self,
+        requester: Requester,
+        file: authored::Definitions,
+        intent: Intent,
+        progress: OnProgress,
+    ) -> Result<DefinitionChanges> {
+        self.node
+            .change(|node| async move {
+                meta::apply(&node.inner.replica, &requester, &file, intent, progress).await
+            })
+            .await
+    }
+}

@@ -1,0 +1,104 @@
+//! The latest row of one key with the columns of its view, for queries. It is only taken from the hot table: nothing is read, and no
+//! other node is asked.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use arrow::array::{
+    ArrayRef, BinaryArray, BooleanArray, Date32Array, FixedSizeBinaryArray, Int64Array, RecordBatch,
+    StringArray, TimestampMicrosecondArray,
+};
+use lineate_replica::{Error, Result, read::history_schema};
+use lineate_segment::{
+    matcher::{Outcome, Visibility},
+    schema::ViewSchema,
+};
+use lineate_types::{EntityKey, KeyValue, TimestampUs, ViewDefinition};
+
+use super::Online;
+use crate::{
+    found_rows::value_column,
+    row::{PackedRow, RowLayout},
+    table::CachedRow,
+};
+
+impl Online {
+    /// Returns some columns of the row that a lookup of a key finds at the read point `up_to`, or `None` if the hot table does not know it.
+    ///
+    /// # Errors
+    /// Returns an error if a column does not exist.
+    pub fn hot_row(
+        &self,
+        view: &ViewDefinition,
+        key: &EntityKey,
+        up_to: TimestampUs,
+        columns: &[usize],
+    ) -> Result<Option<RecordBatch>> {
+        let Some(history) = self.hot().history(view.history) else { return Ok(None) };
+        let corrections = self.replica.commands.clock_corrections();
+        let at = corrections.time_of(up_to);
+        // The table compares times of day. After a correction of the clock, later commits can have the same one.
+        if corrections.commit_time_at(at) != up_to {
+            return Ok(None);
+        }
+        let row = {
+            let table = history.read();
+            // Queries never return erased rows, but the table drops them a little later.
+            if table.has_erased() {
+                return Ok(None);
+            }
+            match table.find(key.as_bytes(), self.hot().hash(key.as_bytes()), at) {
+                CachedRow::Row(row) => Some(row.clone()),
+                CachedRow::Nothing => None,
+                CachedRow::Unknown => return Ok(None),
+            }
+        };
+        self.counts.hits.fetch_add(1, Ordering::Relaxed);
+        let visibility = Visibility { ttl: view.ttl, ..history.visibility(corrections) };
+        let row =
+            row.filter(|row| visibility.outcome(row.event_time(), row.is_deleted(), at) == Outcome::Live);
+        let schema = Arc::new(history_schema(view).project(columns)?);
+        let Some(row) = row else { return Ok(Some(RecordBatch::new_empty(schema))) };
+        let values = unpack(view, &history.layout(), key, &row, columns)?;
+        Ok(Some(RecordBatch::try_new(schema, values)?))
+    }
+}
+
+/// Returns some columns of a row that is not a tombstone, given by their positions in [`history_schema`].
+fn unpack(
+    view: &ViewDefinition,
+    layout: &RowLayout,
+    key: &EntityKey,
+    row: &PackedRow,
+    columns: &[usize],
+) -> Result<Vec<ArrayRef>> {
+    let schema = ViewSchema::of(view);
+    let mut before_features = Vec::new();
+    key.visit(|value| before_features.push(key_column(value))).map_err(lineate_segment::Error::from)?;
+    before_features.push(time_column(Some(row.event_time())));
+    before_features.extend(schema.created_time().map(|_| time_column(row.rank().created_time)));
+    let column = |position: &usize| -> Result<ArrayRef> {
+        if let Some(column) = before_features.get(*position) {
+            return Ok(column.clone());
+        }
+        let missing = || Error::Internal(format!("the hot table of {view} has no column {position}"));
+        let field = schema.arrow().fields().get(*position).ok_or_else(missing)?;
+        value_column(row, layout.cell(field.name()).ok_or_else(missing)?, field)
+    };
+    columns.iter().map(column).collect()
+}
+
+fn key_column(value: KeyValue<'_>) -> ArrayRef {
+    match value {
+        KeyValue::Bool(value) => Arc::new(BooleanArray::from(vec![value])),
+        KeyValue::Int64(value) => Arc::new(Int64Array::from(vec![value])),
+        KeyValue::String(value) => Arc::new(StringArray::from(vec![value])),
+        KeyValue::Bytes(value) => Arc::new(BinaryArray::from_vec(vec![value])),
+        KeyValue::Date(days) => Arc::new(Date32Array::from(vec![days])),
+        KeyValue::Timestamp(time) => time_column(Some(time)),
+        KeyValue::Uuid(bytes) => Arc::new(FixedSizeBinaryArray::new(16, bytes.to_vec().into(), None)),
+    }
+}
+
+fn time_column(time: Option<TimestampUs>) -> ArrayRef {
+    Arc::new(TimestampMicrosecondArray::from(vec![time.map(|time| time.0)]).with_timezone("UTC"))
+}

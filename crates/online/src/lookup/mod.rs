@@ -1,0 +1,538 @@
+//! Answers lookups: from the hot table, from other nodes, or from runs and segments. Also keeps the hot table filled.
+//!
+//! No lock is held while decoding segments or across an await.
+
+mod fill;
+mod forget;
+mod hot_row;
+mod nodes;
+mod stored_rows;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use lineate_replica::{Error, Observers, Replica, Result, StoreClock, api::Freshness, peers::Peers};
+use lineate_segment::{matcher::Visibility, run::column_bytes};
+use lineate_state::meta::Meta;
+use lineate_types::{
+    Bucket, BucketRange, ErrorKind, HasKind, MatchMode, Name, PastTime, PeerId, VersionedName, limits,
+};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
+    time::timeout,
+};
+
+use crate::api::CacheStats;
+use crate::{
+    found_rows::FoundRows,
+    keys::LookupKeys,
+    moment::Moment,
+    plan::{LookupPlan, Plans},
+    row::PackedRow,
+    table::{CachedRow, HotHistory, HotTable},
+};
+use nodes::Nodes;
+
+/// Entities whose on-demand features are computed without a handoff to another thread.
+const COMPUTED_INLINE: usize = 64;
+/// Bytes of their rows and of what the request has beside the keys. Some functions, such as `levenshtein`, take as many steps as the square
+/// of the size.
+const COMPUTED_BYTES_INLINE: usize = 16 * 1024;
+/// How long a lookup may wait for a blocking thread.
+const LOAD_WAIT: Duration = Duration::from_secs(10);
+/// Keys that are looked up under one lock on a blocking thread.
+const KEYS_AT_ONCE: usize = 256;
+
+/// What lookups keep in memory. Updated when the state changes.
+pub struct LookupCaches {
+    plans: Plans,
+    hot: HotTable,
+    /// Notified when the hot table lacks rows.
+    changed: Arc<Notify>,
+    /// Whether the hot table was filled since the node was opened.
+    is_filled: watch::Sender<bool>,
+}
+
+/// A copy of the row of each entity in a view.
+type RowCopies = Vec<Option<PackedRow>>;
+
+/// Copies of the rows of some keys, as far as they are known.
+#[derive(Debug, Default)]
+struct KnownRows {
+    /// The row of each key. `None` if there is none, or if it is unknown.
+    rows: RowCopies,
+    /// The positions of the keys whose rows are unknown.
+    unknown: Vec<usize>,
+}
+
+/// Answers lookups. Clones share the caches.
+#[derive(Clone)]
+pub struct Online {
+    replica: Replica,
+    caches: Arc<LookupCaches>,
+    /// Limits how many lookups run on blocking threads at a time.
+    loads: Arc<Semaphore>,
+    counts: Arc<Counts>,
+    nodes: Arc<Nodes>,
+}
+
+#[derive(Default)]
+struct Counts {
+    hits: AtomicU64,
+    remote_hits: AtomicU64,
+    misses: AtomicU64,
+}
+
+impl LookupCaches {
+    /// Empty caches, with a hot table of at most `cache_bytes`. The state must not change before they observe it.
+    pub fn new(meta: &Meta, cache_bytes: usize) -> Self {
+        let changed = Arc::new(Notify::new());
+        let hot = HotTable::new(meta, cache_bytes, changed.clone());
+        // Even if nothing is to be filled yet, since the log may define services that the stored state lacks.
+        let is_filled = watch::Sender::new(false);
+        Self { plans: Plans::new(meta), hot, changed, is_filled }
+    }
+
+    /// The observers that keep the caches up to date.
+    pub fn observers(self: &Arc<Self>, clock: Arc<StoreClock>) -> Observers {
+        let (of_meta, of_rows, of_writes) = (self.clone(), self.clone(), self.clone());
+        let corrected = clock.clone();
+        Observers {
+            meta: Box::new(move |meta| {
+                of_meta.hot.follow_catalog(meta);
+                of_meta.plans.follow(meta);
+                // Packed rows contain times of day, which depend on the corrections.
+                if corrected.follow(meta.clock_corrections()) {
+                    of_meta.hot.restart();
+                }
+            }),
+            rows: Box::new(move |rows| of_rows.hot.follow_rows(rows)),
+            writes: Box::new(move |part, rows, commit_time| {
+                of_writes.hot.follow_write(part, rows, commit_time, &clock.corrections());
+            }),
+        }
+    }
+
+    fn set_filled(&self) {
+        self.is_filled.send_replace(true);
+    }
+}
+
+impl Online {
+    /// `peers` are the other nodes, if the store is a cluster.
+    pub fn new(replica: Replica, caches: Arc<LookupCaches>, peers: Option<Arc<dyn Peers>>) -> Self {
+        let loads = Arc::new(Semaphore::new(limits::LOOKUP_LOADS));
+        Self { replica, caches, loads, counts: Arc::default(), nodes: Arc::new(Nodes::new(peers)) }
+    }
+
+    /// Returns the resolved plan of a service. It is computed once per catalog version.
+    ///
+    /// # Errors
+    /// Returns an error if the service does not exist. The message suggests the nearest name.
+    #[inline]
+    pub fn plan(&self, project: Option<&Name>, service: &VersionedName) -> Result<Arc<LookupPlan>> {
+        self.caches.plans.get(&self.replica, self.hot(), project, service)
+    }
+
+    /// Returns the plan of some features, each given by its view and its name.
+    ///
+    /// # Errors
+    /// Returns an error if there is no such view or feature, or if no service reads the rows of a view.
+    pub fn plan_of(&self, project: Option<&Name>, features: &[(Name, Name)]) -> Result<Arc<LookupPlan>> {
+        self.caches.plans.of_features(&self.replica, self.hot(), project, features)
+    }
+
+    /// Returns the plan of a service for a lookup at a [`Self::moment`], and the moment with the mode of the lookup. At a past time, the
+    /// default is `served`: the answer of the version that the name referred to then. If there was none, the newest version is looked up in
+    /// the default modes of its views.
+    ///
+    /// # Errors
+    /// Returns an error if the service does not exist, or if the version that answered then was removed.
+    pub fn plan_at(
+        &self,
+        project: Option<&Name>,
+        service: &VersionedName,
+        moment: Moment,
+    ) -> Result<(Arc<LookupPlan>, Moment)> {
+        let plan = self.plan(project, service)?;
+        if moment.is_now || moment.mode.is_some_and(|mode| mode != MatchMode::Served) {
+            return Ok((plan, moment));
+        }
+        let newest = &plan.service().service;
+        let at = moment.corrections.commit_time_at(moment.at);
+        let then = self.replica.meta().service_version_at(&newest.project, service, at);
+        let Some(version) = then else { return Ok((plan, moment)) };
+        let moment = Moment { mode: Some(MatchMode::Served), ..moment };
+        if version == newest.version {
+            return Ok((plan, moment));
+        }
+        let then = VersionedName { name: service.name.clone(), version: Some(version) };
+        let plan = self.plan(project, &then).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => Error::NotFound(format!(
+                "{error}. It answered at {}; in another mode than `served`, the newest version answers",
+                moment.at
+            )),
+            _ => error,
+        })?;
+        Ok((plan, moment))
+    }
+
+    /// Whether nothing was defined or removed since a plan was computed.
+    #[inline]
+    pub fn is_current(&self, plan: &LookupPlan) -> bool {
+        self.caches.plans.is_current(plan)
+    }
+
+    /// The version of the current catalog.
+    #[inline]
+    pub fn catalog_version(&self) -> u64 {
+        self.caches.plans.catalog_version()
+    }
+
+    /// Returns the time of a lookup: now, or `at`. Obtain it first: only then is this node sure to know the newest version of the
+    /// service.
+    ///
+    /// # Errors
+    /// Returns an error if the leader cannot be reached and no earlier time is fresh enough, or if `at` is in the future.
+    pub async fn moment(&self, at: Option<PastTime>, freshness: Freshness) -> Result<Moment> {
+        // A lookup may complete without ever waiting. Yield regularly, so that a client that sends lookups in a loop
+        // does not block other tasks.
+        tokio::task::coop::consume_budget().await;
+        let commands = &self.replica.commands;
+        let as_of = match at {
+            Some(at) => commands.read_at("time", at.time, freshness).await?,
+            None => commands.read_present(freshness).await?,
+        };
+        // After the read point, so that all corrections up to it are included.
+        let corrections = commands.clock_corrections();
+        Ok(match at {
+            Some(PastTime { time: at, mode }) => Moment { at, as_of, is_now: false, mode, corrections },
+            None => Moment::now(as_of, corrections),
+        })
+    }
+
+    /// Finds the rows of some entities at a [`Self::moment`], and makes a reply of them.
+    ///
+    /// # Errors
+    /// Returns an error if there are too many entities, if too many lookups read segments, or if one is damaged.
+    pub async fn look_up<T: Send + 'static>(
+        &self,
+        plan: &Arc<LookupPlan>,
+        keys: LookupKeys,
+        moment: Moment,
+        reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
+    ) -> Result<T> {
+        let entities = keys.entities();
+        if entities > limits::LOOKUP_ENTITIES {
+            return Err(Error::TooManyEntities { entities });
+        }
+        let reply = match Effort::of(plan, &keys) {
+            Effort::Small if moment.is_now => match self.reply_from_memory(plan, &keys, &moment, reply) {
+                Ok(reply) => return Ok(reply),
+                Err(unused) => unused,
+            },
+            Effort::Medium if moment.is_now => match self.copy_from_memory(plan, &keys, &moment) {
+                Some(copies) => return reply_of(plan, &keys, &moment, &copies, reply),
+                None => reply,
+            },
+            _ => reply,
+        };
+        let mut found = Vec::new();
+        if moment.is_now && !self.nodes.has_all_ranges() {
+            found = self.find_on_nodes(plan, &keys, &moment).await?;
+            let is_known = found.iter().all(|view| view.unknown.is_empty());
+            let copies = found.iter().map(|view| &view.rows);
+            if is_known
+                && Effort::of(plan, &keys) != Effort::Large
+                && is_computed_quickly(plan, &keys, copies)
+            {
+                let copies: Vec<RowCopies> = found.into_iter().map(|view| view.rows).collect();
+                return reply_of(plan, &keys, &moment, &copies, reply);
+            }
+        }
+        let permit = self.permit_to_read().await?;
+        let (online, plan) = (self.clone(), plan.clone());
+        let answered = tokio::task::spawn_blocking(move || {
+            let reply = online.reply_from_copies(&plan, &keys, &moment, found, reply);
+            // Released here, because the work continues even if the caller disconnects.
+            drop(permit);
+            reply
+        });
+        answered.await?
+    }
+
+    /// If a lookup has one entity, and only other nodes have its rows in memory: one of them, and the range of buckets that it is in.
+    #[inline]
+    pub fn other_holder(&self, keys: &LookupKeys) -> Option<(PeerId, BucketRange)> {
+        if self.nodes.has_all_ranges() {
+            return None;
+        }
+        let range = Bucket::of_key(keys.only()?).range();
+        Some((self.nodes.other_holder(range)?, range))
+    }
+
+    /// Waits until a lookup may read segments.
+    async fn permit_to_read(&self) -> Result<OwnedSemaphorePermit> {
+        let permit = timeout(LOAD_WAIT, self.loads.clone().acquire_owned()).await.map_err(|_| {
+            Error::ResourceExhausted(
+                "too many lookups read segments; retry later, or increase `cache_bytes` so that they need not".into(),
+            )
+        })?;
+        permit.map_err(|_| Error::Internal("the semaphore of lookups is closed".into()))
+    }
+
+    /// The size of the hot table, and the counters of lookups since the node was opened.
+    pub fn stats(&self) -> CacheStats {
+        let mut stats = CacheStats {
+            hits: self.counts.hits.load(Ordering::Relaxed),
+            remote_hits: self.counts.remote_hits.load(Ordering::Relaxed),
+            misses: self.counts.misses.load(Ordering::Relaxed),
+            ..CacheStats::default()
+        };
+        self.hot().count(&mut stats);
+        stats
+    }
+
+    /// Whether the hot table was filled since the node was opened. Until then, lookups are slow.
+    #[inline]
+    pub fn is_filled(&self) -> bool {
+        *self.caches.is_filled.borrow()
+    }
+
+    /// Waits until the hot table was filled once.
+    pub async fn filled(&self) {
+        // `self` owns the sender, so this only ends when the condition holds.
+        let _ = self.caches.is_filled.subscribe().wait_for(|is_filled| *is_filled).await;
+    }
+
+    /// Whether the table of a history that services read was never filled.
+    pub fn is_filling_tables(&self) -> bool {
+        self.hot().has_new_tables()
+    }
+
+    /// Whether erased rows can still be in the hot table.
+    pub fn has_erased_rows(&self) -> bool {
+        self.hot().next_to_forget().is_some()
+    }
+
+    #[inline]
+    fn hot(&self) -> &HotTable {
+        &self.caches.hot
+    }
+
+    /// The current time, for rows that are read before a lookup requests them.
+    fn present(&self) -> Moment {
+        let (now, corrections) = (self.replica.commands.now(), self.replica.commands.clock_corrections());
+        Moment::now(corrections.commit_time_at(now), corrections)
+    }
+
+    /// Makes a small reply of now while the hot tables are locked. If they lack rows, returns `reply`.
+    fn reply_from_memory<T, F: FnOnce(&FoundRows<'_>) -> T>(
+        &self,
+        plan: &LookupPlan,
+        keys: &LookupKeys,
+        moment: &Moment,
+        reply: F,
+    ) -> std::result::Result<T, F> {
+        let tables: Vec<_> = plan.tables.iter().map(|history| history.read()).collect();
+        let mut rows = FoundRows::new(plan, moment, keys.entities());
+        for (view, of_view) in plan.views.iter().zip(&plan.service.views) {
+            let Some(table) = tables.get(view.table) else { return Err(reply) };
+            let visibility = moment.visibility(of_view);
+            if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row, &visibility)) {
+                return Err(reply);
+            }
+        }
+        let found = keys.entities() * plan.views.len();
+        self.counts.hits.fetch_add(found as u64, Ordering::Relaxed);
+        Ok(reply(&rows))
+    }
+
+    /// Copies the rows of a lookup of now, for a reply that is not made while the hot tables are locked. Returns `None` if the tables lack
+    /// rows, or if computing on-demand features may take long.
+    fn copy_from_memory(
+        &self,
+        plan: &LookupPlan,
+        keys: &LookupKeys,
+        moment: &Moment,
+    ) -> Option<Vec<RowCopies>> {
+        let mut copies = Vec::with_capacity(plan.views.len());
+        for view in &plan.views {
+            let table = plan.tables.get(view.table)?.read();
+            let mut rows = Vec::with_capacity(keys.entities());
+            if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row.cloned())) {
+                return None;
+            }
+            copies.push(rows);
+        }
+        if !is_computed_quickly(plan, keys, &copies) {
+            return None;
+        }
+        let found = keys.entities() * plan.views.len();
+        self.counts.hits.fetch_add(found as u64, Ordering::Relaxed);
+        Some(copies)
+    }
+
+    /// Makes a reply from copies of the rows, so that the hot tables are not locked for long. Reads what they lack. `found` has what is
+    /// known of each view, and is empty if nothing was looked for.
+    fn reply_from_copies<T>(
+        &self,
+        plan: &LookupPlan,
+        keys: &LookupKeys,
+        moment: &Moment,
+        found: Vec<KnownRows>,
+        reply: impl FnOnce(&FoundRows<'_>) -> T,
+    ) -> Result<T> {
+        let mut found = found.into_iter();
+        let copies = (0..plan.views.len()).map(|view| self.copy_rows(plan, view, keys, moment, found.next()));
+        reply_of(plan, keys, moment, &copies.collect::<Result<Vec<_>>>()?, reply)
+    }
+
+    /// Returns the row of each entity in a view. `found` is what is known of them, if they were looked for.
+    fn copy_rows(
+        &self,
+        plan: &LookupPlan,
+        view: usize,
+        keys: &LookupKeys,
+        moment: &Moment,
+        found: Option<KnownRows>,
+    ) -> Result<RowCopies> {
+        let missing = || Error::Internal(format!("`{}` has no view {view}", plan.name()));
+        let (planned, of_view) =
+            plan.views.get(view).zip(plan.service.views.get(view)).ok_or_else(missing)?;
+        let history = plan.table_of(planned)?;
+        let keys: Vec<(&[u8], u64)> = keys.built(planned.keys).iter().collect();
+        if !moment.is_now {
+            let nothing = KnownRows { rows: vec![None; keys.len()], unknown: (0..keys.len()).collect() };
+            return self.read_unknown(history, &keys, nothing, &moment.visibility(of_view), moment);
+        }
+        let found = found.unwrap_or_else(|| {
+            let mut found = KnownRows::default();
+            keys.chunks(KEYS_AT_ONCE).for_each(|some| found.append(self.find_known(history, some, moment)));
+            found
+        });
+        let visibility = history.visibility(moment.corrections.clone());
+        self.read_unknown(history, &keys, found, &visibility, moment)
+    }
+
+    /// Copies those rows of some keys that are in the hot table, under one lock.
+    fn find_known(&self, history: &HotHistory, keys: &[(&[u8], u64)], moment: &Moment) -> KnownRows {
+        let (mut rows, mut unknown) = (Vec::with_capacity(keys.len()), Vec::new());
+        let table = history.read();
+        for (position, (key, hash)) in keys.iter().enumerate() {
+            rows.push(match table.find(key, *hash, moment.at) {
+                CachedRow::Row(row) => Some(row.clone()),
+                CachedRow::Nothing => None,
+                CachedRow::Unknown => {
+                    unknown.push(position);
+                    None
+                }
+            });
+        }
+        drop(table);
+        self.counts.hits.fetch_add((keys.len() - unknown.len()) as u64, Ordering::Relaxed);
+        KnownRows { rows, unknown }
+    }
+
+    /// Reads the unknown rows of some keys from runs and segments, and returns the rows of all.
+    fn read_unknown(
+        &self,
+        history: &HotHistory,
+        keys: &[(&[u8], u64)],
+        found: KnownRows,
+        visibility: &Visibility,
+        moment: &Moment,
+    ) -> Result<RowCopies> {
+        let KnownRows { mut rows, mut unknown } = found;
+        if moment.is_now {
+            self.counts.misses.fetch_add(unknown.len() as u64, Ordering::Relaxed);
+        }
+        // Keys with a null have no rows.
+        unknown.retain(|position| keys.get(*position).is_some_and(|(key, _)| !key.is_empty()));
+        if unknown.is_empty() {
+            return Ok(rows);
+        }
+        let wanted: Vec<(&[u8], u64)> =
+            unknown.iter().filter_map(|position| keys.get(*position).copied()).collect();
+        let read = self.read_rows(history, &wanted, visibility, moment)?;
+        for (position, read) in unknown.into_iter().zip(read) {
+            if let Some(row) = rows.get_mut(position) {
+                *row = read;
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl KnownRows {
+    /// Adds what is known of the next keys.
+    fn append(&mut self, next: Self) {
+        let start = self.rows.len();
+        self.rows.extend(next.rows);
+        self.unknown.extend(next.unknown.into_iter().map(|position| start + position));
+    }
+}
+
+/// How a reply is made if all rows are in memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Effort {
+    /// On this thread, while the hot tables are locked.
+    Small,
+    /// On this thread, from copies of the rows.
+    Medium,
+    /// On a blocking thread, from copies of the rows.
+    Large,
+}
+
+impl Effort {
+    fn of(plan: &LookupPlan, keys: &LookupKeys) -> Self {
+        let entities = keys.entities();
+        match &plan.service.on_demand {
+            None if entities <= plan.entities_locked() => Self::Small,
+            None if entities <= plan.entities_copied() => Self::Medium,
+            None => Self::Large,
+            // On-demand features are not computed while the hot tables are locked.
+            Some(on_demand) => {
+                let quickly_computed = plan.entities_locked().min(COMPUTED_INLINE);
+                let is_quick = on_demand.is_compiled() && entities <= quickly_computed;
+                if is_quick { Self::Medium } else { Self::Large }
+            }
+        }
+    }
+}
+
+/// Whether no other thread is needed to compute the on-demand features, if there are any. `copies` has a list of rows for each view.
+fn is_computed_quickly<'r>(
+    plan: &LookupPlan,
+    keys: &LookupKeys,
+    copies: impl IntoIterator<Item = &'r RowCopies>,
+) -> bool {
+    if plan.service.on_demand.is_none() {
+        return true;
+    }
+    let request: usize = keys.request().iter().map(column_bytes).sum();
+    let rows: usize = copies.into_iter().flatten().flatten().map(PackedRow::bytes).sum();
+    request + rows <= COMPUTED_BYTES_INLINE
+}
+
+/// Makes a reply from copies of the rows, one list for each view. Computes the on-demand features.
+fn reply_of<T>(
+    plan: &LookupPlan,
+    keys: &LookupKeys,
+    moment: &Moment,
+    copies: &[RowCopies],
+    reply: impl FnOnce(&FoundRows<'_>) -> T,
+) -> Result<T> {
+    let mut rows = FoundRows::new(plan, moment, keys.entities());
+    for (of_view, copies) in plan.service.views.iter().zip(copies) {
+        let visibility = moment.visibility(of_view);
+        copies.iter().for_each(|row| rows.push(row.as_ref(), &visibility));
+    }
+    let computed = rows.compute(keys.request())?;
+    Ok(reply(&rows.with_computed(&computed)))
+}

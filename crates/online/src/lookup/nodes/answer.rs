@@ -1,0 +1,85 @@
+//! Answers other nodes, whose lookups need rows that are in memory here.
+//!
+//! Rows are also read from runs and segments if they are not in memory, so the answer does not depend on that. The table then has them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lineate_replica::{Error, Result, peers::LookupPart};
+use lineate_types::limits;
+
+use crate::{
+    lookup::{KEYS_AT_ONCE, Online, RowCopies},
+    moment::Moment,
+    row::{FORMAT, PackedRow},
+    table::HotHistory,
+};
+
+impl Online {
+    /// Answers a part of a lookup on another node: the row of each key in order, empty if there is none. If they are large, only the first
+    /// ones are returned, at least one.
+    ///
+    /// # Errors
+    /// Returns an error if this node cannot answer as the other one would, or if a segment is damaged.
+    pub async fn answer(&self, part: LookupPart) -> Result<Vec<Bytes>> {
+        let LookupPart { format, read_point, applied_index, clock_corrections, keys } = part;
+        if format != FORMAT {
+            let why =
+                format!("rows are wanted in format {format}, and this release packs them in format {FORMAT}");
+            return Err(Error::Invalid(why));
+        }
+        let wanted: usize = keys.iter().map(|(_, keys)| keys.len()).sum();
+        if wanted > limits::LOAD_KEYS {
+            let why = format!("{wanted} keys are wanted, but the limit is {}", limits::LOAD_KEYS);
+            return Err(Error::ResourceExhausted(why));
+        }
+        if !self.is_filled() {
+            let why = "this node is still reading the rows of its services; ask another one";
+            return Err(Error::ResourceExhausted(why.into()));
+        }
+        let commands = &self.replica.commands;
+        commands.apply_to(applied_index).await?;
+        let corrections = commands.clock_corrections();
+        if corrections.len() as u64 != clock_corrections {
+            return Err(Error::Invalid("the clock of the store was just corrected".into()));
+        }
+        let moment = Moment::now(read_point, corrections);
+        let (mut answer, mut bytes) = (Vec::with_capacity(wanted), 0);
+        for (id, keys) in keys {
+            let unknown = || Error::NotFound(format!("no service reads history {id}"));
+            let history = self.hot().history(id).ok_or_else(unknown)?;
+            for some in keys.chunks(KEYS_AT_ONCE) {
+                for row in self.rows_of(&history, some, &moment).await? {
+                    let row = row.map_or_else(Bytes::new, PackedRow::into_bytes);
+                    bytes += row.len();
+                    if bytes > limits::CHUNK_BYTES && !answer.is_empty() {
+                        return Ok(answer);
+                    }
+                    answer.push(row);
+                }
+            }
+        }
+        Ok(answer)
+    }
+
+    /// The row of each key. Uses another thread only if some are not in memory.
+    async fn rows_of(&self, history: &Arc<HotHistory>, keys: &[Bytes], moment: &Moment) -> Result<RowCopies> {
+        let found = self.find_known(history, &self.hashed(keys), moment);
+        if found.unknown.is_empty() {
+            return Ok(found.rows);
+        }
+        let permit = self.permit_to_read().await?;
+        let (online, history, keys, moment) = (self.clone(), history.clone(), keys.to_vec(), moment.clone());
+        let reading = tokio::task::spawn_blocking(move || {
+            let visibility = history.visibility(moment.corrections.clone());
+            let rows = online.read_unknown(&history, &online.hashed(&keys), found, &visibility, &moment);
+            drop(permit);
+            rows
+        });
+        reading.await?
+    }
+
+    fn hashed<'k>(&self, keys: &'k [Bytes]) -> Vec<(&'k [u8], u64)> {
+        keys.iter().map(|key| (key.as_ref(), self.hot().hash(key))).collect()
+    }
+}

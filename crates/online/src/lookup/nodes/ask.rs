@@ -1,0 +1,167 @@
+//! Asks other nodes for rows that the hot tables of this one lack.
+//!
+//! A request names a read point of this node. Another node answers it when it has applied the log as far as this one, so the answer is
+//! the same wherever it comes from. Rows that no node returns are read from runs and segments here.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use lineate_replica::{Error, Result, peers::LookupPart};
+use lineate_types::{Bucket, BucketRange, BucketRanges, HistoryId, PeerId, limits};
+use tokio::task::yield_now;
+
+use crate::{
+    keys::LookupKeys,
+    lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies},
+    moment::Moment,
+    plan::LookupPlan,
+    row::{FORMAT, PackedRow},
+};
+
+/// How often other nodes are asked for a row before it is read here.
+const ATTEMPTS: usize = 2;
+
+/// A row that another node may have in memory.
+#[derive(Debug, Clone, Copy)]
+struct MissingRow<'k> {
+    /// The number of its view in the lookup.
+    view: usize,
+    /// The number of the entity.
+    entity: usize,
+    history: HistoryId,
+    key: &'k [u8],
+    range: BucketRange,
+}
+
+impl Online {
+    /// Finds the rows of a lookup of now in the hot tables, here and on other nodes. What is unknown then must be read.
+    ///
+    /// # Errors
+    /// Returns an error if a view has no table. That would be a bug.
+    pub(in crate::lookup) async fn find_on_nodes(
+        &self,
+        plan: &LookupPlan,
+        keys: &LookupKeys,
+        moment: &Moment,
+    ) -> Result<Vec<KnownRows>> {
+        let here = self.nodes.holders().here;
+        let (mut found, mut missing) = (Vec::with_capacity(plan.views.len()), Vec::new());
+        for (number, view) in plan.views.iter().enumerate() {
+            let history = plan.table_of(view)?;
+            let hashed: Vec<(&[u8], u64)> = keys.built(view.keys).iter().collect();
+            let mut of_view = KnownRows::default();
+            for some in hashed.chunks(KEYS_AT_ONCE) {
+                let start = of_view.rows.len();
+                if start > 0 {
+                    // Let other lookups of this thread run.
+                    yield_now().await;
+                }
+                let mut known = self.find_known(history, some, moment);
+                known.unknown.retain(|position| {
+                    let Some((key, _)) = some.get(*position).copied() else { return true };
+                    let (entity, range) = (start + position, Bucket::of_key(key).range());
+                    let is_here = here.contains(range);
+                    if !is_here {
+                        missing.push(MissingRow { view: number, entity, history: history.id, key, range });
+                    }
+                    is_here
+                });
+                of_view.append(known);
+            }
+            found.push(of_view);
+        }
+        self.ask_for(missing, moment, &mut found).await;
+        Ok(found)
+    }
+
+    /// Asks other nodes for missing rows, and adds them to those that were found. The rest becomes unknown.
+    async fn ask_for(&self, mut missing: Vec<MissingRow<'_>>, moment: &Moment, found: &mut [KnownRows]) {
+        for _ in 0..ATTEMPTS {
+            let ranges: BucketRanges = missing.iter().map(|row| row.range).collect();
+            let mut questions: Vec<(PeerId, Vec<MissingRow<'_>>)> = Vec::new();
+            for (node, ranges) in self.nodes.divide(ranges) {
+                let of_node: Vec<MissingRow<'_>> =
+                    missing.extract_if(.., |row| ranges.contains(row.range)).collect();
+                questions.extend(of_node.chunks(limits::LOAD_KEYS).map(|rows| (node, rows.to_vec())));
+            }
+            if questions.is_empty() {
+                break;
+            }
+            let mut asked = Vec::with_capacity(questions.len());
+            for (node, rows) in &questions {
+                asked.push(self.ask(*node, rows, moment));
+            }
+            let answers = join_all(asked).await;
+            for ((node, rows), answer) in questions.into_iter().zip(answers) {
+                match answer {
+                    Ok(answer) => self.take(&rows, answer, found),
+                    Err(error) => {
+                        tracing::debug!(node = node.node(), %error, "another node did not answer a part of a lookup");
+                        self.nodes.note_failed(node);
+                        missing.extend(rows);
+                    }
+                }
+            }
+        }
+        for row in missing {
+            if let Some(of_view) = found.get_mut(row.view) {
+                of_view.unknown.push(row.entity);
+            }
+        }
+    }
+
+    /// Adds the answer of another node to what was found.
+    fn take(&self, asked: &[MissingRow<'_>], answer: RowCopies, found: &mut [KnownRows]) {
+        self.counts.remote_hits.fetch_add(asked.len() as u64, Ordering::Relaxed);
+        for (missing, row) in asked.iter().zip(answer) {
+            let place = found.get_mut(missing.view).and_then(|of_view| of_view.rows.get_mut(missing.entity));
+            if let Some(place) = place {
+                *place = row;
+            }
+        }
+    }
+
+    /// Asks a node for some rows, as often as it takes to get all of them.
+    async fn ask(&self, node: PeerId, rows: &[MissingRow<'_>], moment: &Moment) -> Result<RowCopies> {
+        let Some(peers) = &self.nodes.peers else {
+            return Err(Error::Internal("a store that is not a cluster has no other nodes".into()));
+        };
+        let _permit = self.nodes.questions.acquire().await.map_err(|_| Error::Cancelled)?;
+        let mut found = Vec::with_capacity(rows.len());
+        while found.len() < rows.len() {
+            let rest = rows.get(found.len()..).unwrap_or_default();
+            let answer = peers.look_up(node, self.part(rest, moment)).await?;
+            if answer.is_empty() || answer.len() > rest.len() {
+                let why = format!("it returned {} rows instead of {}", answer.len(), rest.len());
+                return Err(Error::Peer { node: node.node(), why });
+            }
+            for (bytes, missing) in answer.iter().zip(rest) {
+                let row = PackedRow::received(bytes, missing.key);
+                if row.is_none() && !bytes.is_empty() {
+                    let why = "it returned a row that cannot be read".to_owned();
+                    return Err(Error::Peer { node: node.node(), why });
+                }
+                found.push(row);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The request for some rows.
+    fn part(&self, rows: &[MissingRow<'_>], moment: &Moment) -> LookupPart {
+        let of_one_history = rows.chunk_by(|one, next| one.history == next.history);
+        let keys = of_one_history.filter_map(|rows| {
+            let keys = rows.iter().map(|row| Bytes::copy_from_slice(row.key)).collect();
+            Some((rows.first()?.history, keys))
+        });
+        LookupPart {
+            format: FORMAT,
+            read_point: moment.as_of,
+            // After the read point was obtained.
+            applied_index: self.replica.commands.applied_index(),
+            clock_corrections: moment.corrections.len() as u64,
+            keys: keys.collect(),
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! The slow part of a lookup: reads the rows of keys that the hot table does not know, from runs in memory and from segments.
+//!
+//! Every row committed at or below the time of the lookup is in a run that is read first, or in a segment that is read afterwards. Some
+//! may be in both, which changes nothing. What is read is added to the hot table. Rows that are written meanwhile reach the entries
+//! that were reserved before.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, RecordBatch};
+use lineate_replica::{Error, Result};
+use lineate_segment::{
+    matcher::{Candidate, Visibility},
+    run::{HashedKey, KeyRef, RowSource, RunKeys},
+    segment::{Segment, SegmentInfo},
+};
+use lineate_state::rows::{History, StreamRun};
+use lineate_types::{Bucket, TimestampUs, limits};
+
+use super::Online;
+use crate::{
+    moment::Moment,
+    row::{PackedRow, RowHeader, RowLayout},
+    skyline::{Contender, FOREVER, Skyline},
+    table::{HotHistory, KeyRows, Winner},
+};
+
+/// The position of a row: the number of its run or segment, and the row.
+type Place = (usize, u32);
+
+/// A key to read, with its hash in the hot table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct WantedKey<'k> {
+    key: KeyRef<'k>,
+    hash: u64,
+}
+
+/// What rows are read for.
+struct Reading<'a> {
+    layout: Arc<RowLayout>,
+    visibility: &'a Visibility,
+    moment: &'a Moment,
+}
+
+impl Online {
+    /// Reads the row of each key, given with its hash. The result has the same order. If the lookup is about now, adds what it reads to the
+    /// hot table; `visibility` must be that of the table then.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    pub(super) fn read_rows(
+        &self,
+        history: &HotHistory,
+        keys: &[(&[u8], u64)],
+        visibility: &Visibility,
+        moment: &Moment,
+    ) -> Result<Vec<Option<PackedRow>>> {
+        let wanted = keys.iter().map(|(key, hash)| WantedKey {
+            key: KeyRef { bucket: Bucket::of_key(key), bytes: key },
+            hash: *hash,
+        });
+        let wanted: Vec<WantedKey<'_>> = wanted.collect();
+        let mut distinct = wanted.clone();
+        distinct.sort_unstable();
+        distinct.dedup();
+        let mut found = Vec::with_capacity(distinct.len());
+        for some in distinct.chunks(limits::LOAD_KEYS) {
+            found.extend(self.read_distinct(history, some, visibility, moment)?);
+        }
+        let row = |key: &WantedKey<'_>| {
+            let position = distinct.binary_search(key).ok();
+            let row = position.and_then(|position| found.get(position)).cloned();
+            row.ok_or_else(|| Error::Internal("a key that was read has no result".into()))
+        };
+        wanted.iter().map(row).collect()
+    }
+
+    /// Reads the rows of distinct keys in ascending order.
+    fn read_distinct(
+        &self,
+        history: &HotHistory,
+        keys: &[WantedKey<'_>],
+        visibility: &Visibility,
+        moment: &Moment,
+    ) -> Result<Vec<Option<PackedRow>>> {
+        let reservation = moment.is_now.then(|| {
+            self.hot().make_room_for_keys(keys.len());
+            let keys = keys.iter().map(|wanted| (wanted.key.bytes, wanted.hash));
+            history.write().reserve(keys, moment.at)
+        });
+        let refs: Vec<KeyRef<'_>> = keys.iter().map(|wanted| wanted.key).collect();
+        let pin = self.replica.blobs.pin();
+        let (reading, found, segments) = {
+            let rows = self.replica.rows();
+            let of_history = rows.history(history.id);
+            // After locking the rows, so that the layout has the columns of all of them.
+            let reading = Reading { layout: history.layout(), visibility, moment };
+            let segments = of_history.into_iter().flat_map(|history| history.sealed.values());
+            let segments = segments.map(|sealed| sealed.segment.clone()).filter(|info| may_have(info, &refs));
+            let segments: Vec<SegmentInfo> = segments.collect();
+            let in_memory = rows_in_memory(of_history, &refs, &reading)?;
+            (reading, in_memory, segments)
+        };
+        // Keys of neighbouring buckets are read together, so that only some of the segments must be open at a time.
+        let parts = segments.len().div_ceil(self.replica.blobs.segments_at_once()).max(1);
+        let part_of = |key: &KeyRef<'_>| usize::from(key.bucket.0) * parts / usize::from(limits::BUCKETS);
+        let mut sealed = Vec::with_capacity(keys.len());
+        for part in refs.chunk_by(|one, next| part_of(one) == part_of(next)) {
+            let infos = segments.iter().filter(|info| may_have(info, part));
+            let opened =
+                infos.map(|info| self.replica.blobs.open_segment(info)).collect::<Result<Vec<_>>>()?;
+            sealed.extend(rows_in_segments(&opened, part, &reading)?);
+        }
+        drop(pin);
+        let found: Vec<KeyRows> = found
+            .into_iter()
+            .zip(sealed)
+            .map(|((mut rows, from), (sealed, sealed_from))| {
+                rows.merge(sealed, moment.at);
+                if moment.is_now {
+                    // Before that, one of them lacks rows that won then.
+                    rows.begin_at(from.max(sealed_from));
+                }
+                rows
+            })
+            .collect();
+        let rows = found.iter().map(|rows| match rows.at(moment.at) {
+            Winner::Row(row) => Ok(Some(row.clone())),
+            Winner::Nothing => Ok(None),
+            Winner::Unknown => Err(Error::Internal("the rows of a key were not read up to now".into())),
+        });
+        let rows = rows.collect::<Result<Vec<_>>>()?;
+        if let Some(reservation) = reservation {
+            self.keep(history, keys, found, reservation, moment);
+        }
+        Ok(rows)
+    }
+
+    /// Adds rows to the hot table, as far as there is room.
+    fn keep(
+        &self,
+        history: &HotHistory,
+        keys: &[WantedKey<'_>],
+        found: Vec<KeyRows>,
+        reservation: u64,
+        moment: &Moment,
+    ) {
+        for (wanted, rows) in keys.iter().zip(found) {
+            if self.hot().make_room(rows.bytes()) {
+                history.write().merge(rows, wanted.hash, reservation, moment.at);
+            }
+        }
+    }
+}
+
+/// Whether a segment may have rows of some keys, which ascend.
+fn may_have(info: &SegmentInfo, keys: &[KeyRef<'_>]) -> bool {
+    let first = keys.partition_point(|key| key.bucket < info.first_bucket);
+    keys.get(first).is_some_and(|key| key.bucket <= info.last_bucket)
+}
+
+/// The rows of a key, and the time from which on they determine the winner.
+type RowsFrom = (KeyRows, TimestampUs);
+
+/// Reads the rows of keys in the runs in memory.
+fn rows_in_memory(
+    history: Option<&History>,
+    keys: &[KeyRef<'_>],
+    reading: &Reading<'_>,
+) -> Result<Vec<RowsFrom>> {
+    let Reading { visibility, .. } = reading;
+    let runs: Vec<&StreamRun> =
+        history.into_iter().flat_map(|history| history.unsealed()).map(|(_, run)| run).collect();
+    let skyline = |key: &KeyRef<'_>| {
+        let key = HashedKey::of(key.bytes);
+        reading.skyline(|from, most| {
+            let parts = runs.iter().enumerate().map(|(number, run)| {
+                let rows = run.rows.descending(key);
+                let rows = rows.filter(|row| row.rank.commit_time <= visibility.snapshot);
+                let contender = |row: Candidate| Contender {
+                    visible_at: visibility.visible_at(&row.rank),
+                    rank: row.rank,
+                    deleted: row.deleted,
+                    place: (number, row.row),
+                };
+                Skyline::of(rows.map(contender), from, FOREVER, most)
+            });
+            Skyline::merge(parts.collect(), from, most)
+        })
+    };
+    let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
+    let gather = |run: usize, rows: &[u32]| match runs.get(run) {
+        Some(run) => Ok(run.rows.gather(rows, reading.layout.schema())?),
+        None => Err(Error::Internal(format!("there is no run {run}"))),
+    };
+    reading.pack(keys, skylines, runs.len(), gather)
+}
+
+/// Reads the rows of distinct keys in segments. The keys must be in ascending order.
+fn rows_in_segments(
+    segments: &[Arc<Segment>],
+    keys: &[KeyRef<'_>],
+    reading: &Reading<'_>,
+) -> Result<Vec<RowsFrom>> {
+    let mut runs: Vec<Arc<RunKeys>> = Vec::with_capacity(segments.len());
+    for segment in segments {
+        let buckets = segment.info().first_bucket..=segment.info().last_bucket;
+        runs.push(segment.keys_of(keys.iter().filter(|key| buckets.contains(&key.bucket)).copied())?);
+    }
+    let skyline = |key: &KeyRef<'_>| {
+        reading.skyline(|from, most| {
+            let parts = runs.iter().enumerate().filter_map(|(number, run)| {
+                let position = run.keys().find(*key)?;
+                let rows = Skyline::of_run(run, position, reading.visibility, from, most);
+                Some(rows.map(|row| (number, row)))
+            });
+            Skyline::merge(parts.collect(), from, most)
+        })
+    };
+    let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
+    let gather = |segment: usize, rows: &[u32]| match segments.get(segment) {
+        Some(segment) => Ok(segment.gather(rows, reading.layout.schema())?),
+        None => Err(Error::Internal(format!("there is no segment {segment}"))),
+    };
+    reading.pack(keys, skylines, segments.len(), gather)
+}
+
+impl Reading<'_> {
+    /// The rows of a key that are needed. If a past time is requested, that is the winning row.
+    fn skyline(&self, of_runs: impl Fn(TimestampUs, usize) -> Skyline<Place>) -> Skyline<Place> {
+        match self.moment.is_now {
+            true => Skyline::around(self.moment.at, |from| of_runs(from, limits::CACHED_ROWS_PER_KEY)),
+            false => of_runs(self.moment.at, 1),
+        }
+    }
+
+    /// Reads the values of rows and packs them. Reads each of the sources only once.
+    fn pack(
+        &self,
+        keys: &[KeyRef<'_>],
+        skylines: Vec<Skyline<Place>>,
+        sources: usize,
+        gather: impl Fn(usize, &[u32]) -> Result<RecordBatch>,
+    ) -> Result<Vec<RowsFrom>> {
+        let mut packed: Vec<Vec<PackedRow>> = vec![Vec::new(); keys.len()];
+        let mut add = |key: usize, row: PackedRow| {
+            if let Some(rows) = packed.get_mut(key) {
+                rows.push(row);
+            }
+        };
+        for source in 0..sources {
+            let mut rows: Vec<(usize, u32, RowHeader<'_>)> = Vec::new();
+            for (number, (key, skyline)) in keys.iter().zip(&skylines).enumerate() {
+                for row in skyline.rows.iter().filter(|row| row.place.0 == source) {
+                    let (rank, visible_at) = (row.rank, self.visibility.visible_at(&row.rank));
+                    let header = RowHeader { key: key.bytes, rank, visible_at, deleted: row.deleted };
+                    match row.deleted {
+                        true => add(number, PackedRow::tombstone(&header)),
+                        false => rows.push((number, row.place.1, header)),
+                    }
+                }
+            }
+            if rows.is_empty() {
+                continue;
+            }
+            let places: Vec<u32> = rows.iter().map(|(_, place, _)| *place).collect();
+            let batch = gather(source, &places)?;
+            let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();
+            let headers: Vec<_> = rows.iter().enumerate().map(|(row, (.., header))| (row, *header)).collect();
+            let values = self.layout.pack(&columns, &headers)?;
+            rows.iter().zip(values).for_each(|((number, ..), row)| add(*number, row));
+        }
+        let rows = keys.iter().zip(skylines).zip(packed).map(|((key, skyline), mut rows)| {
+            rows.sort_unstable_by_key(PackedRow::visible_at);
+            // Rows that became visible earlier count as visible from the start of the skyline on.
+            let is_whole = skyline.rows.front().is_none_or(|first| first.visible_at > skyline.from);
+            (KeyRows::of(key.bytes, rows, skyline.until, is_whole), skyline.from)
+        });
+        Ok(rows.collect())
+    }
+}

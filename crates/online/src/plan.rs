@@ -1,0 +1,429 @@
+//! Everything that lookups need to know about a service. Computed once per catalog version.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::BuildHasher,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use foldhash::quality::RandomState;
+use lineate_replica::{
+    Error, Replica, Result,
+    read::{ServicePlan, ViewPlan},
+};
+use lineate_segment::ipc::encode_schema;
+use lineate_state::{catalog::Catalog, meta::Meta};
+use lineate_types::{
+    DataType, Hash, HistoryId, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, VersionedName,
+    ViewDefinition, limits,
+};
+
+use crate::{
+    row::Cell,
+    table::{HotHistory, HotTable},
+};
+
+/// Larger replies are made from copies of the rows, so that the hot tables are not locked for long. This is the size for which making one
+/// takes about 100 microseconds.
+const BYTES_LOCKED: usize = 256 * 1024;
+/// Still larger replies are made on a blocking thread. Below this size, that costs more than it helps: the work moves between cores, and as
+/// many threads compete for them as there are lookups.
+const BYTES_INLINE: usize = 1024 * 1024;
+/// Entities whose rows are copied without a handoff to another thread.
+const COPIED_INLINE: usize = 1_024;
+
+/// A resolved service version with the details for lookups.
+pub struct LookupPlan {
+    pub(crate) service: Arc<ServicePlan>,
+    name: String,
+    catalog_version: u64,
+    /// One element per view of the service.
+    pub(crate) views: Vec<PlannedView>,
+    /// One element per stored feature, in the order of the service.
+    pub(crate) columns: Vec<PlannedColumn>,
+    /// The positions of the features, ordered by their names.
+    by_name: Vec<usize>,
+    /// The tables of all views, each once, in the order of their ids.
+    pub(crate) tables: Vec<Arc<HotHistory>>,
+    /// None if two views expect different types for a column.
+    key_columns: Option<Vec<(Name, KeyType)>>,
+    /// The key columns by their names in the data.
+    key_sources: BTreeMap<String, Name>,
+    /// The distinct ways to build keys: the positions of their parts among the key columns.
+    key_makers: Vec<Vec<usize>>,
+    naive_times_are_utc: bool,
+    hashing: RandomState,
+    schema: Bytes,
+    schema_id: u64,
+    /// The approximate size of the reply for one entity.
+    pub(crate) reply_bytes: usize,
+}
+
+/// A view of a service.
+pub(crate) struct PlannedView {
+    /// `name@vN`.
+    name: String,
+    /// The position of its table in [`LookupPlan::tables`].
+    pub(crate) table: usize,
+    /// The position of its way to build keys.
+    pub(crate) keys: usize,
+}
+
+/// A feature of a service.
+pub(crate) struct PlannedColumn {
+    /// The position of its view.
+    pub(crate) view: usize,
+    /// Where its values are in the rows of the view.
+    pub(crate) cell: Cell,
+}
+
+/// The approximate size of what a reply has for each row besides its values. Finding a row takes as long as copying this many bytes.
+const ROW_BYTES: usize = 64;
+/// The same for each on-demand feature, with its value.
+const COMPUTED_BYTES: usize = 64;
+
+impl LookupPlan {
+    fn of(service: ServicePlan, catalog_version: u64, hot: &HotTable) -> Result<Self> {
+        let key_columns = service.key_columns().ok();
+        // All lookups lock tables in the order of their ids. With different orders, two lookups could deadlock,
+        // because a waiting writer blocks new readers.
+        let served: BTreeSet<HistoryId> = service.views.iter().map(|view| view.view.history).collect();
+        let mut tables: Vec<Arc<HotHistory>> = served.into_iter().filter_map(|id| hot.history(id)).collect();
+        let mut views = Vec::new();
+        let mut key_makers: Vec<Vec<usize>> = Vec::new();
+        let mut columns: Vec<Option<PlannedColumn>> = Vec::new();
+        columns.resize_with(service.stored_features(), || None);
+        for (number, view) in service.views.iter().enumerate() {
+            let missing = || Error::Internal(format!("there is no table for the rows of {}", view.view));
+            let history = hot.history(view.view.history).ok_or_else(missing)?;
+            let layout = history.layout();
+            for (position, field) in view.columns.iter().zip(view.features.fields()) {
+                let cell = layout.cell(field.name()).ok_or_else(missing)?.clone();
+                if let Some(column) = columns.get_mut(*position) {
+                    *column = Some(PlannedColumn { view: number, cell });
+                }
+            }
+            let known = key_columns.iter().flatten().enumerate();
+            let position = |column: &Name| known.clone().find(|(_, (name, _))| name == column);
+            let parts = view.key_columns.iter().filter_map(|column| Some(position(column)?.0));
+            views.push(PlannedView {
+                name: view.view.to_string(),
+                table: position_of(&mut tables, history, |one, other| one.id == other.id),
+                keys: position_of(&mut key_makers, parts.collect(), |one, other| one == other),
+            });
+        }
+        let columns: Vec<PlannedColumn> = columns.into_iter().flatten().collect();
+        if columns.len() != service.stored_features() {
+            return Err(Error::Internal(format!("a feature of `{}` has no view", service.service)));
+        }
+        let names: Vec<&String> = service.output.fields().iter().map(|field| field.name()).collect();
+        let mut by_name: Vec<usize> = (0..names.len()).collect();
+        by_name.sort_unstable_by_key(|position| names.get(*position));
+        let schema = encode_schema(&service.output);
+        let [a, b, c, d, e, f, g, h, ..] = *Hash::of(&schema).as_bytes();
+        Ok(Self {
+            name: service.service.to_string(),
+            catalog_version,
+            reply_bytes: views.len() * ROW_BYTES
+                + columns.iter().map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
+                + service.service.on_demand_features().len() * COMPUTED_BYTES,
+            views,
+            columns,
+            by_name,
+            tables,
+            key_columns,
+            key_sources: service.key_sources(),
+            key_makers,
+            naive_times_are_utc: service.views.iter().all(|view| view.view.naive_times_are_utc),
+            hashing: hot.hashing(),
+            schema,
+            // Zero means that no schema is known.
+            schema_id: u64::from_le_bytes([a, b, c, d, e, f, g, h]).max(1),
+            service: Arc::new(service),
+        })
+    }
+
+    /// The service version: `name@vN`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The service version with all its views.
+    pub fn service(&self) -> &Arc<ServicePlan> {
+        &self.service
+    }
+
+    /// The views in the order of their first columns: the view version, and its part of the service.
+    pub fn views(&self) -> impl Iterator<Item = (&str, &ViewPlan)> {
+        self.views.iter().map(|view| view.name.as_str()).zip(&self.service.views)
+    }
+
+    /// Each key column once, with the type that the views expect.
+    ///
+    /// # Errors
+    /// Returns an error if two views expect different types for a column.
+    pub fn key_columns(&self) -> Result<&[(Name, KeyType)]> {
+        match &self.key_columns {
+            Some(columns) => Ok(columns),
+            None => {
+                self.service.key_columns()?;
+                Err(Error::Internal(format!("`{}` has no key columns", self.name)))
+            }
+        }
+    }
+
+    /// The key column that a request means by the name that it has in the data ([`ServicePlan::key_sources`]). `is_sent` says which columns
+    /// the request has. `None` if it also has the key itself, or another name of it.
+    pub fn key_sent_as(&self, sent: &str, is_sent: impl Fn(&str) -> bool) -> Option<&Name> {
+        let key = self.key_sources.get(sent).filter(|key| !is_sent(key.as_str()))?;
+        let mut others = self.key_sources.iter().filter(|(source, of)| *of == key && *source != sent);
+        others.all(|(source, _)| !is_sent(source)).then_some(key)
+    }
+
+    /// The position of a feature (`view__feature`) in the service.
+    pub fn feature(&self, name: &str) -> Option<usize> {
+        let name_of =
+            |position: usize| self.service.output.fields().get(position).map(|field| field.name().as_str());
+        let found = self.by_name.binary_search_by(|position| name_of(*position).cmp(&Some(name))).ok()?;
+        self.by_name.get(found).copied()
+    }
+
+    /// What a request must have beside the keys ([`Self::key_columns`]). A key can be among them.
+    pub fn request_columns(&self) -> &[(Name, DataType)] {
+        self.service.request_columns()
+    }
+
+    /// The columns of requests that are not keys.
+    pub fn columns_beside_keys(&self) -> impl Iterator<Item = &Name> {
+        let keys = self.key_columns.as_deref().unwrap_or_default();
+        let is_key = |name: &&Name| keys.iter().any(|(key, _)| key == *name);
+        self.request_columns().iter().map(|(name, _)| name).filter(move |name| !is_key(name))
+    }
+
+    /// The table with the rows of a view.
+    ///
+    /// # Errors
+    /// Returns an error if there is none. That would be a bug.
+    pub(crate) fn table_of(&self, view: &PlannedView) -> Result<&Arc<HotHistory>> {
+        let missing = || Error::Internal(format!("there is no table for the rows of {}", view.name));
+        self.tables.get(view.table).ok_or_else(missing)
+    }
+
+    /// The position of the view of a feature. `None` for on-demand features.
+    pub fn view_of(&self, feature: usize) -> Option<usize> {
+        self.columns.get(feature).map(|column| column.view)
+    }
+
+    /// How many entities can be looked up at a time while the hot tables are locked.
+    pub fn entities_locked(&self) -> usize {
+        BYTES_LOCKED / self.reply_bytes.max(1)
+    }
+
+    /// How many entities can be looked up at a time from copies of their rows, without a handoff to another thread.
+    pub(crate) fn entities_copied(&self) -> usize {
+        COPIED_INLINE.min(BYTES_INLINE / self.reply_bytes.max(1))
+    }
+
+    /// The columns of replies, as the first message of an Arrow stream.
+    pub fn schema(&self) -> &Bytes {
+        &self.schema
+    }
+
+    /// Identifies the columns of replies. Never zero.
+    pub fn schema_id(&self) -> u64 {
+        self.schema_id
+    }
+
+    pub(crate) fn key_makers(&self) -> &[Vec<usize>] {
+        &self.key_makers
+    }
+
+    /// Whether all views interpret times without a zone as UTC. Then one conversion of the key columns is enough for all.
+    pub(crate) fn naive_times_are_utc(&self) -> bool {
+        self.naive_times_are_utc
+    }
+
+    /// The hash of a key in the hot tables.
+    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
+        self.hashing.hash_one(key)
+    }
+}
+
+/// Returns the position of an item in a list. Adds it if it is not there.
+fn position_of<T>(items: &mut Vec<T>, item: T, is_same: impl Fn(&T, &T) -> bool) -> usize {
+    items.iter().position(|known| is_same(known, &item)).unwrap_or_else(|| {
+        items.push(item);
+        items.len() - 1
+    })
+}
+
+/// The name under which the plan of some features is cached. It sorts before those of services, so it is evicted first.
+fn list_name(project: Option<&Name>, features: &[(Name, Name)]) -> Name {
+    let mut names = vec![project.map_or("", Name::as_str)];
+    names.extend(features.iter().flat_map(|(view, feature)| [view.as_str(), feature.as_str()]));
+    let digits = Hash::of(names.join(" ").as_bytes()).to_hex();
+    let name = format!("a0{}", digits.get(..32).unwrap_or_default());
+    Name::new(name).expect("invariant: letters and digits are a name")
+}
+
+/// The service that would have some features. Its requests have the keys under the names that they have in the views.
+fn service_of(
+    catalog: &Catalog,
+    hot: &HotTable,
+    project: &Name,
+    features: &[(Name, Name)],
+) -> Result<ServiceDefinition> {
+    let resolve = |(view, feature): &(Name, Name)| {
+        let view = served_view(catalog, hot, project, view)?;
+        if view.feature(feature.as_str()).is_none() {
+            let near = Name::nearest(feature.as_str(), view.features.iter().map(|known| known.name.as_str()));
+            let hint = near.map_or(String::new(), |near| format!("; did you mean `{near}`?"));
+            return Err(Error::Invalid(format!("feature `{feature}` is not in view `{view}`{hint}")));
+        }
+        let keys = view.keys.iter().map(|key| &key.name);
+        let keys = keys.map(|key| KeyMapping { key: key.clone(), column: key.clone() }).collect();
+        Ok(ServiceFeature { view: view.id, alias: view.name.clone(), feature: feature.clone(), keys })
+    };
+    Ok(ServiceDefinition {
+        project: project.clone(),
+        name: Name::new("features").expect("invariant: it is a name"),
+        version: 0,
+        features: features.iter().map(resolve).collect::<Result<_>>()?,
+        on_demand: None,
+    })
+}
+
+/// The newest version of a view whose rows are in the hot tables.
+fn served_view<'c>(
+    catalog: &'c Catalog,
+    hot: &HotTable,
+    project: &Name,
+    name: &Name,
+) -> Result<&'c ViewDefinition> {
+    let newest = catalog.view(project, &VersionedName { name: name.clone(), version: None })?;
+    let is_served = |view: &ViewDefinition| hot.history(view.history).is_some();
+    if is_served(newest) {
+        return Ok(newest);
+    }
+    let versions = catalog.views().filter(|view| view.project == *project && view.name == *name);
+    versions.filter(|view| is_served(view)).max_by_key(|view| view.version).ok_or_else(|| {
+        Error::Invalid(format!(
+            "no service reads view `{newest}`, so its rows are not in memory; define one with its features"
+        ))
+    })
+}
+
+/// A cache of plans. All belong to the same catalog version.
+pub(crate) struct Plans {
+    /// The version of the current catalog.
+    current: AtomicU64,
+    cached: Mutex<CachedPlans>,
+}
+
+#[derive(Default)]
+struct CachedPlans {
+    version: u64,
+    plans: BTreeMap<(Option<Name>, VersionedName), Arc<LookupPlan>>,
+}
+
+impl Plans {
+    /// An empty cache.
+    pub(crate) fn new(meta: &Meta) -> Self {
+        Self { current: AtomicU64::new(meta.catalog().version()), cached: Mutex::default() }
+    }
+
+    /// Observes a change of the catalog, before it becomes readable.
+    pub(crate) fn follow(&self, meta: &Meta) {
+        self.current.store(meta.catalog().version(), Ordering::Release);
+    }
+
+    /// Whether nothing was defined or removed since a plan was computed.
+    #[inline]
+    pub(crate) fn is_current(&self, plan: &LookupPlan) -> bool {
+        plan.catalog_version == self.catalog_version()
+    }
+
+    /// The version of the current catalog.
+    #[inline]
+    pub(crate) fn catalog_version(&self) -> u64 {
+        self.current.load(Ordering::Acquire)
+    }
+
+    /// Returns the plan of a service. Does not lock the catalog if the plan is cached.
+    ///
+    /// # Errors
+    /// Returns an error if the service does not exist. The message suggests the nearest name.
+    pub(crate) fn get(
+        &self,
+        replica: &Replica,
+        hot: &HotTable,
+        project: Option<&Name>,
+        service: &VersionedName,
+    ) -> Result<Arc<LookupPlan>> {
+        self.find_or_make(replica, hot, (project.cloned(), service.clone()), |catalog| {
+            Ok(catalog.service(&catalog.project(project)?, service)?.clone())
+        })
+    }
+
+    /// Returns the plan of some features, each given by its view and its name, as if a service had them.
+    ///
+    /// # Errors
+    /// Returns an error if there is no such view or feature, or if no service reads the rows of a view.
+    pub(crate) fn of_features(
+        &self,
+        replica: &Replica,
+        hot: &HotTable,
+        project: Option<&Name>,
+        features: &[(Name, Name)],
+    ) -> Result<Arc<LookupPlan>> {
+        // The versions of services begin at 1.
+        let wanted = VersionedName { name: list_name(project, features), version: Some(0) };
+        self.find_or_make(replica, hot, (None, wanted), |catalog| {
+            service_of(catalog, hot, &catalog.project(project)?, features)
+        })
+    }
+
+    /// Returns a plan from the cache, or that of the service which `find` returns.
+    fn find_or_make(
+        &self,
+        replica: &Replica,
+        hot: &HotTable,
+        wanted: (Option<Name>, VersionedName),
+        find: impl FnOnce(&Catalog) -> Result<ServiceDefinition>,
+    ) -> Result<Arc<LookupPlan>> {
+        {
+            let cached = self.lock();
+            if cached.version == self.current.load(Ordering::Acquire)
+                && let Some(plan) = cached.plans.get(&wanted)
+            {
+                return Ok(plan.clone());
+            }
+        }
+        let (version, plan) = {
+            let meta = replica.meta();
+            let catalog = meta.catalog();
+            let plan = ServicePlan::of(catalog, &find(catalog)?, replica.expressions)?;
+            // While the catalog is locked, the tables are those of its version.
+            (catalog.version(), Arc::new(LookupPlan::of(plan, catalog.version(), hot)?))
+        };
+        let mut cached = self.lock();
+        if cached.version < version {
+            *cached = CachedPlans { version, plans: BTreeMap::new() };
+        }
+        if cached.version == version {
+            if cached.plans.len() >= limits::CACHED_PLANS {
+                cached.plans.pop_first();
+            }
+            cached.plans.insert(wanted, plan.clone());
+        }
+        Ok(plan)
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, CachedPlans> {
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

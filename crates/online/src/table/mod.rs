@@ -1,0 +1,390 @@
+//! The hot table: the rows that lookups of now need, in memory, for every history that a service reads.
+//!
+//! The apply thread offers it each row that it links, before the read point reaches the row's commit time. A background task merges the
+//! older rows, and bulk loads ([`coverage`]). A row that was replaced remains until no reader needs it ([`key_rows`]). In a large cluster,
+//! the tables of a node only have the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`).
+//!
+//! Invariants:
+//! - an answer is the winner among all rows that are visible at its time, or `Unknown`. What is unknown is read from runs and
+//!   segments;
+//! - memory is bounded. If there is more data, keys that are not looked up are evicted;
+//! - lock order: the rows of the state, then the tables of histories, in the order of their ids. No thread locks two tables for writing,
+//!   or waits for another lock while it holds one for writing.
+
+mod budget;
+mod coverage;
+mod hot_rows;
+mod key_rows;
+mod lock;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::BuildHasher,
+    ops::Range,
+    sync::{
+        Arc, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+};
+
+use arrow::array::ArrayRef;
+use foldhash::quality::RandomState;
+use lineate_replica::{Error, Result};
+use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema};
+use lineate_state::{PreparedPart, meta::Meta, rows::Rows};
+use lineate_types::{
+    BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId,
+};
+use parking_lot::RwLock;
+use tokio::sync::Notify;
+
+use self::{budget::Budget, lock::TableLock};
+use crate::{
+    api::CacheStats,
+    row::{PackedRow, RowHeader, RowLayout},
+};
+
+pub(crate) use coverage::Source;
+pub(crate) use hot_rows::{CachedRow, HotRows};
+pub(crate) use key_rows::{KeyRows, Winner};
+
+/// The hot tables of a store.
+pub(crate) struct HotTable {
+    known: RwLock<Known>,
+    budget: Arc<Budget>,
+    hashing: RandomState,
+    /// The last value of [`Rows::generation`].
+    generation: AtomicU64,
+    /// The next shard to evict entries from, counted over all histories.
+    hand: AtomicUsize,
+    shards: usize,
+    /// Notified when there is background work.
+    changed: Arc<Notify>,
+}
+
+/// The histories that services read.
+#[derive(Default)]
+struct Known {
+    catalog_version: u64,
+    histories: BTreeMap<HistoryId, Arc<HotHistory>>,
+    /// For each version of their views, where its rows go.
+    targets: BTreeMap<ViewId, Arc<Target>>,
+}
+
+/// The table of one history.
+pub(crate) struct HotHistory {
+    pub(crate) id: HistoryId,
+    /// The default mode of its view. It is the same in all versions.
+    default_mode: MatchMode,
+    layout: RwLock<Arc<RowLayout>>,
+    rows: TableLock<HotRows>,
+}
+
+/// The rows of a view version on their way to the table.
+struct Target {
+    history: Arc<HotHistory>,
+    layout: Arc<RowLayout>,
+    /// For each column of the layout, its position in the rows of this version.
+    columns: Vec<Option<usize>>,
+}
+
+/// A row to offer, with the hash of its key.
+pub(crate) type HashedRow = (PackedRow, u64);
+
+/// The memory for which there is a hash table in each history, and the minimum and maximum number of them.
+const SHARD_BYTES: usize = 1024 * 1024;
+const SHARDS: (usize, usize) = (16, 1024);
+/// Rows are added under one lock, so that lookups do not wait long.
+const ROWS_AT_ONCE: usize = 64;
+
+impl HotTable {
+    /// Tables without rows, which may take `capacity` bytes. A background task fills them.
+    pub(crate) fn new(meta: &Meta, capacity: usize, changed: Arc<Notify>) -> Self {
+        let (fewest, most) = SHARDS;
+        let table = Self {
+            known: RwLock::default(),
+            budget: Arc::new(Budget::new(capacity)),
+            hashing: RandomState::default(),
+            generation: AtomicU64::new(0),
+            hand: AtomicUsize::new(0),
+            shards: (capacity / SHARD_BYTES).clamp(fewest, most),
+            changed,
+        };
+        table.follow_catalog(meta);
+        table
+    }
+
+    /// Observes a change of the catalog, before it becomes readable.
+    pub(crate) fn follow_catalog(&self, meta: &Meta) {
+        let catalog = meta.catalog();
+        if self.known.read().catalog_version == catalog.version() {
+            return;
+        }
+        let features = catalog.services().flat_map(|service| &service.features);
+        let views = features.filter_map(|feature| catalog.view_by_id(feature.view));
+        let served: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
+        let mut versions: BTreeMap<HistoryId, Vec<&ViewDefinition>> = BTreeMap::new();
+        for view in catalog.every_view().filter(|view| served.contains(&view.history)) {
+            versions.entry(view.history).or_default().push(view);
+        }
+        let mut known = self.known.write();
+        known.catalog_version = catalog.version();
+        known.targets.retain(|_, target| served.contains(&target.history.id));
+        known.histories.retain(|id, history| {
+            let is_served = served.contains(id);
+            if !is_served {
+                // Lookups in flight may still use it.
+                history.write().end(false);
+            }
+            is_served
+        });
+        for (id, versions) in versions {
+            if versions.iter().all(|view| known.targets.contains_key(&view.id)) {
+                continue;
+            }
+            if let Err(error) = self.learn(&mut known, id, &versions) {
+                tracing::error!(history = %id, %error, "lookups will read the rows of a history from segments");
+            }
+        }
+        drop(known);
+        self.changed.notify_one();
+    }
+
+    /// Adds view versions of a history.
+    fn learn(&self, known: &mut Known, id: HistoryId, versions: &[&ViewDefinition]) -> Result<()> {
+        let layout = Arc::new(RowLayout::of(versions.iter().copied())?);
+        let default_mode = versions.last().map_or(MatchMode::Event, |view| view.default_mode());
+        let history = known.histories.entry(id).or_insert_with(|| {
+            let rows = TableLock::new(HotRows::new(self.shards, self.budget.clone()));
+            Arc::new(HotHistory { id, default_mode, layout: RwLock::new(layout.clone()), rows })
+        });
+        *history.layout.write() = layout.clone();
+        let history = history.clone();
+        for view in versions {
+            let target = Target::new(history.clone(), layout.clone(), view);
+            known.targets.insert(view.id, Arc::new(target));
+        }
+        Ok(())
+    }
+
+    /// Observes a change of the rows, before it becomes readable.
+    pub(crate) fn follow_rows(&self, rows: &Rows) {
+        // Writes do not change the counter. Their rows are offered.
+        if self.generation.swap(rows.generation(), Ordering::Relaxed) == rows.generation() {
+            return;
+        }
+        let mut has_work = false;
+        for history in self.histories() {
+            if let Some(changed) = rows.history(history.id) {
+                has_work |= history.write().follow(changed);
+            }
+        }
+        if has_work {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Adds rows that were just linked, before the read point reaches their commit time.
+    pub(crate) fn follow_write(
+        &self,
+        part: &PreparedPart,
+        rows: Range<usize>,
+        commit_time: TimestampUs,
+        corrections: &ClockCorrections,
+    ) {
+        let target = self.known.read().targets.get(&part.view).cloned();
+        let Some(target) = target else { return };
+        if let Err(error) = self.offer(&target, part, rows, commit_time, corrections) {
+            tracing::error!(history = %target.history.id, %error, "the hot table of a history is rebuilt");
+            target.history.write().end(false);
+            self.changed.notify_one();
+        }
+    }
+
+    fn offer(
+        &self,
+        target: &Target,
+        part: &PreparedPart,
+        rows: Range<usize>,
+        commit_time: TimestampUs,
+        corrections: &ClockCorrections,
+    ) -> Result<()> {
+        let history = &target.history;
+        let visibility = history.visibility(corrections.clone());
+        let outside = || Error::Internal(format!("a write has no rows {rows:?}"));
+        let keyed = part.rows.keyed_rows(rows.clone()).ok_or_else(outside)?;
+        let (mut headers, mut hashes) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
+        {
+            let table = history.read();
+            for (position, row) in keyed.enumerate() {
+                let hash = self.hash(row.key);
+                if !table.takes(row.key, row.bucket, hash) {
+                    continue;
+                }
+                let rank = Rank {
+                    event_time: row.event_time,
+                    created_time: row.created_time,
+                    commit_time,
+                    ordinal: (rows.start + position) as i64,
+                };
+                let visible_at = visibility.visible_at(&rank);
+                headers.push((position, RowHeader { key: row.key, rank, visible_at, deleted: row.deleted }));
+                hashes.push(hash);
+            }
+        }
+        if headers.is_empty() {
+            return Ok(());
+        }
+        let batch = match rows.len() == part.rows.rows() {
+            true => part.rows.batch().clone(),
+            false => part.rows.batch().slice(rows.start, rows.len()),
+        };
+        let column = |position: &Option<usize>| position.and_then(|position| batch.columns().get(position));
+        let columns: Vec<Option<&ArrayRef>> = target.columns.iter().map(column).collect();
+        let packed = target.layout.pack(&columns, &headers)?;
+        history.add(packed.into_iter().zip(hashes), corrections.time_of(commit_time));
+        Ok(())
+    }
+
+    /// Restarts all tables, because times of day have changed.
+    pub(crate) fn restart(&self) {
+        self.histories().iter().for_each(|history| history.write().end(false));
+        self.changed.notify_one();
+    }
+
+    /// The table of a history that a service reads.
+    pub(crate) fn history(&self, id: HistoryId) -> Option<Arc<HotHistory>> {
+        self.known.read().histories.get(&id).cloned()
+    }
+
+    /// Returns a history whose table is outdated or incomplete, or does not have these ranges.
+    pub(crate) fn next_to_fill(&self, ranges: BucketRanges) -> Option<Arc<HotHistory>> {
+        let needs_work = |history: &Arc<HotHistory>| {
+            let rows = history.read();
+            rows.is_outdated() || !rows.waiting().is_empty() || rows.has_other_ranges(ranges)
+        };
+        self.histories().into_iter().find(needs_work)
+    }
+
+    /// Returns a history whose table can have erased rows.
+    pub(crate) fn next_to_forget(&self) -> Option<Arc<HotHistory>> {
+        self.histories().into_iter().find(|history| history.read().has_erased())
+    }
+
+    /// Whether any table has not merged the rows that existed when it began.
+    pub(crate) fn has_new_tables(&self) -> bool {
+        self.histories().iter().any(|history| history.read().is_new())
+    }
+
+    /// Makes room for the entries of some keys, or at least for some of them.
+    pub(crate) fn make_room_for_keys(&self, keys: usize) {
+        self.make_room((keys * HotRows::KEY_BYTES).min(self.budget.largest()));
+    }
+
+    /// Evicts entries that were not looked up recently, until there is room. Returns false if there will never be.
+    pub(crate) fn make_room(&self, bytes: usize) -> bool {
+        if self.budget.has_room(bytes) {
+            return true;
+        }
+        let histories = self.histories();
+        if histories.is_empty() || !self.budget.may_hold(bytes) {
+            return false;
+        }
+        // The first round may only find entries that were used since the previous one.
+        for _ in 0..2 * histories.len() * self.shards {
+            let hand = self.hand.fetch_add(1, Ordering::Relaxed);
+            if let Some(history) = histories.get(hand / self.shards % histories.len()) {
+                history.write().sweep(hand % self.shards, self.budget.missing(bytes));
+            }
+            if self.budget.has_room(bytes) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// How keys are hashed. This differs from process to process, so that clients cannot choose keys that collide.
+    pub(crate) fn hashing(&self) -> RandomState {
+        self.hashing.clone()
+    }
+
+    /// The hash of a key.
+    pub(crate) fn hash(&self, key: &[u8]) -> u64 {
+        self.hashing.hash_one(key)
+    }
+
+    /// Adds the counters of all tables.
+    pub(crate) fn count(&self, stats: &mut CacheStats) {
+        self.budget.count(stats);
+        for history in self.histories() {
+            let rows = history.read();
+            stats.folding += u64::from(rows.is_new()) + rows.waiting().len() as u64;
+        }
+    }
+
+    fn histories(&self) -> Vec<Arc<HotHistory>> {
+        self.known.read().histories.values().cloned().collect()
+    }
+}
+
+impl HotHistory {
+    /// Locks the table for reading. A thread must not do this twice.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, HotRows> {
+        self.rows.read()
+    }
+
+    /// Locks the table for writing. Lookups wait, so keep it short.
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, HotRows> {
+        self.rows.write()
+    }
+
+    /// Where the values of each feature are in the packed rows.
+    pub(crate) fn layout(&self) -> Arc<RowLayout> {
+        self.layout.read().clone()
+    }
+
+    /// The visibility of rows in the table: mode `served`, without the TTL.
+    pub(crate) fn visibility(&self, corrections: ClockCorrections) -> Visibility {
+        Visibility {
+            mode: MatchMode::Served,
+            default_mode: self.default_mode,
+            snapshot: TimestampUs::MAX,
+            ttl: None,
+            corrections,
+        }
+    }
+
+    /// Adds rows that were written or read at `now`. Unlocks the table regularly for lookups.
+    pub(crate) fn add(&self, rows: impl Iterator<Item = HashedRow>, now: TimestampUs) {
+        let mut rows = rows.peekable();
+        while rows.peek().is_some() {
+            let some: Vec<HashedRow> = rows.by_ref().take(ROWS_AT_ONCE).collect();
+            // More than are replaced, so that they never accumulate.
+            let to_drop = 2 * some.len();
+            if some.len() > 1 {
+                // Most of the time of an offer is waiting for memory. Lookups can go on meanwhile.
+                let table = self.read();
+                table.prefetch(some.iter().map(|(_, hash)| *hash));
+                table.prefetch_replaced(to_drop, now);
+            }
+            let mut table = self.write();
+            for (row, hash) in some {
+                table.offer(row, hash, now);
+            }
+            table.drop_replaced(to_drop, now);
+        }
+    }
+}
+
+impl Target {
+    fn new(history: Arc<HotHistory>, layout: Arc<RowLayout>, view: &ViewDefinition) -> Self {
+        let schema = ViewSchema::of(view);
+        let mut columns = vec![None; layout.schema().fields().len()];
+        for (position, field) in schema.features().zip(schema.feature_fields()) {
+            if let Some(column) = layout.position(field.name()).and_then(|column| columns.get_mut(column)) {
+                *column = Some(position);
+            }
+        }
+        Self { history, layout, columns }
+    }
+}

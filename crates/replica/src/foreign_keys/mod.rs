@@ -1,0 +1,152 @@
+//! Foreign keys: features of a view that hold the key of an entity. A row with an erased key in them is erased, too.
+//!
+//! The name of a column is never evidence. Foreign keys follow from the catalog alone, so all nodes find the same ones, and nothing
+//! about them is stored. Only logs of predictions have some.
+
+mod prediction_logs;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{ArrayRef, AsArray, RecordBatch},
+    compute::cast,
+    datatypes::{DataType as ArrowType, FieldRef},
+};
+use lineate_segment::schema::{EntityKeys, arrow_type};
+use lineate_state::catalog::Catalog;
+use lineate_types::{HistoryId, KeyType, Name, ViewDefinition};
+use parking_lot::Mutex;
+
+/// Columns that hold the key of an entity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ForeignKey {
+    /// The project of the entity.
+    pub project: Name,
+    /// The entity.
+    pub entity: Name,
+    /// The stored column for each key of the entity, in their order.
+    pub(crate) columns: Vec<(FieldRef, KeyType)>,
+    /// In which rows they do. `None` means all.
+    pub(crate) condition: Option<Condition>,
+}
+
+/// Selects the rows that have one of some texts in a column.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub(crate) column: FieldRef,
+    pub(crate) values: BTreeSet<String>,
+    /// Whether the catalog allows no other meaning of the key columns. Then a copy of them can be searched without this column.
+    pub(crate) is_implied: bool,
+}
+
+impl ForeignKey {
+    /// The project and the name of the entity.
+    pub fn entity(&self) -> (&Name, &Name) {
+        (&self.project, &self.entity)
+    }
+
+    /// The columns that [`Self::visit`] reads.
+    pub fn fields(&self) -> impl Iterator<Item = &FieldRef> {
+        let condition = self.condition.iter().map(|condition| &condition.column);
+        self.columns.iter().map(|(field, _)| field).chain(condition)
+    }
+
+    /// Returns the same key in a table with copies of some columns. `copy_of` returns the name that a stored column has there. `None` if
+    /// the table lacks a column without which the key is not certain.
+    pub fn in_copy(&self, copy_of: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let copy =
+            |field: &FieldRef| Some(Arc::new(field.as_ref().clone().with_name(copy_of(field.name())?)));
+        let columns = self.columns.iter().map(|(field, key_type)| Some((copy(field)?, *key_type)));
+        let columns = columns.collect::<Option<_>>()?;
+        let condition = match &self.condition {
+            None => None,
+            Some(condition) => match copy(&condition.column) {
+                Some(column) => Some(Condition { column, ..condition.clone() }),
+                None if condition.is_implied => None,
+                None => return None,
+            },
+        };
+        Some(Self { columns, condition, ..self.clone() })
+    }
+
+    /// Calls `visit` with the number and the encoded key of each row that has one. No row has one if a column is missing.
+    ///
+    /// # Errors
+    /// A column cannot be converted to the type of its key.
+    pub fn visit(
+        &self,
+        rows: &RecordBatch,
+        mut visit: impl FnMut(usize, &[u8]),
+    ) -> lineate_segment::Result<()> {
+        let mut columns = Vec::with_capacity(self.columns.len());
+        for (field, key_type) in &self.columns {
+            let Some(column) = read_as(rows, field, *key_type)? else { return Ok(()) };
+            columns.push((column, *key_type));
+        }
+        let selecting = match &self.condition {
+            None => None,
+            Some(condition) => {
+                let Some(column) = read_as(rows, &condition.column, KeyType::String)? else { return Ok(()) };
+                Some((column.as_string::<i32>().clone(), &condition.values))
+            }
+        };
+        let columns: Vec<(&ArrayRef, KeyType)> =
+            columns.iter().map(|(column, key_type)| (column, *key_type)).collect();
+        let (keys, mut key) = (EntityKeys::new(&columns)?, Vec::new());
+        let mut texts = selecting.as_ref().map(|(texts, values)| (texts.iter(), *values));
+        for row in 0..rows.num_rows() {
+            let is_selected = texts.as_mut().is_none_or(|(texts, values)| {
+                texts.next().flatten().is_some_and(|text| values.contains(text))
+            });
+            key.clear();
+            // A value that is too long for a key is the key of no entity.
+            if is_selected && matches!(keys.encode_into(row, &mut key), Ok(true)) {
+                visit(row, &key);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a column with the type of a key. `None` if it is missing, or if its type cannot hold such keys exactly.
+fn read_as(
+    rows: &RecordBatch,
+    field: &FieldRef,
+    key_type: KeyType,
+) -> lineate_segment::Result<Option<ArrayRef>> {
+    let Some(column) = rows.column_by_name(field.name()) else { return Ok(None) };
+    let wanted = arrow_type(&key_type.data_type());
+    let values = match column.data_type() {
+        ArrowType::Dictionary(_, values) => values.as_ref(),
+        other => other,
+    };
+    let is_text = matches!(values, ArrowType::Utf8 | ArrowType::LargeUtf8 | ArrowType::Utf8View);
+    let is_exact = *values == wanted
+        || (matches!(key_type, KeyType::Int64 | KeyType::String) && (is_text || values.is_integer()));
+    Ok(is_exact.then(|| cast(column, &wanted)).transpose()?)
+}
+
+/// The foreign keys of histories, as of one version of the catalog. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct ForeignKeyCache(Arc<Mutex<CachedKeys>>);
+
+#[derive(Default)]
+struct CachedKeys {
+    catalog_version: u64,
+    histories: BTreeMap<HistoryId, Arc<[ForeignKey]>>,
+}
+
+impl ForeignKeyCache {
+    /// Returns the foreign keys of a view's history.
+    pub(crate) fn get(&self, catalog: &Catalog, view: &ViewDefinition) -> Arc<[ForeignKey]> {
+        let mut cached = self.0.lock();
+        if cached.catalog_version != catalog.version() {
+            *cached = CachedKeys { catalog_version: catalog.version(), histories: BTreeMap::new() };
+        }
+        let find = || prediction_logs::foreign_keys(catalog, view.history).into();
+        cached.histories.entry(view.history).or_insert_with(find).clone()
+    }
+}

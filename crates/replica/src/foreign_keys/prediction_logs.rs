@@ -1,0 +1,212 @@
+//! Finds the entity keys in a log of predictions, which `python/lineate/predictions.py` writes.
+//!
+//! Each row names the version of the service that was looked up, and the service says which of its columns are keys of which entity.
+//! This file repeats how the package names these columns. The names are a stored format: logs of earlier releases have them, too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::datatypes::FieldRef;
+use lineate_segment::schema::arrow_field;
+use lineate_state::catalog::Catalog;
+use lineate_types::{DataType, Feature, HistoryId, KeyType, ServiceDefinition, ViewDefinition};
+use sha2::{Digest, Sha256};
+
+use super::{Condition, ForeignKey};
+
+const KEY: &str = "prediction_id";
+const TIME: &str = "as_of";
+const MODEL: &str = "model";
+const SERVICE: &str = "service";
+const OUTPUT: &str = "output";
+/// The greatest length of a column's name.
+const NAME_BYTES: usize = 63;
+/// The length of the hash at the end of a name that is too long or taken.
+const HASH_DIGITS: usize = 8;
+
+/// A service of which a log has key columns.
+struct LoggedService<'a> {
+    service: &'a ServiceDefinition,
+    /// Its keys in the log, without a condition.
+    keys: Vec<ForeignKey>,
+    /// Whether the log has all its columns. That is so for every service that was logged, unless a column was removed since.
+    is_complete: bool,
+}
+
+/// Returns the foreign keys of a history. There are none unless it is a log of predictions.
+pub(super) fn foreign_keys(catalog: &Catalog, history: HistoryId) -> Vec<ForeignKey> {
+    let mut versions: Vec<&ViewDefinition> =
+        catalog.every_view().filter(|view| view.history == history).collect();
+    versions.retain(|view| service_column(view).is_some());
+    let Some(newest) = versions.pop() else { return Vec::new() };
+    // An earlier version only adds something if a feature was renamed since.
+    versions.retain(|view| !view.features.iter().all(|feature| newest.features.contains(feature)));
+    let mut keys = Vec::new();
+    for key in [newest].into_iter().chain(versions).flat_map(|log| keys_of_version(catalog, log)) {
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    keys
+}
+
+/// Returns the column that names the service of each row, if the view is a log of predictions.
+fn service_column(view: &ViewDefinition) -> Option<&Feature> {
+    let text =
+        |name| view.feature(name).map(|(_, found)| found).filter(|found| found.data_type == DataType::String);
+    let has_key = matches!(view.keys.as_slice(), [key] if key.name.as_str() == KEY);
+    text(SERVICE).filter(|_| has_key && view.event_time.as_str() == TIME && text(MODEL).is_some())
+}
+
+fn keys_of_version(catalog: &Catalog, log: &ViewDefinition) -> Vec<ForeignKey> {
+    let Some(column) = service_column(log).map(stored_field) else { return Vec::new() };
+    let services: Vec<LoggedService<'_>> =
+        catalog.every_service().filter_map(|service| LoggedService::of(catalog, service, log)).collect();
+    // Each distinct key, with the values of the column `service` for which it holds.
+    let mut keys: Vec<(&ForeignKey, BTreeSet<String>)> = Vec::new();
+    for (title, logged) in by_title(catalog, log, &services) {
+        for key in &logged.keys {
+            match keys.iter_mut().find(|(known, _)| *known == key) {
+                Some((_, titles)) => titles.extend([title.clone()]),
+                None => keys.push((key, [title.clone()].into())),
+            }
+        }
+    }
+    let with_condition = |(key, values): (&ForeignKey, BTreeSet<String>)| {
+        let complete = services.iter().filter(|logged| logged.is_complete).flat_map(|logged| &logged.keys);
+        let mut rivals = complete.filter(|other| other.columns == key.columns).peekable();
+        let is_implied = rivals.peek().is_some() && rivals.all(|other| other == key);
+        ForeignKey {
+            condition: Some(Condition { column: column.clone(), values, is_implied }),
+            ..key.clone()
+        }
+    };
+    keys.into_iter().map(with_condition).collect()
+}
+
+/// Returns the services by the titles that rows have for them: `project/name@vN`, or `name@vN` if the caller named no project.
+///
+/// The store does not record which project was the default when a row was written. If several projects have the version, it is the one
+/// whose columns the log has, then that of the model, then today's default.
+fn by_title<'s, 'a>(
+    catalog: &Catalog,
+    log: &ViewDefinition,
+    services: &'s [LoggedService<'a>],
+) -> BTreeMap<String, &'s LoggedService<'a>> {
+    let mut titles = BTreeMap::new();
+    let mut namesakes: BTreeMap<String, Vec<&LoggedService<'_>>> = BTreeMap::new();
+    for logged in services {
+        titles.insert(format!("{}/{}", logged.service.project, logged.service), logged);
+        namesakes.entry(logged.service.to_string()).or_default().push(logged);
+    }
+    let evidence = |logged: &LoggedService<'_>| {
+        let project = &logged.service.project;
+        [logged.is_complete, *project == log.project, Some(project) == catalog.default_project()]
+    };
+    for (title, mut candidates) in namesakes {
+        let best = candidates.iter().map(|logged| evidence(logged)).max().filter(|best| best.contains(&true));
+        candidates.retain(|logged| Some(evidence(logged)) == best);
+        if let [only] = candidates[..] {
+            titles.insert(title, only);
+        }
+    }
+    titles
+}
+
+impl<'a> LoggedService<'a> {
+    /// Returns `None` if the log has no key of the service.
+    fn of(catalog: &Catalog, service: &'a ServiceDefinition, log: &ViewDefinition) -> Option<Self> {
+        let columns = columns_of(catalog, service)?;
+        let logged = logged_columns(&columns, log);
+        let mut keys = Vec::new();
+        for feature in &service.features {
+            let view = catalog.view_by_id(feature.view)?;
+            let parts = feature.keys.iter().zip(&view.keys).map(|(mapping, key)| {
+                Some((stored_field(logged.get(mapping.column.as_str())?), key.key_type))
+            });
+            let Some(columns) = parts.collect::<Option<Vec<(FieldRef, KeyType)>>>() else { continue };
+            let (project, entity) = (view.project.clone(), view.entity.clone());
+            let key = ForeignKey { project, entity, columns, condition: None };
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+        let is_complete = logged.len() == columns.len();
+        (!keys.is_empty()).then_some(Self { service, keys, is_complete })
+    }
+}
+
+/// The columns of a service with their types, in the order in which they get their names: keys, features, and those of requests.
+fn columns_of(catalog: &Catalog, service: &ServiceDefinition) -> Option<Vec<(String, DataType)>> {
+    let (mut columns, mut features): (Vec<(String, DataType)>, Vec<_>) = Default::default();
+    for feature in &service.features {
+        let view = catalog.view_by_id(feature.view)?;
+        for (mapping, key) in feature.keys.iter().zip(&view.keys) {
+            if columns.iter().all(|(known, _)| known != mapping.column.as_str()) {
+                columns.push((mapping.column.to_string(), key.key_type.data_type()));
+            }
+        }
+        let (_, stored) = view.feature(feature.feature.as_str())?;
+        features.push((format!("{}__{}", feature.alias, feature.feature), stored.data_type.clone()));
+    }
+    columns.extend(features);
+    let computed = service.on_demand_features().iter().map(|feature| (&feature.name, &feature.data_type));
+    let request = service.request_columns().iter().map(|column| (&column.name, &column.data_type));
+    for (name, data_type) in computed.chain(request) {
+        match columns.iter_mut().find(|(known, _)| known == name.as_str()) {
+            Some((_, known)) => *known = data_type.clone(),
+            None => columns.push((name.to_string(), data_type.clone())),
+        }
+    }
+    Some(columns)
+}
+
+/// Returns the feature of the log for each column of a service that it has. If the usual name was taken by a feature of another type, the
+/// name ends with the type.
+fn logged_columns<'c, 'l>(
+    columns: &'c [(String, DataType)],
+    log: &'l ViewDefinition,
+) -> BTreeMap<&'c str, &'l Feature> {
+    let (mut titles, mut taken) = (Vec::new(), BTreeSet::<String>::new());
+    for (column, _) in columns {
+        let is_taken =
+            |name: &str| [KEY, TIME, MODEL, SERVICE, OUTPUT].contains(&name) || taken.contains(name);
+        let title = column_name(column, is_taken);
+        taken.insert(title.clone());
+        titles.push(title);
+    }
+    let mut logged = BTreeMap::new();
+    for ((column, data_type), title) in columns.iter().zip(titles) {
+        let typed = format!("{title} {data_type}");
+        let second = column_name(&typed, |name| taken.contains(name));
+        let third = column_name(&typed, |name| name == second);
+        let names = [title, second, third];
+        let mut present = names.iter().map_while(|name| log.feature(name)).map(|(_, feature)| feature);
+        if let Some(feature) = present.find(|feature| feature.data_type == *data_type) {
+            taken.insert(feature.name.to_string());
+            logged.insert(column.as_str(), feature);
+        }
+    }
+    logged
+}
+
+/// `name` of `python/lineate/_names.py`, for a text that begins with a letter.
+fn column_name(text: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let lower = text.to_lowercase();
+    let words = lower.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut name = words.collect::<Vec<_>>().join("_");
+    if name.len() <= NAME_BYTES && !is_taken(&name) {
+        return name;
+    }
+    name.truncate(NAME_BYTES - HASH_DIGITS - 1);
+    let digest = Sha256::digest(text.as_bytes());
+    let mut digits = hex::encode(digest);
+    digits.truncate(HASH_DIGITS);
+    format!("{}_{digits}", name.trim_end_matches('_'))
+}
+
+fn stored_field(feature: &Feature) -> FieldRef {
+    Arc::new(arrow_field(feature.column.as_str(), &feature.data_type, true))
+}

@@ -1,0 +1,21 @@
+//! Read access for training sets, lookups and queries: resolved services, snapshots of the history, and rows of views.
+
+mod history;
+mod history_reads;
+mod on_demand;
+mod recorded_rows;
+mod removed_rows;
+mod row_counts;
+mod service_plan;
+mod snapshot;
+mod view_rows;
+
+pub use history::{history_schema, ranked_history_schema};
+pub use history_reads::HistoryReads;
+pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
+pub use recorded_rows::recorded_schema;
+pub use removed_rows::removed_rows;
+pub use row_counts::{RowRange, count_rows};
+pub use service_plan::{ServicePlan, ViewPlan};
+pub use snapshot::{HistoryRuns, Snapshot};
+pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};

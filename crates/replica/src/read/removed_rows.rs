@@ -1,0 +1,30 @@
+//! Rows that answers about the past lack, because a retention removed them.
+
+use lineate_intake::{Notice, NoticeKind};
+use lineate_state::rows::Rows;
+use lineate_types::TimestampUs;
+
+use super::ServicePlan;
+
+/// Returns a notice for each view of a service that lacks rows which could be the answer at this time.
+pub fn removed_rows(rows: &Rows, plan: &ServicePlan, at: TimestampUs) -> Vec<Notice> {
+    let removed = plan.views.iter().filter_map(|plan| {
+        let view = &plan.view;
+        let before = rows.history(view.history)?.removal?.before;
+        let is_needed = view.ttl.is_none_or(|ttl| at.saturating_sub(ttl) < before);
+        is_needed.then(|| Notice {
+            kind: NoticeKind::Removed,
+            file: String::new(),
+            column: String::new(),
+            message: format!(
+                "rows of {view} from before {before} were removed by its retention, and are missing for earlier times"
+            ),
+            rows: 0,
+        })
+    });
+    let mut removed: Vec<Notice> = removed.collect();
+    // A service can use a view twice.
+    removed.sort_unstable();
+    removed.dedup();
+    removed
+}

@@ -1,0 +1,191 @@
+//! Resolves a service: which columns come from which view, and which keys they need.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Field, Schema, SchemaRef},
+};
+use lineate_segment::schema::{EntityKeys, arrow_field};
+use lineate_state::catalog::Catalog;
+use lineate_types::{DataType, EntityKey, KeyType, Name, ServiceDefinition, ViewDefinition};
+
+use super::{OnDemandInput, OnDemandPlan};
+use crate::{Error, Result, expressions::CompileExpression};
+
+/// A resolved service version.
+#[derive(Debug, Clone)]
+pub struct ServicePlan {
+    /// The service version.
+    pub service: ServiceDefinition,
+    /// Its views, in the order of their first columns.
+    pub views: Vec<ViewPlan>,
+    /// The output columns: the stored features, named `alias__feature`, then the on-demand features. All are nullable.
+    pub output: SchemaRef,
+    /// The on-demand features, if there are any.
+    pub on_demand: Option<Arc<OnDemandPlan>>,
+}
+
+/// A view that a service uses under one alias.
+#[derive(Debug, Clone)]
+pub struct ViewPlan {
+    /// The prefix of the names of its columns.
+    pub alias: Name,
+    /// The view version.
+    pub view: Arc<ViewDefinition>,
+    /// For each key of the view, the column that contains it.
+    pub key_columns: Vec<Name>,
+    /// The features, with their names and types in storage.
+    pub features: SchemaRef,
+    /// For each feature, its position in the output.
+    pub columns: Vec<usize>,
+}
+
+impl ServicePlan {
+    /// Resolves a service with the catalog that contains it. Without `compile`, its on-demand features cannot be computed.
+    ///
+    /// # Errors
+    /// Returns an error if the catalog lacks a view or feature of the service. That would be a bug.
+    pub fn of(
+        catalog: &Catalog,
+        service: &ServiceDefinition,
+        compile: Option<CompileExpression>,
+    ) -> Result<Self> {
+        let mut views: Vec<(ViewPlan, Vec<Field>)> = Vec::new();
+        let mut output = Vec::with_capacity(service.features.len());
+        for (column, wanted) in service.features.iter().enumerate() {
+            let lacks = || {
+                Error::Internal(format!("service `{service}` uses a view or feature that the catalog lacks"))
+            };
+            let view = catalog.view_by_id(wanted.view).ok_or_else(lacks)?;
+            let (_, feature) = view.feature(wanted.feature.as_str()).ok_or_else(lacks)?;
+            if !wanted.keys.iter().map(|mapping| &mapping.key).eq(view.keys.iter().map(|key| &key.name)) {
+                return Err(lacks());
+            }
+            let known = views.iter().position(|(plan, _)| plan.alias == wanted.alias);
+            let position = known.unwrap_or_else(|| {
+                let plan = ViewPlan {
+                    alias: wanted.alias.clone(),
+                    view: Arc::new(view.clone()),
+                    key_columns: wanted.keys.iter().map(|key| key.column.clone()).collect(),
+                    features: Arc::new(Schema::empty()),
+                    columns: Vec::new(),
+                };
+                views.push((plan, Vec::new()));
+                views.len() - 1
+            });
+            let name = format!("{}__{}", wanted.alias, wanted.feature);
+            output.push(arrow_field(&name, &feature.data_type, true));
+            let (plan, fields) = views.get_mut(position).expect("invariant: it was found or pushed");
+            plan.columns.push(column);
+            fields.push(arrow_field(feature.column.as_str(), &feature.data_type, true));
+        }
+        let views = views
+            .into_iter()
+            .map(|(plan, fields)| ViewPlan { features: Arc::new(Schema::new(fields)), ..plan });
+        let on_demand = service.on_demand.as_ref();
+        let on_demand =
+            on_demand.map(|on_demand| OnDemandPlan::of(on_demand, &output, compile)).transpose()?;
+        output.extend(on_demand.iter().flat_map(OnDemandPlan::fields).map(|field| field.as_ref().clone()));
+        Ok(Self {
+            service: service.clone(),
+            views: views.collect(),
+            output: Arc::new(Schema::new(output)),
+            on_demand: on_demand.map(Arc::new),
+        })
+    }
+
+    /// The number of stored features, whose columns come first.
+    #[inline]
+    pub fn stored_features(&self) -> usize {
+        self.service.features.len()
+    }
+
+    /// What requests and labels must have beside the keys.
+    #[inline]
+    pub fn request_columns(&self) -> &[(Name, DataType)] {
+        self.on_demand.as_ref().map_or(&[], |on_demand| &on_demand.request)
+    }
+
+    /// The views that a column of the output depends on.
+    pub fn views_of(&self, column: usize) -> impl Iterator<Item = &ViewPlan> {
+        let computed = column.checked_sub(self.stored_features());
+        let computed = computed.and_then(|position| self.on_demand.as_ref()?.columns.get(position));
+        self.views.iter().filter(move |view| match computed {
+            None => view.columns.contains(&column),
+            Some(computed) => {
+                view.columns.iter().any(|column| computed.inputs.contains(&OnDemandInput::Feature(*column)))
+            }
+        })
+    }
+
+    /// Returns the key columns by the names that they have in the data (`from`), which requests and labels may use, too. A name is left out
+    /// if several keys have it, or if the service needs a column of this name.
+    pub fn key_sources(&self) -> BTreeMap<String, Name> {
+        let mut needed: BTreeSet<&str> =
+            self.request_columns().iter().map(|(name, _)| name.as_str()).collect();
+        let mut keys: BTreeMap<&str, BTreeSet<&Name>> = BTreeMap::new();
+        for plan in &self.views {
+            for (column, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+                needed.insert(column.as_str());
+                // A key that the service reads from another column is known by that one alone.
+                if *column == key.name
+                    && let Some(source) = plan.view.source_of(column)
+                {
+                    keys.entry(source).or_default().insert(column);
+                }
+            }
+        }
+        keys.retain(|source, keys| keys.len() == 1 && !needed.contains(*source));
+        keys.into_iter()
+            .filter_map(|(source, mut keys)| Some((source.to_owned(), keys.pop_first()?.clone())))
+            .collect()
+    }
+
+    /// Returns each key column once, with the type that the views expect.
+    ///
+    /// # Errors
+    /// Returns an error if two views expect different types for a column.
+    pub fn key_columns(&self) -> Result<Vec<(Name, KeyType)>> {
+        let mut columns: Vec<(Name, KeyType)> = Vec::new();
+        for plan in &self.views {
+            for (name, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+                match columns.iter().find(|(known, _)| known == name) {
+                    None => columns.push((name.clone(), key.key_type)),
+                    Some((_, known)) if *known == key.key_type => {}
+                    Some((_, known)) => {
+                        return Err(Error::Invalid(format!(
+                            "column `{name}` is used for a key of type {known} and one of type {}; map one of them to another column with `keys`",
+                            key.key_type
+                        )));
+                    }
+                }
+            }
+        }
+        Ok(columns)
+    }
+}
+
+impl ViewPlan {
+    /// Returns the key of each row, or `None` if a part of it is null. The batch must contain the key columns.
+    ///
+    /// # Errors
+    /// Returns an error if a column is missing, or if a key is too long.
+    pub fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+        let mut columns = Vec::with_capacity(self.key_columns.len());
+        for (name, key) in self.key_columns.iter().zip(&self.view.keys) {
+            let column = rows.column_by_name(name.as_str()).ok_or_else(|| {
+                Error::Invalid(format!(
+                    "column `{name}` is missing; view `{}` needs it for its key `{}`",
+                    self.view, key.name
+                ))
+            })?;
+            columns.push((column, key.key_type));
+        }
+        let keys = EntityKeys::new(&columns)?;
+        (0..rows.num_rows()).map(|row| Ok(keys.key(row)?)).collect()
+    }
+}

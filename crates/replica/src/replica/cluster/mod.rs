@@ -1,0 +1,7 @@
+//! The replica as a member of a cluster.
+
+pub(super) mod inbox;
+pub(super) mod level;
+pub(super) mod membership;
+pub(super) mod recovery;
+pub(super) mod removal;

@@ -1,0 +1,190 @@
+//! The rows that must not be written because their entity keys were erased (`docs/design/erasure-and-backup.md#erasing-rows`).
+//!
+//! The state knows an erased key only by its tag, a hash with the secret of the store. So every writer computes the tags of their
+//! keys, if anything was ever erased, and leaves those rows out. Its command says which erasures it knew, and is refused if there are
+//! others.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::{AsArray, BooleanArray, RecordBatch},
+    compute::filter_record_batch,
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::{Notice, NoticeKind};
+use lineate_segment::{
+    run::EncodedKeys,
+    schema::{COMMIT_TIME_COLUMN, ViewSchema},
+};
+use lineate_state::rows::{ErasedKey, KeyTags, RowErasures};
+use lineate_types::{Name, TimestampUs, ViewDefinition};
+
+use crate::{Result, foreign_keys::ForeignKey, replica::Replica};
+
+/// The erasures of rows at some time.
+#[derive(Clone)]
+pub struct ErasedKeys {
+    erasures: Arc<RowErasures>,
+    /// The secret of the store. `None` if nothing was erased.
+    secret: Option<[u8; 32]>,
+}
+
+/// The erased keys of an entity at some time.
+#[derive(Clone)]
+pub struct ErasedEntities {
+    erasures: Arc<RowErasures>,
+    /// `None` if nothing was erased.
+    tags: Option<KeyTags>,
+    /// If it is for the rows of a view: the foreign keys of the view, with the tags of their entities.
+    foreign_keys: Vec<(ForeignKey, KeyTags)>,
+}
+
+impl Replica {
+    /// The foreign keys of a view's history. Locks the definitions.
+    pub fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
+        self.foreign_key_cache.get(self.meta().catalog(), view)
+    }
+
+    /// The erasures that are known now, for a command of the leader.
+    ///
+    /// # Errors
+    /// This node is not the leader, or has only just become it.
+    pub async fn erased_keys(&self) -> Result<ErasedKeys> {
+        let erasures = self.rows().erasures().clone();
+        let secret = if erasures.begun() == 0 { None } else { Some(self.commands.agents.secret().await?) };
+        Ok(ErasedKeys { erasures, secret })
+    }
+
+    /// As [`Self::erased_keys`], on any node. Reads from disk unless this node led before, or nothing was erased.
+    ///
+    /// # Errors
+    /// Returns an error if the secret of the store cannot be read at the moment.
+    pub fn read_erased_keys(&self) -> Result<ErasedKeys> {
+        let erasures = self.rows().erasures().clone();
+        let secret = if erasures.begun() == 0 { None } else { Some(self.known_secret()?) };
+        Ok(ErasedKeys { erasures, secret })
+    }
+
+    /// The tags of an entity's keys, to erase some.
+    ///
+    /// # Errors
+    /// This node is not the leader, or has only just become it.
+    pub async fn key_tags(&self, project: &Name, entity: &Name) -> Result<KeyTags> {
+        Ok(KeyTags::of_entity(&self.commands.agents.secret().await?, project, entity))
+    }
+}
+
+impl ErasedKeys {
+    /// The erasures.
+    pub fn erasures(&self) -> &RowErasures {
+        &self.erasures
+    }
+
+    /// The erased keys of an entity.
+    pub fn of_entity(&self, project: &Name, entity: &Name) -> ErasedEntities {
+        let tags = self.secret.map(|secret| KeyTags::of_entity(&secret, project, entity));
+        ErasedEntities { erasures: self.erasures.clone(), tags, foreign_keys: Vec::new() }
+    }
+
+    /// The erased keys that rows of a view can have: those of its entity, and those to which its foreign keys refer.
+    pub fn of_view(&self, replica: &Replica, view: &ViewDefinition) -> ErasedEntities {
+        let own = self.of_entity(&view.project, &view.entity);
+        let Some(secret) = &self.secret else { return own };
+        let with_tags =
+            |key: &ForeignKey| (key.clone(), KeyTags::of_entity(secret, &key.project, &key.entity));
+        ErasedEntities { foreign_keys: replica.foreign_keys(view).iter().map(with_tags).collect(), ..own }
+    }
+}
+
+impl ErasedEntities {
+    /// Returns which rows of a key one erasure covers. `None` if none.
+    pub fn in_erasure(&self, erasure: u64, key: &[u8]) -> Option<ErasedKey> {
+        self.erasures.get(erasure)?.key(&self.tags.as_ref()?.of(key))
+    }
+
+    /// Returns which rows of a key are erased. `None` if none are.
+    pub fn get(&self, key: &[u8]) -> Option<ErasedKey> {
+        self.erasures.key(&self.tags.as_ref()?.of(key)).copied()
+    }
+
+    /// Leaves out the canonical rows that must not be written. Returns the others, and how many were left out.
+    ///
+    /// # Errors
+    /// A key is too long.
+    pub fn leave_out(
+        &self,
+        rows: RecordBatch,
+        schema: &ViewSchema,
+    ) -> lineate_segment::Result<(RecordBatch, u64)> {
+        if self.tags.is_none() {
+            return Ok((rows, 0));
+        }
+        let keys = EncodedKeys::of(&rows, schema)?;
+        let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let stays = keys.iter().zip(times.values()).map(|(key, event_time)| {
+            !self.get(key.bytes).is_some_and(|erased| erased.covers_late(TimestampUs(*event_time)))
+        });
+        let mut stays: Vec<bool> = stays.collect();
+        self.unmark_referring(&rows, &mut stays, |erased, row| {
+            erased.covers_late(TimestampUs(times.value(row)))
+        })?;
+        let stays = BooleanArray::from(stays);
+        match stays.false_count() {
+            0 => Ok((rows, 0)),
+            left_out => Ok((filter_record_batch(&rows, &stays)?, left_out as u64)),
+        }
+    }
+
+    /// Leaves out the stored rows that are erased because of a foreign key. They must have their commit times.
+    ///
+    /// # Errors
+    /// A time is missing.
+    pub fn without_referring(
+        &self,
+        stored: &RecordBatch,
+        view: &ViewDefinition,
+    ) -> lineate_segment::Result<RecordBatch> {
+        if self.foreign_keys.is_empty() {
+            return Ok(stored.clone());
+        }
+        let times = |name: &str| {
+            let column = stored.column_by_name(name);
+            let times = column.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+            times.ok_or_else(|| lineate_segment::Error::Invalid(format!("column `{name}` has no times")))
+        };
+        let (events, commits) = (times(view.event_time.as_str())?, times(COMMIT_TIME_COLUMN)?);
+        let mut stays = vec![true; stored.num_rows()];
+        self.unmark_referring(stored, &mut stays, |erased, row| {
+            erased.covers(TimestampUs(events.value(row)), TimestampUs(commits.value(row)))
+        })?;
+        Ok(filter_record_batch(stored, &BooleanArray::from(stays))?)
+    }
+
+    /// Clears the marks of the rows that have an erased key in a foreign key, if its erasure `covers` the row.
+    fn unmark_referring(
+        &self,
+        rows: &RecordBatch,
+        marks: &mut [bool],
+        covers: impl Fn(&ErasedKey, usize) -> bool,
+    ) -> lineate_segment::Result<()> {
+        self.foreign_keys.iter().try_for_each(|(foreign_key, tags)| {
+            foreign_key.visit(rows, |row, key| {
+                if let Some((mark, erased)) = marks.get_mut(row).zip(self.erasures.key(&tags.of(key))) {
+                    *mark &= !covers(erased, row);
+                }
+            })
+        })
+    }
+}
+
+/// Says how many rows of a file were left out because of erasures; `None` if none were.
+pub fn notice_of_erased(file: &str, rows: u64) -> Option<Notice> {
+    (rows > 0).then(|| Notice {
+        kind: NoticeKind::Removed,
+        file: file.to_owned(),
+        column: String::new(),
+        // The same for each batch of a push, so that clients can add up the rows.
+        message: "rows were left out, because those of these entities up to this time were erased".to_owned(),
+        rows,
+    })
+}

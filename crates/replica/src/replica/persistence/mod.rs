@@ -1,0 +1,8 @@
+//! The state and the log on disk: writes, truncates, verifies and copies them.
+
+pub(super) mod ledger_files;
+pub(super) mod log_space;
+pub(super) mod rewriting;
+pub(super) mod state_writer;
+pub(super) mod store_copy;
+pub(super) mod stored_files;
