@@ -200,7 +200,8 @@ impl Pipeline {
         for name in view.features() {
             let column = batch.column_by_name(name).filter(|column| column.is_valid(row));
             if let Some(column) = column {
-                let text = ArrayFormatter::try_new(column, &FormatOptions::default())?.value(row).to_string();
+                let text =
+                    ArrayFormatter::try_new(column, &FormatOptions::default())?.value(row).try_to_string()?;
                 words.extend([(*name).to_owned(), text]);
             }
         }

@@ -1,7 +1,7 @@
 //! Writes values of Arrow columns as JSON and as text.
 //!
 //! Bytes are base64; decimals, NaN and infinities are text; times are RFC 3339 in microseconds and UTC; `json` values
-//! are returned unchanged.
+//! are returned unchanged. The text of an error is never a value.
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, FixedSizeBinaryArray, MapArray, StructArray},
@@ -17,6 +17,9 @@ use arrow::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lineate_types::{KeyValue, TimestampUs};
 use serde_json::{Map, Number, Value};
+
+/// What Arrow writes for a duration that is out of range, instead of returning an error.
+const INVALID_DURATION: &str = "<invalid>";
 
 /// The value of a row of a column as JSON; a row outside the column is null.
 pub fn json(field: &Field, array: &ArrayRef, row: usize) -> Value {
@@ -66,7 +69,7 @@ pub fn json(field: &Field, array: &ArrayRef, row: usize) -> Value {
             let position = dictionary.normalized_keys().first().copied().unwrap_or(usize::MAX);
             json(&Field::new(field.name(), (**value).clone(), true), dictionary.values(), position)
         }
-        _ => display(array, row).into(),
+        _ => display(array, row),
     }
 }
 
@@ -113,7 +116,7 @@ fn timestamp(unit: TimeUnit, array: &ArrayRef, row: usize) -> Value {
         }
     };
     // Times that microseconds cannot represent are formatted by Arrow.
-    micros.map_or_else(|| display(array, row), |micros| TimestampUs(micros).to_string()).into()
+    micros.map_or_else(|| display(array, row), |micros| TimestampUs(micros).to_string().into())
 }
 
 fn fixed(field: &Field, array: &FixedSizeBinaryArray, row: usize) -> Value {
@@ -146,35 +149,67 @@ fn map(array: &MapArray, row: usize) -> Value {
     Value::Object(members)
 }
 
-fn display(array: &ArrayRef, row: usize) -> String {
-    ArrayFormatter::try_new(array, &FormatOptions::default())
-        .and_then(|formatter| formatter.value(row).try_to_string())
-        .unwrap_or_else(|cause| with_unit(array, row).unwrap_or_else(|| cause.to_string()))
+/// Arrow's text of a value. If Arrow cannot format the value or a part of it, the value is written by its parts.
+fn display(array: &ArrayRef, row: usize) -> Value {
+    // By default, Arrow writes the error of a nested value into the text.
+    let options = FormatOptions::new().with_display_error(false);
+    let text =
+        ArrayFormatter::try_new(array, &options).and_then(|formatter| formatter.value(row).try_to_string());
+    match text {
+        Ok(text) if !text.contains(INVALID_DURATION) => text.into(),
+        _ => by_parts(array, row),
+    }
 }
 
-/// A time that is outside of the calendar, such as `infinity` of DuckDB, as a number with its unit.
-fn with_unit(array: &ArrayRef, row: usize) -> Option<String> {
-    let (DataType::Timestamp(unit, _) | DataType::Time32(unit) | DataType::Time64(unit)) = array.data_type()
-    else {
-        return None;
-    };
-    let number = cast(&array.slice(row, 1), &DataType::Int64).ok()?.as_primitive::<Int64Type>().value(0);
+/// A value that Arrow cannot format: a time that is out of range, or a value that contains one.
+fn by_parts(array: &ArrayRef, row: usize) -> Value {
+    match array.data_type() {
+        DataType::Timestamp(unit, _)
+        | DataType::Time32(unit)
+        | DataType::Time64(unit)
+        | DataType::Duration(unit) => with_unit(*unit, array, row).into(),
+        DataType::ListView(element) => list(element, &array.as_list_view::<i32>().value(row)),
+        DataType::LargeListView(element) => list(element, &array.as_list_view::<i64>().value(row)),
+        DataType::Union(fields, _) => {
+            let union = array.as_union();
+            let variant = fields.iter().find(|(id, _)| *id == union.type_id(row));
+            variant.map_or(Value::Null, |(_, field)| json(field, &union.value(row), 0))
+        }
+        DataType::RunEndEncoded(_, field) => {
+            let position = (array.as_run_opt::<Int16Type>().map(|runs| runs.get_physical_index(row)))
+                .or_else(|| array.as_run_opt::<Int32Type>().map(|runs| runs.get_physical_index(row)))
+                .unwrap_or_else(|| array.as_run::<Int64Type>().get_physical_index(row));
+            json(field, array.as_any_ree().values(), position)
+        }
+        // Arrow formats every value of the other types.
+        _ => Value::Null,
+    }
+}
+
+/// A time or a duration that is out of range, such as `infinity` of DuckDB, as a number with its unit.
+fn with_unit(unit: TimeUnit, array: &ArrayRef, row: usize) -> String {
+    let numbers = cast(&array.slice(row, 1), &DataType::Int64)
+        .expect("invariant: Arrow stores these types as integers");
     let unit = match unit {
         TimeUnit::Second => "s",
         TimeUnit::Millisecond => "ms",
         TimeUnit::Microsecond => "us",
         TimeUnit::Nanosecond => "ns",
     };
-    Some(format!("{number}{unit}"))
+    format!("{}{unit}", numbers.as_primitive::<Int64Type>().value(0))
 }
 
 #[cfg(test)]
 mod tests {
     use std::{collections::HashMap, sync::Arc};
 
-    use arrow::array::{
-        BinaryArray, BooleanArray, Decimal128Array, DictionaryArray, Float32Array, Float64Array, Int64Array,
-        ListArray, StringArray, TimestampMicrosecondArray,
+    use arrow::{
+        array::{
+            BinaryArray, BooleanArray, Decimal128Array, DictionaryArray, DurationSecondArray, Float32Array,
+            Float64Array, Int32Array, Int64Array, ListArray, ListViewArray, RunArray, StringArray,
+            Time32SecondArray, TimestampMicrosecondArray, TimestampNanosecondArray, UnionArray,
+        },
+        datatypes::UnionFields,
     };
     use expect_test::expect;
 
@@ -237,6 +272,33 @@ mod tests {
             [[1,null],null]
             [{"a":1},{"a":2}]
             ["x",null,"x"]"#]]
+        .assert_eq(&lines.join("\n"));
+    }
+
+    #[test]
+    fn a_value_that_arrow_cannot_format_is_never_the_text_of_an_error() {
+        let times: ArrayRef = Arc::new(TimestampMicrosecondArray::from(vec![1, i64::MAX]));
+        let time = Arc::new(Field::new("t", times.data_type().clone(), true));
+        let views =
+            ListViewArray::new(time.clone(), vec![0, 0].into(), vec![1, 2].into(), times.clone(), None);
+        let runs = RunArray::<Int32Type>::try_new(&Int32Array::from(vec![1, 3]), &times).expect("two runs");
+        let variants: UnionFields = [(3, time)].into_iter().collect();
+        let union = UnionArray::try_new(variants, vec![3, 3].into(), None, vec![times]).expect("one variant");
+        let lines = [
+            column(Time32SecondArray::from(vec![1, 86_400])),
+            column(DurationSecondArray::from(vec![1, i64::MAX])),
+            column(TimestampNanosecondArray::from(vec![1]).with_timezone("no zone")),
+            column(views),
+            column(runs),
+            column(union),
+        ];
+        expect![[r#"
+            ["00:00:01","86400s"]
+            ["PT1S","9223372036854775807s"]
+            ["1ns"]
+            ["[1970-01-01T00:00:00.000001]",["1970-01-01T00:00:00.000001","9223372036854775807us"]]
+            ["1970-01-01T00:00:00.000001","9223372036854775807us","9223372036854775807us"]
+            ["{t=1970-01-01T00:00:00.000001}","9223372036854775807us"]"#]]
         .assert_eq(&lines.join("\n"));
     }
 }
