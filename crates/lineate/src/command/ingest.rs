@@ -32,8 +32,8 @@ late and in any order. A row whose created time is null counts as known from its
 view are skipped and reported, so `ingest weather 2013/*.csv` loads only new ones.
 
 Other columns are left out. Values may have another type if nothing is lost: whole numbers for floats and \
-the reverse, dates and numbers since 1970 for times. Whatever is left out, renamed or converted is reported, and no \
-value changes without a notice.";
+the reverse, dates and numbers since 1970 for times. Whatever is left out, renamed or converted is reported. A number \
+with more digits than its float type holds becomes the nearest float, with a notice unless it is a fraction in CSV or NDJSON.";
 
 /// Loads files into a feature view, atomically
 ///
