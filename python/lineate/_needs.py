@@ -50,5 +50,15 @@ def converted_labels(describe: Callable[[], Any], time: str | None) -> Callable[
     return lambda name: name in needed()
 
 
+def bytes_labels(describe: Callable[[], Any]) -> Callable[[str], bool]:
+    """Returns whether the server converts a column of labels to bytes."""
+
+    def is_bytes(name: str) -> bool:
+        service = describe()
+        return any((column.name, column.type) == (name, "bytes") for column in (*service.keys, *service.request))
+
+    return is_bytes
+
+
 def _listed(columns: Iterable[Any]) -> str:
     return ", ".join(f"`{column.name}` ({column.type})" for column in columns)

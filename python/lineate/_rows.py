@@ -137,7 +137,7 @@ def source(data: Any, name: str | None) -> Source:
     return TableSource(name, rows_to_arrow(data))
 
 
-def labels_source(data: Any, name: str, is_converted: IsConverted) -> Source:
+def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: Callable[[str], bool]) -> Source:
     """Labels as the content of an upload."""
     if is_row(data):
         data = [data]
@@ -152,7 +152,17 @@ def labels_source(data: Any, name: str, is_converted: IsConverted) -> Source:
         if is_rows(data):
             mixed = [name for name in table.column_names if _columns.is_json(table[name])]
             warn((), [f"column `{name}`: its values have no common type, so each is kept as JSON" for name in mixed])
+            table = _with_base64(table, is_bytes)
     return TableSource(name, table)
+
+
+def _with_base64(table: pa.Table, is_bytes: Callable[[str], bool]) -> pa.Table:
+    """Lets the server read text for bytes as base64, as it does in the dictionaries of a push."""
+    for position, field in enumerate(table.schema):
+        if pa.types.is_string(field.type) and is_bytes(field.name):
+            warn((), [f"column `{field.name}`: text is read as base64; to use the text itself, encode it as bytes"])
+            table = table.set_column(position, field.name, _columns.as_in_lookups(table.column(position)))
+    return table
 
 
 def sample_source(data: Any) -> Source:

@@ -18,7 +18,7 @@ from . import _wire, flight, lineage, runs
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
 from ._frames import advising
-from ._needs import converted_labels, explained
+from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
 from ._program import Server
 from ._progress import Progress
@@ -349,8 +349,10 @@ class Store:
         all columns of the labels stay. Without a name, the set is called like the service.
         """
         check_texts(time=time, mode=mode)
-        is_converted = converted_labels(lambda: self._describe("service", _name(service)).service, time)
-        spine, *others = _sources(labels, "labels", functools.partial(labels_source, is_converted=is_converted))
+        describe = functools.cache(lambda: self._describe("service", _name(service)).service)
+        is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
+        source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
+        spine, *others = _sources(labels, "labels", source_of)
         if others:
             raise InvalidError(f"the labels are in {len(others) + 1} files; read them into one table")
         uploads = [self._client.upload(spine, on_progress)]

@@ -139,7 +139,7 @@ def test_objects_mean_the_same_in_every_form(shared, form, data_type, values, ex
         ("int64", [np.timedelta64(5, "ns")], "expected int64|cannot be sent"),
         ("int64", [pd.Period("2023-01", "M")], "to_timestamp"),
         ("int64", [2**64], "does not fit"),
-        ("bytes", [b"a", "gold"], "expected bytes"),
+        ("bytes", [b"a", "no gold"], "expected bytes"),
         ("json", ["gold"], "is not JSON"),
         ("json", [{"a": b"gold"}], "found bytes"),
         ("map<string,int64>", [{1: 1, "1": 2}], "the same text"),
@@ -148,6 +148,23 @@ def test_objects_mean_the_same_in_every_form(shared, form, data_type, values, ex
 def test_objects_that_would_change_are_refused_in_every_form(shared, form, data_type, values, why):
     with pytest.raises(lineate.InvalidError, match=why):
         pushed(shared, form, data_type, values, naive_times="utc")
+
+
+def test_text_for_bytes_is_base64_in_rows_and_refused_in_columns(shared):
+    with pytest.warns(lineate.DataWarning, match="column `x`: text is read as base64"):
+        assert pushed(shared, "rows", "bytes", ["Z29sZA==", b"gold"]) == [b"gold", b"gold"]
+    for form, values in itertools.product(["columns", "frame"], [["gold"], [b"a", "gold"]]):
+        with pytest.raises(lineate.InvalidError, match="expected bytes"):
+            pushed(shared, form, "bytes", values)
+
+
+def test_text_for_bytes_is_base64_in_rows_of_labels(shared):
+    view = define(shared, "bytes", key="bytes")
+    shared.push(view, timed("rows", id=[b"gold"], x=[b"found"]))
+    labels = timed("rows", id=["Z29sZA=="], y=["AP8="], note=["AP8="])
+    with pytest.warns(lineate.DataWarning, match="text is read as base64"):
+        found = shared.training_set(labels, f"{view}_asked").to_arrow(columns=[f"{view}__x", "same", "note"])
+    assert list(found.to_pylist()[0].values()) == [b"found", b"\0\xff", "AP8="]
 
 
 def test_periods_are_refused_as_features_and_keys(shared):

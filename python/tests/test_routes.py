@@ -170,7 +170,7 @@ CASES = [
     Case("words", 1.5, unlike=("csv",)),
     Case("words", math.inf, unlike=AS_TEXT),
     Case("words", b"gold", unlike=AS_TEXT),
-    Case("raw", "gold", unlike=(*AS_TEXT, "lookup")),
+    Case("raw", "gold", unlike=(*AS_TEXT, "lookup", "dictionaries", "push each")),
     Case("instant", NOON.replace(tzinfo=None)),
     Case("instant", NOON.astimezone(datetime.timezone(datetime.timedelta(hours=9))), NOON),
     Case("instant", "2024-01-01T12:00:00.0000001Z"),

@@ -54,7 +54,7 @@ fn typed_json(
     for (row, text) in texts.as_string::<i32>().iter().enumerate() {
         let raw: &RawValue = serde_json::from_str(text.unwrap_or("null"))
             .map_err(|cause| ConversionError::value(row, format!("expected JSON: {cause}")))?;
-        let pushed = builder.push_value(raw, Json::Typed);
+        let pushed = builder.push_value(raw, Json::TypedColumn);
         pushed.map_err(|error| ConversionError::Value { index: row, path: error.path, why: error.why })?;
     }
     builder.finish().map_err(|cause| ConversionError::value(0, cause.to_string()))

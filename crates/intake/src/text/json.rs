@@ -28,7 +28,7 @@ impl Builder {
             self.push_null();
             return Ok(());
         }
-        if json == Json::Typed && self.push_typed(text)? {
+        if json != Json::Plain && self.push_typed(text, json)? {
             return Ok(());
         }
         let Self { column, options } = self;
@@ -96,7 +96,7 @@ impl Builder {
             }
             Column::Map { keys, values, lengths, .. } => {
                 let mut entries: Vec<(String, Raw<'_>)> = Vec::new();
-                match json == Json::Typed && text.starts_with('[') {
+                match json != Json::Plain && text.starts_with('[') {
                     // Pairs, as PyArrow returns a map.
                     true => entries = serde_json::from_str(text).map_err(|_| unlike("a map", text))?,
                     false => {
@@ -134,7 +134,7 @@ impl Builder {
                 }
                 for ((field, column), raw) in fields.iter().zip(columns).zip(found) {
                     // As in a data frame whose dictionaries have different keys.
-                    if raw.is_none() && json == Json::Typed {
+                    if raw.is_none() && json != Json::Plain {
                         column.push_null();
                         continue;
                     }

@@ -94,9 +94,9 @@ impl NdjsonTable {
             let Some((line, number)) = self.lines.next()? else { break };
             bytes += line.len();
             let text = utf8(line, number)?;
-            let json = if text.starts_with(TYPED_LINE) { Json::Typed } else { Json::Plain };
+            let json = if text.starts_with(TYPED_LINE) { Json::TypedLine } else { Json::Plain };
             let text = text.trim_ascii();
-            let text = text.strip_suffix(TAGS_MARK).filter(|_| json == Json::Typed).unwrap_or(text);
+            let text = text.strip_suffix(TAGS_MARK).filter(|_| json == Json::TypedLine).unwrap_or(text);
             if text.is_empty() {
                 continue;
             }

@@ -26,13 +26,18 @@ pub(crate) const NAN_IS_KEPT: &str =
 const TAG_START: &str = r#"{"__lineate": ""#;
 const TAG_END: &str = r#""}"#;
 
+/// The notice about text for bytes. Many words are valid base64, too.
+const TEXT_IS_BASE64: &str = "text is read as base64; to store the text itself, encode it as bytes";
+
 /// How a JSON value is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Json {
     /// As in a file.
     Plain,
-    /// With tags.
-    Typed,
+    /// With tags, in a typed line. Text for bytes is base64, as in other lines.
+    TypedLine,
+    /// With tags, in a wrapped column. Text for bytes is refused, as in other columns.
+    TypedColumn,
 }
 
 /// A value that JSON has no syntax for.
@@ -70,19 +75,23 @@ impl Intake {
 
 impl Builder {
     /// Appends a value if its meaning is not that of plain JSON. Returns whether it did.
-    pub(super) fn push_typed(&mut self, text: &str) -> std::result::Result<bool, ValueError> {
+    pub(super) fn push_typed(&mut self, text: &str, json: Json) -> std::result::Result<bool, ValueError> {
         if let Some(content) = text.strip_prefix(TAG_START) {
             let content = content.strip_suffix(TAG_END).ok_or_else(|| unlike("a tag", text))?;
             return self.push_tagged(Tagged::of(content)?).map(|()| true);
         }
         match &mut self.column {
             Column::Json(values) if text.starts_with('"') => {
-                let json = string(text, "json")?;
-                value::check_json(&json)
+                let document = string(text, "json")?;
+                value::check_json(&document)
                     .map_err(|why| format!("{why}; `json.dumps` makes JSON of a text"))?;
-                values.append_value(json);
+                values.append_value(document);
             }
             Column::Json(values) if text.contains(TAG_START) => values.append_value(without_tags(text)?),
+            Column::Bytes(values) if text.starts_with('"') && json == Json::TypedLine => {
+                values.append_value(value::bytes(&string(text, "bytes")?)?);
+                self.options.note(TEXT_IS_BASE64);
+            }
             Column::Bytes(_) if text.starts_with('"') => {
                 return Err(format!("expected bytes, found the text {}; encode it", excerpt(text)).into());
             }

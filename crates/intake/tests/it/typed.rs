@@ -16,6 +16,13 @@ const GOLD: &str = r#"{"__lineate": "bytes:Z29sZA=="}"#;
 
 /// What a value becomes in a typed line, which is also what it becomes in a wrapped column.
 fn read(data_type: &str, json: &str) -> String {
+    let [of_line, of_column] = read_both(data_type, json);
+    assert_eq!(of_column, of_line);
+    of_line
+}
+
+/// What a value becomes in a typed line, and in a wrapped column.
+fn read_both(data_type: &str, json: &str) -> [String; 2] {
     let shown = |rows: lineate_intake::Result<RecordBatch>| match rows {
         Ok(rows) => {
             let (position, field) = rows.schema_ref().column_with_name("temp").expect("there");
@@ -31,8 +38,7 @@ fn read(data_type: &str, json: &str) -> String {
     let texts: ArrayRef = Arc::new(StringArray::from(vec![json]));
     let field = Arc::new(Field::new("__lineate_json", texts.data_type().clone(), true));
     let column: ArrayRef = Arc::new(StructArray::from(vec![(field, texts)]));
-    assert_eq!(shown(intake.convert(&foreign(vec![("temp", column)]), 0)), of_line);
-    of_line
+    [of_line, shown(intake.convert(&foreign(vec![("temp", column)]), 0))]
 }
 
 #[test]
@@ -43,7 +49,6 @@ fn values_keep_their_kind_in_typed_json() {
         ("string", r#""NaN""#),
         ("bytes", GOLD),
         ("string", GOLD),
-        ("bytes", r#""gold""#),
         ("int64", r#"{"__lineate": "decimal:9007199254740993.0"}"#),
         ("json", r#""[1]""#),
         ("json", &format!(r#"[{NAN}, {{"__lineate": "decimal:1.10"}}]"#)),
@@ -57,13 +62,20 @@ fn values_keep_their_kind_in_typed_json() {
         "NaN"
         "Z29sZA=="
         expected string, found bytes
-        expected bytes, found the text `"gold"`; encode it
         9007199254740993
         "[1]"
         "[null, \"1.10\"]"
         `decimal:1", "a": "b` is not a tag of bytes, a decimal or a float
         `float:0` is not a tag of bytes, a decimal or a float"#]]
     .assert_eq(&cases.join("\n"));
+}
+
+#[test]
+fn text_for_bytes_is_base64_in_a_line_and_refused_in_a_column() {
+    let refused = r#"expected bytes, found the text `"Z29sZA=="`; encode it"#;
+    assert_eq!(read_both("bytes", r#""Z29sZA==""#), [r#""Z29sZA==""#, refused]);
+    let [of_line, _] = read_both("bytes", r#""no gold""#);
+    assert!(of_line.starts_with("expected bytes as base64"), "{of_line}");
 }
 
 #[test]
