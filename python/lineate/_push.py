@@ -19,6 +19,8 @@ from .errors import InvalidError, LineateError, UnavailableError, lost_connectio
 _IN_FLIGHT = 16
 _BATCH_ROWS = 10_000
 _BATCH_BYTES = 8 * 1024 * 1024
+_TYPED_LINE_REFUSED = "expected one JSON object: trailing characters"
+"""What a server of 4e3c3b71 says about a line that it would store with other values."""
 
 
 @dataclass
@@ -87,6 +89,8 @@ class Push:
                 self._connect(contents)
                 is_complete = True
             except LineateError as error:
+                if _TYPED_LINE_REFUSED in error.message:
+                    error._add("the server is older than this package, and cannot read these values; upgrade it")
                 self._prepare_again(error)
         self._client.sessions.give_back(self._session)
         return self._result

@@ -36,11 +36,15 @@ _ADVICE = {
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
 
 
+class RowWithJsonText(dict[str, Any]):
+    """A row with the text of a JSON document. Its line ends like one with tags, because a server that does not know
+    typed lines would store that text as a string."""
+
+
 def typed_lines(rows: Iterable[Mapping[str, Any]]) -> bytes:
     """Rows as lines of typed JSON."""
     try:
-        lines = [_encode(_typed(row, False)) for row in rows]
-        return "".join([f"{_LINE_MARK}{line}{_TAGS_MARK if _TAG in line else ''}\n" for line in lines]).encode()
+        return "".join(map(_line, rows)).encode()
     except WrongTypeError:
         raise
     except (ValueError, RecursionError) as error:
@@ -112,6 +116,11 @@ def unsendable(value: Any, advice: str | None = None) -> WrongTypeError:
     kind = type(value).__name__
     advice = advice or _ADVICE.get(kind, "convert it to a plain value")
     return WrongTypeError(f"`{value!r:.60}` of type {kind} cannot be sent; {advice}")
+
+
+def _line(row: Mapping[str, Any]) -> str:
+    line = _encode(_typed(row, False))
+    return f"{_LINE_MARK}{line}{_TAGS_MARK if _TAG in line or type(row) is RowWithJsonText else ''}\n"
 
 
 def _of_array(value: Any) -> Any:

@@ -1,6 +1,7 @@
 """The Python package when answers are lost, servers are away, and requests are wrong."""
 
 import contextlib
+import json
 import socket
 import ssl
 import threading
@@ -20,6 +21,7 @@ from lineate import _wire
 from lineate._client import Client
 from lineate._connection import Access, Connection, Retry
 from lineate._silence import KEEP_ALIVE
+from lineate._values import RowWithJsonText
 from lineate.definitions import duration_s
 from lineate.errors import _from_detail, lost_connection
 
@@ -324,6 +326,27 @@ def test_a_server_that_is_too_old_is_named():
     with lineate.connect(f"127.0.0.1:{port}") as store, pytest.raises(lineate.ServerTooOldError, match="upgrade"):
         store.views()
     old.stop(None).wait()
+
+
+def test_a_server_that_does_not_know_typed_lines_refuses_json_text():
+    def push(requests, context):
+        """Reads lines as 4e3c3b71 does."""
+        for request in map(_wire.PushRequest.FromString, requests):
+            if request.HasField("batch"):
+                try:
+                    json.loads(request.batch.ndjson.strip(b" \t\n\f\r"))
+                except ValueError:
+                    why = "line 1: expected one JSON object: trailing characters at column 12"
+                    context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
+                yield _wire.PushAck(sequence=request.batch.sequence, rows=1).SerializeToString()
+
+    session = _wire.Session(session_id=1, epoch=1).SerializeToString()
+    opening = grpc.unary_unary_rpc_method_handler(lambda request, context: session)
+    with answering(OpenSession=opening, Push=grpc.stream_stream_rpc_method_handler(push)) as address:
+        with lineate.connect(address) as store:
+            assert store.push("v", {"x": "[1]"}) == 1
+            with pytest.raises(lineate.InvalidError, match="the server is older than this package"):
+                store.push("v", RowWithJsonText(x="[1]"))
 
 
 def test_a_run_whose_server_is_gone_raises_the_error_of_its_block(opened, caplog, monkeypatch):

@@ -17,6 +17,7 @@ from feast.protos.feast.types.Value_pb2 import Value
 from feast.repo_config import FeastConfigBaseModel
 from feast.type_map import feast_value_type_to_python_type, python_values_to_proto_values
 
+from .._values import RowWithJsonText
 from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
 from ..store import Store
@@ -126,7 +127,8 @@ def _row(table: Table, key: Any, values: dict[str, Any], event: datetime, create
     row[table.view.event_time] = _with_zone(event)
     if table.view.created_time:
         row[table.view.created_time] = created and _with_zone(created)
-    return row
+    has_json = any(value.WhichOneof("val") in ("json_val", "json_list_val") for value in values.values())
+    return RowWithJsonText(row) if has_json else row
 
 
 def _python(value: Any) -> Any:

@@ -31,11 +31,15 @@ from feast.feature_server import get_app
 from feast.infra.offline_stores.file_source import SavedDatasetFileStorage
 from feast.offline_server import OfflineServer
 from feast.on_demand_feature_view import on_demand_feature_view
+from feast.protos.feast.types.EntityKey_pb2 import EntityKey
+from feast.protos.feast.types.Value_pb2 import Value
 from feast.repo_config import RepoConfig
-from feast.types import Float64, Int32, Int64, Map, String
+from feast.types import Float64, Int32, Int64, Json, Map, String
 
 import lineate
+from lineate._values import typed_lines
 from lineate.feast import sources, views
+from lineate.feast.online import _row
 
 CONFIGURATION = """
 project: shop
@@ -372,6 +376,17 @@ def test_a_source_without_times_is_refused(repository):
         rows.to_parquet(Path(repository.repo_path, view.batch_source.path))
         with pytest.raises(error, match="benches.parquet"):
             repository.materialize_incremental(NOW.to_pydatetime(), ["benches"])
+
+
+def test_json_text_is_sent_so_that_an_older_server_refuses_it(opened):
+    view = FeatureView(name="notes", entities=[driver], source=pushed, schema=[Field(name="note", dtype=Json)])
+    view.entity_columns = [Field(name="driver_id", dtype=Int64)]
+    (table,) = views.define(opened, [view], is_written_online=True)
+    key = EntityKey(join_keys=["driver_id"], entity_values=[Value(int64_val=1)])
+    row = _row(table, key, {"note": Value(json_val='{"a":1}')}, NOW.to_pydatetime(), None)
+    assert typed_lines([row]).endswith(b"\v\n")
+    opened.push(table.view, row)
+    assert list(opened.get(table.view.name, {"driver_id": 1})[0].values()) == ['{"a":1}']
 
 
 def test_what_does_not_work_is_named(repository):
