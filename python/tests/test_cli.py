@@ -11,7 +11,7 @@ SET = {"project", "name", "version", "record", "service", "mode", "rows", "snaps
 WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}
 MODEL |= {"aliases", "commit_time", "artifact"}
-STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards"}
+STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards", "groups"}
 
 DIFF = {"left", "right", "changed", "only_left", "only_right", "shared", "size", "root"}
 SERVICE = {"kind", "project", "name", "version", "keys", "request", "features", "record", "owner", "description", "tags"}

@@ -86,6 +86,8 @@ fn unsealed(unsealed: &Unsealed) -> Value {
     json!({
         "rows": unsealed.rows,
         "at_most": unsealed.at_most,
+        // For scripts of format 2. A store has one shard.
+        "shards": 1,
         "since": unsealed.since.to_string(),
     })
 }

@@ -107,7 +107,7 @@ fn every_format_shows_rows_without_a_record() {
     "#]]
     .assert_eq(&render::tree(&page, context));
     let expected = serde_json::json!(
-        {"rows": 1_234, "at_most": false, "since": "2024-05-01T00:00:00.000000Z"}
+        {"rows": 1_234, "at_most": false, "shards": 1, "since": "2024-05-01T00:00:00.000000Z"}
     );
     assert_eq!(render::json(&page, context)["nodes"][0]["unsealed"], expected);
     assert!(render::dot(&page, context).contains("unsealed  1,234 rows"));

@@ -157,6 +157,11 @@ fn a_number_of_shards_is_accepted_with_a_warning() {
     let run = place.embedded(&["init", "--shards", "4", "--format", "json"]);
     assert_eq!((run.json()["created"].as_bool(), run.json()["shards"].as_u64()), (Some(true), Some(1)));
     assert!(run.stderr.contains("--shards has no effect"), "{}", run.stderr);
+    let status = place.json("cluster status");
+    let [group] = status["groups"].as_array().expect("groups").as_slice() else { panic!("{status}") };
+    for field in ["leads", "term", "committed_index", "applied_index"] {
+        assert_eq!(group.get(field), Some(&status["log"][field]), "{field}");
+    }
 
     place.write("old.yaml", "data_dir: store\nlisten: 127.0.0.1:0\nshards: 16\n");
     let log = serve_with(place.path(), &["--config", "old.yaml"]).process.stop().expect("ends in order");

@@ -1,6 +1,7 @@
 //! What is said beside definitions, and looking definitions up.
 
 use lineate_ledger::SealedText;
+use lineate_types::Hash;
 use serde_json::{Value, json};
 
 use crate::program::Place;
@@ -145,6 +146,35 @@ fn a_model_reads_back_all_that_was_recorded_of_it() {
     {
         assert!(text.contains(line), "{line}: {text}");
     }
+}
+
+#[test]
+fn records_have_the_fields_of_format_2() {
+    let place = Place::new();
+    place.prepare();
+    let made = place.json("dataset create delays --spine labels.csv --service delay_model");
+    place.json("model register late --dataset delays --artifact labels.csv");
+    let hash_of = |file: &str| Hash::of(place.read(file).as_bytes()).to_string();
+
+    let load = place.json("show load:l1");
+    assert_eq!(load["fields"]["logical_hash"].as_str(), load["fields"]["hashes"]["text"][0].as_str());
+    assert_eq!(load["related"][0]["fields"]["physical_hash"], hash_of("history.csv"));
+
+    let model = place.json("show model:late");
+    assert_eq!(model["fields"]["artifact"]["physical_hash"], hash_of("labels.csv"));
+    let (run, dataset) = (&model["related"][0]["fields"], &model["related"][1]["fields"]);
+    assert_eq!((run.get("started"), run.get("ended")), (Some(&Value::Null), Some(&Value::Null)));
+    assert_eq!(run["inputs"][0]["id"], made["record"]);
+    assert_eq!(run["inputs"][0]["title"], "dataset:flights/delays@v1");
+
+    let hashes = |of: &Value, list: &str, name: &str| -> Vec<String> {
+        let parts = of[list].as_array().expect("a list").iter();
+        parts.map(|part| part[name].as_str().expect("a hash").to_owned()).collect()
+    };
+    assert_eq!(hashes(dataset, "columns", "logical_hash"), hashes(&made, "columns", "logical_hash"));
+    assert_eq!(hashes(dataset, "files", "physical_hash"), hashes(&made, "files", "hash"));
+    assert_eq!(dataset["spine"]["physical_hash"], made["spine_hash"]);
+    assert_eq!(dataset["spine"]["rows"], 4);
 }
 
 #[test]

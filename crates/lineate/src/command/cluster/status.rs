@@ -63,6 +63,7 @@ impl Report for StatusReply {
             "level": self.level,
             // For scripts of format 2, as in `init`.
             "shards": 1,
+            "groups": self.log.iter().map(group_json).collect::<Vec<_>>(),
             "disk": self.disk.as_ref().map(|disk| json!({
                 "available_bytes": disk.available_bytes,
                 "log_bytes": disk.log_bytes,
@@ -85,6 +86,19 @@ impl Report for StatusReply {
             })),
         })
     }
+}
+
+/// The log as format 2 describes a Raft group. It is the only one.
+fn group_json(log: &Log) -> Value {
+    json!({
+        "group": 0,
+        "shard": null,
+        "leads": log.leads,
+        "term": log.term,
+        "committed_index": log.committed_index,
+        "applied_index": log.applied_index,
+        "closed": null,
+    })
 }
 
 fn node_json(member: &Member) -> Value {

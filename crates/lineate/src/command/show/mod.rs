@@ -2,6 +2,7 @@
 
 mod definition;
 mod fields;
+mod format_2;
 mod node;
 
 use clap::Args;

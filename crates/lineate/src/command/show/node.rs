@@ -12,7 +12,7 @@ use lineate_ledger::{
 use lineate_types::Hash;
 use serde_json::{Map, Value, json};
 
-use super::{super::diff, fields};
+use super::{super::diff, fields, format_2};
 use crate::{
     error::Error,
     output::{
@@ -141,7 +141,7 @@ impl Report for Shown {
         let edges = detail.edges.iter().map(|edge| json!({"to": edge.to, "role": edge.role}));
         let related = self.related.iter().map(|(node, fields)| {
             let mut document = diff::node(node);
-            document["fields"] = json!(fields);
+            document["fields"] = format_2::with_old_fields(&node.kind, fields);
             document
         });
         let moves = detail.moves.iter().map(|moved| {
@@ -154,7 +154,8 @@ impl Report for Shown {
                 "record": moved.record,
             })
         });
-        document["fields"] = json!(self.fields);
+        let own = detail.node.as_ref().zip(self.fields.as_ref());
+        document["fields"] = own.map(|(node, fields)| format_2::with_old_fields(&node.kind, fields)).into();
         document["edges"] = edges.collect();
         document["related"] = related.collect();
         document["related_left_out"] = json!(detail.related_left_out);
