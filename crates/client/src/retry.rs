@@ -273,6 +273,7 @@ impl Retry {
             // There is no other attempt, but the node may hang.
             self.channels.leave(choice);
         }
+        tracing::debug!(address_index = self.channels.position(choice), ?error, "an attempt failed");
         self.count(failures, error)?;
         let pause = match busy {
             Some(busy) => self.pause_for_busy(busy, failures.count),

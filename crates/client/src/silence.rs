@@ -14,6 +14,8 @@ use crate::{Client, channels::NodeChoice};
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(2);
+const _: () =
+    assert!(PAUSE.as_secs() + PATIENCE.as_secs() <= 5, "a node is left about as soon as it is replaced");
 
 /// Completes when a node does not answer any more.
 pub(crate) type Silence<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;

@@ -16,7 +16,6 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread,
-    time::{Duration, Instant},
 };
 
 use lineate_harness::{Cluster, DEADLINE, Deadline, ReservedPorts, Serial, Signal, eventually};
@@ -254,24 +253,25 @@ fn a_leader_that_hangs_holds_up_no_push_for_long() {
         [leader].into_iter().chain(others).map(|node| three.cluster.address(node)).collect();
     let addresses = order.join(",");
     let mut push = command(three.place.path(), &["push", "v", "--addr", &addresses, "--format", "json"]);
+    push.env("LINEATE_LOG", "lineate_client=debug");
     let mut push =
         push.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("starts");
     let mut input = push.stdin.take().expect("piped");
     input.write_all(row(0).as_bytes()).expect("the push reads");
     three.wait_for_rows(leader, 1);
     three.cluster.server(leader).expect("runs").process.signal(Signal::STOP).expect("runs");
-    let hung = Instant::now();
     input.write_all(row(1).as_bytes()).expect("the push reads");
     drop(input);
     let output = push.wait_with_output().expect("ends");
-    let took = hung.elapsed();
     three.cluster.server(leader).expect("runs").process.signal(Signal::CONT).expect("runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stderr}");
-    assert!(
-        took < Duration::from_secs(20),
-        "a connection is given up after 30 s if no other node is known: {took:?}"
-    );
+    // The probe of the node ends each attempt on the leader, and not the connection, which gives up only after 30 s.
+    let failures: Vec<&str> = stderr.lines().filter(|line| line.contains("an attempt failed")).collect();
+    assert!(!failures.is_empty(), "{stderr}");
+    let mut unanswered =
+        failures.iter().filter(|line| line.contains("address_index=0") && !line.contains("error=Refused"));
+    assert!(unanswered.all(|line| line.contains("the server does not answer")), "{stderr}");
     three.wait_for_rows(leader, 2);
 }
 
