@@ -1,6 +1,7 @@
 """The real binary as a stranger runs it: a process per command, JSON in and out, a server on a loopback port."""
 
 import contextlib
+import fcntl
 import json
 import os
 import re
@@ -174,7 +175,17 @@ def serving(directory: Path, data_dir: str = "store", **variables: str) -> Itera
 
 @contextlib.contextmanager
 def clustered(directory: Path) -> Iterator[list[str]]:
-    """The addresses of three servers that are one store. A busy machine does not replace their leader."""
+    """The addresses of three servers that are one store. A busy machine does not replace their leader.
+
+    Only one cluster runs at a time in all processes of the tests, so a test must not start one inside of another.
+    """
+    # The program is the file that all these processes share. Closing it releases the lock.
+    with binary().open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield from _cluster(directory)
+
+
+def _cluster(directory: Path) -> Iterator[list[str]]:
     variables = environment(LINEATE_ELECTION_TIMEOUT="4s")
     words = ["cluster", "up", "--data-dir", "cluster", "--port", str(free_port(1, 10, 11, 20, 21)), "--format", "json"]
     log = directory / "cluster.log"
