@@ -13,6 +13,7 @@ TimeLike = datetime.date | str
 _DATE = re.compile("[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
 _MICROSECOND = datetime.timedelta(microseconds=1)
+_OUTSIDE = "outside of the years 1 to 9999, which are all that Python has"
 
 
 def to_us(time: TimeLike | None) -> int | None:
@@ -38,4 +39,12 @@ def to_us(time: TimeLike | None) -> int | None:
 
 def from_us(time_us: int) -> Time:
     """The time, in UTC."""
-    return _EPOCH + time_us * _MICROSECOND
+    try:
+        return _EPOCH + time_us * _MICROSECOND
+    except OverflowError:
+        raise InvalidError(f"the time {time_us}us is {_OUTSIDE}") from None
+
+
+def outside_of_calendar(error: Exception) -> InvalidError:
+    """The error about a value of Arrow that is no `datetime`, such as `infinity` of DuckDB."""
+    return InvalidError(f"a time or a date is {_OUTSIDE} ({error}); `to_arrow()` returns it unchanged")

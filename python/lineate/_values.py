@@ -89,7 +89,7 @@ def text(value: Any) -> str:
         case datetime.datetime():
             offset = value.utcoffset()
             # RFC 3339 has no seconds in offsets, which zones have for times before about 1900.
-            return (value.astimezone(datetime.timezone.utc) if offset and offset.seconds % 60 else value).isoformat()
+            return (_in_utc(value) if offset and offset.seconds % 60 else value).isoformat()
         case datetime.date():
             return value.isoformat()
         case decimal.Decimal() | uuid.UUID():
@@ -116,6 +116,13 @@ def unsendable(value: Any, advice: str | None = None) -> WrongTypeError:
     kind = type(value).__name__
     advice = advice or _ADVICE.get(kind, "convert it to a plain value")
     return WrongTypeError(f"`{value!r:.60}` of type {kind} cannot be sent; {advice}")
+
+
+def _in_utc(time: datetime.datetime) -> datetime.datetime:
+    try:
+        return time.astimezone(datetime.timezone.utc)
+    except OverflowError:
+        raise unsendable(time, "in UTC, it is outside of the years 1 to 9999") from None
 
 
 def _line(row: Mapping[str, Any]) -> str:

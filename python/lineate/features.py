@@ -15,7 +15,7 @@ import pyarrow as pa
 from . import _columns, _wire
 from ._one_row import OneRowReader
 from ._rows import ipc_stream, is_row, is_rows, rows_table, rows_to_arrow
-from ._times import Time, from_us
+from ._times import Time, from_us, outside_of_calendar
 from ._values import text
 from .errors import InvalidError, MissingKeyError, TooManyEntitiesError, unexpected
 from .rows import to_pandas
@@ -70,11 +70,17 @@ class Features(Sequence[dict[str, Any]]):
     def _rows(self) -> list[dict[str, Any]]:
         if self._reader:
             return [dict(zip(self._reader.names, self._values(self._reader), strict=True))]
-        rows: list[dict[str, Any]] = self._batch.to_pylist()
+        try:
+            rows: list[dict[str, Any]] = self._batch.to_pylist()
+        except OverflowError as error:
+            raise outside_of_calendar(error) from error
         return rows
 
     def _values(self, reader: OneRowReader) -> list[Any]:
-        return reader.read(self._reply.features, lambda column: self._batch.column(column).to_pylist()[0])
+        try:
+            return reader.read(self._reply.features, lambda column: self._batch.column(column).to_pylist()[0])
+        except OverflowError as error:
+            raise outside_of_calendar(error) from error
 
     def __len__(self) -> int:
         return int(self._reply.entities)
@@ -120,7 +126,10 @@ class Features(Sequence[dict[str, Any]]):
         """The values of each feature, by its name."""
         if self._reader:
             return {name: [value] for name, value in zip(self._reader.names, self._values(self._reader), strict=True)}
-        columns: dict[str, list[Any]] = self._batch.to_pydict()
+        try:
+            columns: dict[str, list[Any]] = self._batch.to_pydict()
+        except OverflowError as error:
+            raise outside_of_calendar(error) from error
         return columns
 
     def to_arrow(self) -> pa.Table:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import tempfile
 import weakref
@@ -16,6 +17,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from . import _parquet
+from ._times import outside_of_calendar
 from .errors import InvalidError, LineateError, needing, unexpected
 
 if TYPE_CHECKING:
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
     import polars
 
 BATCH_ROWS = 65_536
+_YEAR_OUT_OF_RANGE = re.compile(r"year (-?\d+ is out of range|must be in)")
+"""How versions of Python refuse a date outside of their calendar."""
 
 
 class Rows(ABC):
@@ -114,7 +118,12 @@ def to_pandas(table: pa.Table) -> pandas.DataFrame:
     with_nulls = [at for at, column in enumerate(table.columns) if column.null_count and nullable(column.type)]
     others = [at for at in range(table.num_columns) if at not in with_nulls]
     # Inside of lists, structs and maps, integers beside a null are then those of Python.
-    frame: pandas.DataFrame = table.select(others).to_pandas(integer_object_nulls=True)
+    try:
+        frame: pandas.DataFrame = table.select(others).to_pandas(integer_object_nulls=True)
+    except ValueError as error:
+        if not _YEAR_OUT_OF_RANGE.match(str(error)):
+            raise
+        raise outside_of_calendar(error) from error
     if not with_nulls:
         return frame
     parts = [frame, table.select(with_nulls).to_pandas(types_mapper=nullable)]

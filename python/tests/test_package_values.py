@@ -241,6 +241,25 @@ def test_a_prediction_is_logged_with_the_values_that_the_lookup_used(shared, dat
     assert found == [{"id": 1, "y": logged, "output": None}]
 
 
+@pytest.mark.parametrize(
+    ("data_type", "infinity"),
+    [("timestamp", pa.array([2**63 - 1], pa.timestamp("us", "UTC"))), ("date", pa.array([2**31 - 1], pa.date32()))],
+)
+def test_a_time_that_python_lacks_is_an_error_of_the_package(shared, data_type, infinity):
+    view = define(shared, data_type)
+    long_ago = pa.array([1 - 2**63], pa.timestamp("us", "UTC"))
+    shared.push(view, pa.table({"id": [1], "event_timestamp": long_ago, "x": infinity}))
+    one, two = shared.get(view, {"id": 1}), shared.get(view, {"id": [1, 1]})
+    readers = [lambda: one[0], one.to_dict, lambda: two[0], two.to_dict, lambda: one.event_time(0, "v__x")]
+    for read in readers + [one.to_pandas] * (data_type == "date"):
+        with pytest.raises(lineate.InvalidError, match="outside of the years 1 to 9999"):
+            read()
+    assert one.to_arrow()["v__x"].chunk(0).equals(infinity)
+    last = datetime.datetime.max.replace(tzinfo=datetime.timezone(datetime.timedelta(seconds=-30)))
+    with pytest.raises(lineate.InvalidError, match="outside of the years 1 to 9999"):
+        shared.push(view, timed("rows", x=[last]))
+
+
 def test_integers_beside_nulls_stay_integers_in_pandas(shared):
     big = 2**60 + 3
     widths = [f"{sign}Int{bits}" for sign in ("", "U") for bits in (8, 16, 32, 64)]

@@ -17,6 +17,7 @@ from feast.protos.feast.types.Value_pb2 import Value
 from feast.repo_config import FeastConfigBaseModel
 from feast.type_map import feast_value_type_to_python_type, python_values_to_proto_values
 
+from .._times import outside_of_calendar
 from .._values import RowWithJsonText
 from ..errors import NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
@@ -157,7 +158,11 @@ def _rows(features: Features, table: Table, wanted: dict[str, Any]) -> list[Row]
     """What Feast expects: a time and the features for each entity, or twice None. An expired row only has a time."""
     answered = features.to_arrow()
     columns = {name: f"{ALIAS}__{table.columns[name]}" for name in wanted}
-    values = {name: _protos(answered[column].to_pylist(), wanted[name]) for name, column in columns.items()}
+    try:
+        found = {name: answered[column].to_pylist() for name, column in columns.items()}
+    except OverflowError as error:
+        raise outside_of_calendar(error) from error
+    values = {name: _protos(found[name], wanted[name]) for name in columns}
     any_column = answered.column_names[0]
     rows: list[Row] = []
     for row in range(len(features)):
