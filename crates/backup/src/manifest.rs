@@ -92,7 +92,7 @@ impl Manifest {
         };
         let mut text = format!("{MAGIC}\nformat {version}\n{}", self.signed_lines());
         if let Some(Signature { verifier, bytes }) = &self.signature {
-            text.push_str(&format!("signature {verifier} {}\n", hex(bytes)));
+            text.push_str(&format!("signature {verifier} {}\n", hex::encode(bytes)));
         }
         let hash = Hash::of(text.as_bytes());
         text.push_str(&format!("hash {hash}\n"));
@@ -110,10 +110,10 @@ impl Manifest {
         line("from", &self.from.0);
         line("until", &self.until.0);
         line("records", &self.records);
-        line("root", &hex(&self.root));
+        line("root", &hex::encode(self.root));
         line("cut", &format!("{} {}", self.cut.index, self.cut.term));
         line("end", &self.end);
-        line("log_record", &hex(&self.log_record));
+        line("log_record", &hex::encode(&self.log_record));
         self.previous.iter().for_each(|name| line("previous", name));
         self.log.iter().for_each(|part| line("log", &format!("{} {}", part.hash, part.bytes)));
         self.files.iter().for_each(|(hash, bytes)| line("file", &format!("{hash} {bytes}")));
@@ -213,10 +213,6 @@ fn parsed<T: FromStr>(lines: &mut Lines<'_>, name: &str) -> Option<T> {
 fn part(value: &str) -> Option<BlobInfo> {
     let (hash, bytes) = value.split_once(' ')?;
     Some(BlobInfo { hash: hash.parse().ok()?, bytes: bytes.parse().ok()? })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn unhex(text: &str) -> Option<Vec<u8>> {

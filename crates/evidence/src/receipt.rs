@@ -76,17 +76,13 @@ mod tests {
 
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn a_receipt_has_the_form_of_the_rfc() {
         let mut log = MerkleLog::new();
         log.append(b"a");
         let proof = log.prove_inclusion(0, 1).expect("is there");
         let draft = Draft::new(&Verifier::new("log", [7; 32]), "b3:1");
-        expect!["846a5369676e617475726531581aa40127044469de04d00fa201636c6f67026462333a3119018b01405820022a6979e6dab7aa5ae4c3e5e45f7e977112a7e63593820dbec1ec738a24f93c"].assert_eq(&hex(&draft.message(&log.root())));
-        expect!["d284581aa40127044469de04d00fa201636c6f67026462333a3119018b01a119018ca120814483010080f6584009090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909"].assert_eq(&hex(&draft.signed(&proof, &[9; 64])));
+        expect!["846a5369676e617475726531581aa40127044469de04d00fa201636c6f67026462333a3119018b01405820022a6979e6dab7aa5ae4c3e5e45f7e977112a7e63593820dbec1ec738a24f93c"].assert_eq(&hex::encode(draft.message(&log.root())));
+        expect!["d284581aa40127044469de04d00fa201636c6f67026462333a3119018b01a119018ca120814483010080f6584009090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909090909"].assert_eq(&hex::encode(draft.signed(&proof, &[9; 64])));
     }
 }

@@ -137,7 +137,7 @@ impl fmt::Display for KeyValue<'_> {
             Self::Bool(value) => value.fmt(f),
             Self::Int64(value) => value.fmt(f),
             Self::String(value) => f.write_str(value),
-            Self::Bytes(value) => value.iter().try_for_each(|byte| write!(f, "{byte:02x}")),
+            Self::Bytes(value) => f.write_str(&hex::encode(value)),
             Self::Date(days) => write_date(*days, f),
             Self::Timestamp(value) => value.fmt(f),
             Self::Uuid(value) => {
@@ -468,7 +468,7 @@ mod tests {
         let mut lines = String::new();
         for values in vectors {
             let key = encode(&values);
-            let hex: String = key.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+            let hex = hex::encode(key.as_bytes());
             lines += &format!("{} {hex} {}\n", format!("{key:?}").escape_debug(), key.bucket());
         }
         expect![[r#"

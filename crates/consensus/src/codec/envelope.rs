@@ -115,7 +115,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::codec::hex;
 
     fn command(payload: &[u8], commit_time: TimestampUs) -> Bytes {
         stamp(draft(Bytes::copy_from_slice(payload)), commit_time)
@@ -124,10 +123,10 @@ mod tests {
     #[test]
     fn the_bytes_of_every_kind_are_these() {
         let time = TimestampUs(1_370_088_000_000_000);
-        expect!["61626300108d7816de04000102"].assert_eq(&hex(&command(b"abc", time)));
-        expect!["ffffffffffffffff0202"].assert_eq(&hex(&ceiling(TimestampUs(-1))));
+        expect!["61626300108d7816de04000102"].assert_eq(&hex::encode(command(b"abc", time)));
+        expect!["ffffffffffffffff0202"].assert_eq(&hex::encode(ceiling(TimestampUs(-1))));
         expect!["020000000100000000000000030200000000000001000000070000000000000000000000000000000302"]
-            .assert_eq(&hex(&change_to(&Members::new([1, 515], [7]))));
+            .assert_eq(&hex::encode(change_to(&Members::new([1, 515], [7]))));
     }
 
     #[test]

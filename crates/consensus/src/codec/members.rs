@@ -80,7 +80,6 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-    use crate::codec::hex;
 
     fn encoded(change: Change) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -95,9 +94,9 @@ mod tests {
     #[test]
     fn the_bytes_of_a_change_are_these() {
         expect!["01000000010000000000000001000000070000000000000001010000000700000000000000"]
-            .assert_eq(&hex(&encoded(Change::Planned(vec![7]))));
+            .assert_eq(&hex::encode(encoded(Change::Planned(vec![7]))));
         expect!["01000000010000000000000001000000070000000000000002010000000700000000000000"]
-            .assert_eq(&hex(&encoded(Change::Joint(vec![7]))));
+            .assert_eq(&hex::encode(encoded(Change::Joint(vec![7]))));
         for stage in [Change::Planned, Change::Joint] {
             let members = Members::new([1], [7]).during(stage(vec![1, 7]));
             assert_eq!(decoded(encoded(stage(vec![1, 7]))), Some(members));

@@ -300,10 +300,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        codec::hex,
-        core::{LogTimes, Members},
-    };
+    use crate::core::{LogTimes, Members};
 
     fn append(entries: Vec<(u64, Bytes)>) -> Message {
         let mut message = Message { msg_type: MessageType::MsgAppend, ..Message::default() };
@@ -332,7 +329,7 @@ mod tests {
     #[test]
     fn the_bytes_of_a_message_are_these() {
         let message = append(vec![(3, Bytes::new()), (7, command(b"x"))]);
-        expect!["0101000300000002000000000000000100000000000000070000000000000003000000000000000a00000000000000090000000000000000000000000000000000000000000000000000000200000003000000000000000b000000000000000000000007000000000000000c000000000000000b000000780500000000000000010208526007"].assert_eq(&hex(&encode(GroupId(3), &message).unwrap()));
+        expect!["0101000300000002000000000000000100000000000000070000000000000003000000000000000a00000000000000090000000000000000000000000000000000000000000000000000000200000003000000000000000b000000000000000000000007000000000000000c000000000000000b000000780500000000000000010208526007"].assert_eq(&hex::encode(encode(GroupId(3), &message).unwrap()));
     }
 
     #[test]

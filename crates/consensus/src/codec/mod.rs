@@ -8,8 +8,3 @@ mod members;
 pub(crate) mod message;
 mod reader;
 pub(crate) mod record;
-
-#[cfg(test)]
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_types::Hash;
 use serde_json::{Value, json};
 
-use super::{RenderContext, hex, runs::Runs};
+use super::{RenderContext, runs::Runs};
 use crate::{
     graph::{Node, WalkPage},
     record::{Kind, Role},
@@ -43,7 +43,7 @@ pub fn cyclonedx(walk: &WalkPage, context: RenderContext<'_>) -> Value {
         "properties": properties(&[
             ("complete", Some(walk.is_complete().to_string())),
             ("depth_limited", Some(walk.depth_limited.to_string())),
-            ("cursor", walk.cursor.as_ref().map(|cursor| hex(&cursor.encode()))),
+            ("cursor", walk.cursor.as_ref().map(|cursor| hex::encode(cursor.encode()))),
             ("size", Some(walk.size.to_string())),
             ("root", context.root.map(|root| root.to_string())),
         ]),

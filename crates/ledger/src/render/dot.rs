@@ -1,6 +1,6 @@
 //! Renders a walk as DOT, for Graphviz.
 
-use super::{RenderContext, hex, on_one_line};
+use super::{RenderContext, on_one_line};
 use crate::graph::{WalkNode, WalkPage};
 
 /// Renders one page of a walk as a DOT digraph. Edges point from the later record to the earlier one.
@@ -24,7 +24,7 @@ pub fn dot(walk: &WalkPage, context: RenderContext<'_>) -> String {
         text.push_str(&format!("  {from} -> {to} [label={}{style}];\n", quoted(&label)));
     }
     if let Some(cursor) = &walk.cursor {
-        let label = format!("not complete, cursor {}", hex(&cursor.encode()));
+        let label = format!("not complete, cursor {}", hex::encode(cursor.encode()));
         text.push_str(&format!("  \"not complete\" [shape=plaintext, label={}];\n", quoted(&label)));
     }
     text.push_str("}\n");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{RenderContext, Unsealed, hex};
+use super::{RenderContext, Unsealed};
 use crate::graph::{Node, WalkEdge, WalkPage};
 
 /// Renders one page of a walk as a JSON object. `size` and `root` are the checkpoint to verify it against. `complete`
@@ -49,7 +49,7 @@ pub fn json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
         "complete": walk.is_complete(),
         "depth_limited": walk.depth_limited,
         "cut": walk.depth_limited,
-        "cursor": walk.cursor.as_ref().map(|cursor| hex(&cursor.encode())),
+        "cursor": walk.cursor.as_ref().map(|cursor| hex::encode(cursor.encode())),
         "nodes": nodes,
         "edges": edges,
     })

@@ -25,11 +25,6 @@ pub use tree::tree;
 
 use std::fmt::Write;
 
-/// Formats bytes as hexadecimal digits.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Escapes control characters, so that a terminal shows the text on one line and does not interpret it.
 pub fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());

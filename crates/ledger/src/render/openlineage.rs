@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_types::{Hash, Name, RunRef};
 use serde_json::{Value, json};
 
-use super::{RenderContext, hex, runs::Runs};
+use super::{RenderContext, runs::Runs};
 use crate::{
     graph::{Node, WalkPage},
     record::{Kind, Role, RunState},
@@ -132,7 +132,7 @@ fn trace(walk: &WalkPage, context: RenderContext<'_>) -> Value {
         "_schemaURL": TRACE_FACET,
         "complete": walk.is_complete(),
         "depth_limited": walk.depth_limited,
-        "cursor": walk.cursor.as_ref().map(|cursor| hex(&cursor.encode())),
+        "cursor": walk.cursor.as_ref().map(|cursor| hex::encode(cursor.encode())),
         "size": walk.size,
         "root": context.root.map(|root| root.to_string()),
     })

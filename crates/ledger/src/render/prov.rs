@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{RenderContext, hex};
+use super::RenderContext;
 use crate::{
     graph::{Node, WalkEdge, WalkPage},
     record::Role,
@@ -34,7 +34,7 @@ pub fn prov_json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
                 attributes.insert("lineate:root".to_owned(), json!(root.to_string()));
             }
             if let Some(cursor) = &walk.cursor {
-                attributes.insert("lineate:cursor".to_owned(), json!(hex(&cursor.encode())));
+                attributes.insert("lineate:cursor".to_owned(), json!(hex::encode(cursor.encode())));
             }
         }
         put(&mut sections, section, identifier(&found.node.id), Value::Object(attributes));

@@ -22,13 +22,13 @@ pub fn sealed_text(text: &[u8]) -> Value {
     if let Ok(ContentHashes { hashes, .. }) = ContentHashes::decode(text) {
         return hashes.iter().map(Hash::to_string).collect();
     }
-    let Ok(manifest) = ArtifactManifest::decode(text) else { return json!(super::hex(text)) };
+    let Ok(manifest) = ArtifactManifest::decode(text) else { return json!(hex::encode(text)) };
     let files = manifest.files.iter().map(|file| {
         json!({
             "path": file.path,
             "bytes": file.bytes,
             "blake3": file.blake3.to_string(),
-            "sha256": super::hex(&file.sha256),
+            "sha256": hex::encode(file.sha256),
         })
     });
     files.collect()
@@ -50,14 +50,14 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
     let node = |id: &Hash| (context.node)(*id);
     let fields = match record {
         Record::Genesis(Genesis { identity, algorithms, secret, previous, signing_key }) => json!({
-            "identity": super::hex(identity),
+            "identity": hex::encode(identity),
             "algorithms": algorithms.as_str(),
             // This text is secret and never shown.
             "secret": secret.to_string(),
             "previous": previous.map(|log| {
-                json!({"identity": super::hex(&log.identity), "size": log.size, "root": super::hex(&log.root)})
+                json!({"identity": hex::encode(log.identity), "size": log.size, "root": hex::encode(log.root)})
             }),
-            "signing_key": signing_key.map(|key| super::hex(&*key)),
+            "signing_key": signing_key.map(|key| hex::encode(*key)),
         }),
         Record::Source(Source { path, file, run, .. }) => json!({
             "path": text(path),
@@ -120,9 +120,9 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
             "certainty": certainty.as_str(),
         }),
         Record::SigningKey(SigningKey { key, previous, signature, .. }) => json!({
-            "key": super::hex(key),
+            "key": hex::encode(key),
             "previous": previous.as_ref().map(node),
-            "signature": signature.map(|signature| super::hex(&*signature)),
+            "signature": signature.map(|signature| hex::encode(*signature)),
         }),
     };
     let mut document = Map::new();
@@ -154,7 +154,7 @@ fn foreign_fields(foreign: &Foreign, context: RecordContext<'_>) -> Value {
 fn run_fields(run: &Run, context: RecordContext<'_>) -> Value {
     json!({
         "job": run.job.as_str(),
-        "run": super::hex(&run.run),
+        "run": hex::encode(run.run),
         "parent": run.parent.map(context.node),
         "state": run.state.as_str(),
         "inputs": input_fields(&run.inputs, context),

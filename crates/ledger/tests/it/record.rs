@@ -13,7 +13,7 @@ use lineate_types::{ErrorKind, HasKind, Hash, TimestampUs, limits};
 use crate::samples::{self, story};
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// Checks the published test vectors: every record kind, its entry and leaf, and the roots of their log.

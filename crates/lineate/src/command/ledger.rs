@@ -170,12 +170,12 @@ impl Report for InclusionProof {
     fn json(&self) -> Value {
         let document = json!({
             "node": self.node.as_ref().map(diff::node),
-            "record": checkpoint::hex(&self.record),
-            "entry": checkpoint::hex(&self.entry),
+            "record": hex::encode(&self.record),
+            "entry": hex::encode(&self.entry),
             "index": self.index,
             "path": path(&self.path),
             "proof": self.text,
-            "receipt": checkpoint::hex(&self.receipt),
+            "receipt": hex::encode(&self.receipt),
         });
         at(document, self.head.as_ref().and_then(|head| head.checkpoint.as_ref()))
     }
@@ -208,7 +208,7 @@ impl Report for ReplaceKeyReply {
 }
 
 fn path<Hash: AsRef<[u8]>>(path: &[Hash]) -> Vec<String> {
-    path.iter().map(|hash| checkpoint::hex(hash.as_ref())).collect()
+    path.iter().map(|hash| hex::encode(hash.as_ref())).collect()
 }
 
 fn at(mut document: Value, place: Option<&Checkpoint>) -> Value {

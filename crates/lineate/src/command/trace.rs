@@ -164,7 +164,7 @@ fn ending(reply: &TraceReply, depth: Option<u32>) -> String {
         };
         return format!("complete{within} at {place}");
     }
-    let cursor: String = reply.cursor.iter().map(|byte| format!("{byte:02x}")).collect();
+    let cursor = hex::encode(&reply.cursor);
     format!("computed at {place}; go on with: --cursor {cursor}")
 }
 

@@ -10,7 +10,7 @@ pub(crate) fn line(checkpoint: &Checkpoint) -> String {
 
 /// A checkpoint as `--head` takes it: `SIZE:ROOT`, with all digits of the root.
 pub(crate) fn head(checkpoint: &Checkpoint) -> String {
-    format!("{}:{}", checkpoint.size, hex(&checkpoint.root))
+    format!("{}:{}", checkpoint.size, hex::encode(&checkpoint.root))
 }
 
 /// Reads what [`head`] wrote.
@@ -44,14 +44,9 @@ pub(crate) fn put(document: &mut Value, checkpoint: Option<&Checkpoint>) {
     if let Value::Object(fields) = document {
         fields.extend(Map::from_iter([
             ("size".to_owned(), json!(checkpoint.map(|checkpoint| checkpoint.size))),
-            ("root".to_owned(), json!(checkpoint.map(|checkpoint| hex(&checkpoint.root)))),
+            ("root".to_owned(), json!(checkpoint.map(|checkpoint| hex::encode(&checkpoint.root)))),
         ]));
     }
-}
-
-/// Bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ fn a_new_store_names_its_key_in_the_first_record() {
     let genesis = place.json(&format!("show {}", key["fields"]["previous"]["id"].as_str().expect("an id")));
     let public = genesis["fields"]["signing_key"].as_str().expect("a key");
     let verifier: Verifier = first["verifier"].as_str().expect("a key").parse().expect("a key");
-    let digits: String = verifier.key().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(verifier.key());
     assert_eq!(public, digits);
     verified(&signing(&place, "new.pem", "ledger checkpoint").json());
     assert_eq!(place.json("verify")["verified"], true);

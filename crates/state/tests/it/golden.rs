@@ -37,7 +37,7 @@ fn line<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + std::fmt::Debug>(
     for cut in 0..bytes.len() {
         assert!(codec::decode::<T>(what, &bytes[..cut]).is_err(), "{what} cut at {cut}");
     }
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&bytes);
     format!("{what} {hex}\n")
 }
 

@@ -228,16 +228,12 @@ fn pairs(kv: &MemKv) -> String {
     let mut lines = String::new();
     kv.scan(TREE, b"", &mut |key, value| {
         let (letter, rest) = key.split_first().expect("no key is empty");
-        let rest = if rest.is_empty() { "-".to_owned() } else { hex(rest) };
-        writeln!(lines, "{} {rest} {}", char::from(*letter), hex(value)).expect("memory");
+        let rest = if rest.is_empty() { "-".to_owned() } else { hex::encode(rest) };
+        writeln!(lines, "{} {rest} {}", char::from(*letter), hex::encode(value)).expect("memory");
         Ok(())
     })
     .expect("scans");
     lines
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
@@ -307,7 +303,7 @@ fn golden_bytes_of_the_state_restore() {
 #[test]
 fn golden_bytes_of_the_log_position() {
     let position = lineate_state::codec::encode(&(513_u64, 3_u64, hash(9)));
-    assert_eq!(hex(&position), format!("0483190201035820{}", "09".repeat(32)));
+    assert_eq!(hex::encode(&position), format!("0483190201035820{}", "09".repeat(32)));
 }
 
 /// A missing pair must be an error. Rows or records must not silently disappear.

@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn sealed_value_has_stable_bytes() {
-        let text: String = seal(b"key", WHOLE, b"value").iter().map(|byte| format!("{byte:02x}")).collect();
+        let text = hex::encode(seal(b"key", WHOLE, b"value"));
         expect_test::expect!["01002925d61576616c7565"].assert_eq(&text);
     }
 

@@ -107,16 +107,12 @@ mod tests {
 
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn counts_round_trip_with_stable_bytes() {
         let counts = BatchCounts::from([("group-0".to_owned(), 5), ("group-1".to_owned(), 258)]);
         let bytes = encode(&counts);
         assert_eq!(decode(&bytes), Some(counts));
-        expect!["4c494e454b56535901000000020000000767726f75702d3005000000000000000767726f75702d3102010000000000003ec94452"].assert_eq(&hex(&bytes));
+        expect!["4c494e454b56535901000000020000000767726f75702d3005000000000000000767726f75702d3102010000000000003ec94452"].assert_eq(&hex::encode(&bytes));
     }
 
     #[test]

@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_of_a_log_part() {
-        let hex: String = encode_part(&entries()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(encode_part(&entries()));
         expect!["4c494e45504152540100000002010000000000000300000000000000030000006162630301000000000000030000000000000000000000"].assert_eq(&hex);
         assert_eq!(decode_part(encode_part(&entries()).into()).expect("decodes"), entries());
         assert!(decode_part(encode_part(&[]).into()).expect("decodes").is_empty());

@@ -86,12 +86,8 @@ fn text_value(text: &SealedText) -> Value {
         State::LeftOut | State::Unspecified => "left out",
     };
     let kept = (text.state() == State::Kept).then(|| render::sealed_text(&text.text));
-    let salt = Some(hex(&text.salt)).filter(|salt| !salt.is_empty());
+    let salt = Some(hex::encode(&text.salt)).filter(|salt| !salt.is_empty());
     json!({"commitment": text.commitment, "state": state, "text": kept, "salt": salt})
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl Report for Shown {
@@ -162,7 +158,7 @@ impl Report for Shown {
         document["aliases"] = json!(detail.aliases);
         document["promotions"] = moves.collect();
         document["promotions_left_out"] = json!(detail.moves_left_out);
-        document["record"] = hex(&detail.record).into();
+        document["record"] = hex::encode(&detail.record).into();
         checkpoint::put(&mut document, detail.checkpoint.as_ref());
         document
     }

@@ -131,7 +131,7 @@ fn rows_of_every_type_are_written_as_the_stored_bytes() {
         assert_eq!(made.read(&info.segment).expect("just written"), read(file, "parquet"), "{file}");
         assert_eq!(made.read(&info.key_index).expect("just written"), read(file, "keys"), "{file}");
         let entry = minicbor::to_vec(&info).expect("encodes");
-        let entry: String = entry.iter().map(|byte| format!("{byte:02x}")).collect();
+        let entry = hex::encode(&entry);
         assert_eq!(entry, manifest, "{file}");
     }
 }

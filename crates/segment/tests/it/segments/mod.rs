@@ -450,7 +450,7 @@ fn golden_manifest_entry() {
     ] {
         let bytes = minicbor::to_vec(&info).expect("encodes");
         assert_eq!(minicbor::decode::<SegmentInfo>(&bytes).expect("decodes"), info);
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(&bytes);
         lines += &(hex + "\n");
     }
     expect![[r#"

@@ -197,12 +197,8 @@ mod tests {
 
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     fn text((key, value): &Pair) -> String {
-        format!("{} {}", hex(key), hex(value))
+        format!("{} {}", hex::encode(key), hex::encode(value))
     }
 
     #[test]
@@ -229,7 +225,7 @@ mod tests {
         }
         assert_eq!(TreeState::decode("t", &state.encode()).expect("verifies"), state);
         expect!["0100d8a63b050300000000000000020000000000000077fbb21426c9a2e68ad747021f8f3acf"]
-            .assert_eq(&hex(&state.encode()));
+            .assert_eq(&hex::encode(state.encode()));
         let (stored_key, stored) = encode_short(b"b", b"2");
         state.remove(&stored_key, &stored);
         assert_eq!(state.pairs, 1);

@@ -131,7 +131,7 @@ mod tests {
     use crate::log::file::format::{FileHeader, RecordKind, continued};
 
     fn hex(bytes: &[u8]) -> String {
-        let lines = bytes.chunks(16).map(|line| line.iter().map(|byte| format!("{byte:02x}")).collect());
+        let lines = bytes.chunks(16).map(hex::encode);
         lines.collect::<Vec<String>>().join("\n")
     }
 

@@ -127,7 +127,7 @@ mod tests {
         let bytes: [u8; BYTES] = encode(frame).try_into().expect("its length");
         let path = Path::new("HIGH_WATER");
         assert_eq!(decode(path, &bytes).expect("verifies"), frame);
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(bytes);
         expect!["4c494e4548494748010000000201000000000000090909090909090909090909090909090909090909090909090909090909090964404e83"].assert_eq(&hex);
         for bit in 0..BYTES * 8 {
             let mut damaged = bytes;
