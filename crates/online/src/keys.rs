@@ -11,7 +11,7 @@ use lineate_replica::{Error, Result};
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{EntityKey, KeyValue, Name};
 
-use crate::plan::LookupPlan;
+use crate::{hashed_keys::HashedKeys, plan::LookupPlan};
 
 /// The encoded keys of the entities of a lookup.
 #[derive(Debug)]
@@ -22,14 +22,6 @@ pub struct LookupKeys {
     /// What on-demand features need beside the keys ([`LookupPlan::request_columns`]). `None` if that is nothing.
     request: Option<RecordBatch>,
     notices: Vec<Notice>,
-}
-
-/// The canonical bytes of some keys, back to back, with their hashes. If a part of a key is null, it has no bytes.
-#[derive(Debug, Default)]
-pub(crate) struct HashedKeys {
-    bytes: Vec<u8>,
-    ends: Vec<usize>,
-    hashes: Vec<u64>,
 }
 
 impl LookupKeys {
@@ -83,7 +75,7 @@ impl LookupPlan {
                     let values = columns.iter().filter_map(|column| value(*column, entity));
                     EntityKey::encode_into(values, &mut keys.bytes).map_err(lineate_segment::Error::from)?;
                 }
-                keys.end_key(self);
+                keys.end_key(|key| self.hash(key));
             }
             Ok(keys)
         };
@@ -110,7 +102,7 @@ impl LookupPlan {
             let mut keys = HashedKeys::with_capacity(rows.num_rows());
             for row in 0..rows.num_rows() {
                 parts.encode_into(row, &mut keys.bytes)?;
-                keys.end_key(self);
+                keys.end_key(|key| self.hash(key));
             }
             Ok(keys)
         };
@@ -140,39 +132,5 @@ impl LookupPlan {
         let count = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
         let schema = Arc::new(Schema::new(fields));
         Ok(Cow::Owned(RecordBatch::try_new_with_options(schema, rows.columns().to_vec(), &count)?))
-    }
-}
-
-impl HashedKeys {
-    /// The approximate size of a key.
-    const USUAL_BYTES: usize = 16;
-
-    fn with_capacity(keys: usize) -> Self {
-        Self {
-            bytes: Vec::with_capacity(keys * Self::USUAL_BYTES),
-            ends: Vec::with_capacity(keys),
-            hashes: Vec::with_capacity(keys),
-        }
-    }
-
-    /// Completes the key to which the last bytes belong.
-    fn end_key(&mut self, plan: &LookupPlan) {
-        let start = self.ends.last().copied().unwrap_or(0);
-        self.ends.push(self.bytes.len());
-        self.hashes.push(plan.hash(self.bytes.get(start..).unwrap_or_default()));
-    }
-
-    /// The number of keys.
-    pub(crate) fn len(&self) -> usize {
-        self.ends.len()
-    }
-
-    /// All keys with their hashes.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], u64)> {
-        let starts = std::iter::once(0).chain(self.ends.iter().copied());
-        starts.zip(&self.ends).zip(&self.hashes).map(|((start, end), hash)| {
-            let key = self.bytes.get(start..*end);
-            (key.expect("invariant: each key ends where the next one starts"), *hash)
-        })
     }
 }

@@ -18,6 +18,7 @@
 
 mod api;
 mod found_rows;
+mod hashed_keys;
 mod keys;
 mod lookup;
 mod moment;

@@ -2,25 +2,24 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use arrow::datatypes::Field;
 use lineate_intake::{ForeignFile, SpineIntake};
 use lineate_ledger::document::ContentHashes;
 use lineate_node::{
-    Cancellation, NewBlobs, Node, ServicePlan, Snapshot, Upload,
+    Cancellation, NewBlobs, Node, ServicePlan, Upload,
     api::{Notice, OnProgress, Progress, Versioned},
     notice_of_erased, removed_rows,
 };
-use lineate_segment::logical_hash::logical_type_text;
 use lineate_state::{
     Refusal,
     command::{ColumnDraft, Command, CreateDataset, FileDraft, SourceDraft, ViewMatches},
 };
 use lineate_types::{
-    ClockCorrections, Hash, HistoryId, MatchMode, Name, Requester, RunRef, TimestampUs, VersionedName, limits,
+    Hash, HistoryId, MatchMode, Name, Requester, RunRef, TimestampUs, VersionedName, limits,
 };
 
 use crate::{
     Error, Result,
+    columns::{describe, spine_intake},
     entity_labels::ErasedLabels,
     event_times::assumed_known,
     files::OutputFiles,
@@ -29,6 +28,7 @@ use crate::{
     row_erasure::erased_keys_for,
     spine::{NewSpine, WindowSize, store_spine},
     time_column,
+    worker::Worker,
 };
 
 /// The training set to create.
@@ -210,17 +210,6 @@ pub(crate) fn histories(plan: &ServicePlan) -> Vec<HistoryId> {
     histories
 }
 
-pub(crate) fn spine_intake(plan: &ServicePlan, time_column: &str) -> Result<SpineIntake> {
-    let keys = plan.key_columns()?.into_iter().map(|(name, key_type)| (name.to_string(), key_type));
-    let outputs = plan.output.fields().iter().map(|field| field.name().clone());
-    let naive_times_are_utc = plan.views.iter().all(|view| view.view.naive_times_are_utc);
-    let request =
-        plan.request_columns().iter().map(|(name, data_type)| (name.to_string(), data_type.clone()));
-    let intake = SpineIntake::new(time_column, keys, naive_times_are_utc)?;
-    let sources = plan.key_sources().into_iter().map(|(source, key)| (source, key.to_string()));
-    Ok(intake.with_request(request)?.with_outputs(outputs).with_sources(sources))
-}
-
 /// The content to record, before its texts are sealed.
 struct Drafted {
     /// Without commitments, and without its run.
@@ -257,20 +246,6 @@ struct Output {
     unanswered: Vec<Option<Unanswered>>,
     /// Notices about views whose rows are only assumed to be known at the times of the labels.
     assumed: Vec<Notice>,
-}
-
-/// The state for the blocking work of creating or verifying a training set.
-pub(crate) struct Worker {
-    pub(crate) node: Node,
-    pub(crate) plan: Arc<ServicePlan>,
-    pub(crate) snapshot: Snapshot,
-    pub(crate) mode: Option<MatchMode>,
-    /// How commit times are read.
-    pub(crate) corrections: ClockCorrections,
-    /// Whether a training set is verified. Then nothing is used that was computed before.
-    pub(crate) is_verification: bool,
-    pub(crate) progress: OnProgress,
-    pub(crate) cancellation: Cancellation,
 }
 
 impl Worker {
@@ -374,14 +349,6 @@ impl Worker {
         (self.progress)(Progress { phase, done, total: Some(total), unit: "rows", rows: 0 });
         Ok(())
     }
-}
-
-/// Describes a column for the record.
-///
-/// # Errors
-/// The type contains a union, which has no hash.
-pub(crate) fn describe(field: &Field) -> Result<ColumnDraft> {
-    Ok(ColumnDraft { name: field.name().clone(), data_type: logical_type_text(field)? })
 }
 
 /// The name of a stored blob in messages.

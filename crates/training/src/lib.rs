@@ -10,6 +10,7 @@
 //!   of a run;
 //! - verifying never uses the stored output to compute the expected result.
 
+mod columns;
 mod compare;
 mod create;
 mod entity_labels;
@@ -28,6 +29,7 @@ mod stored_file;
 mod threads;
 mod time_column;
 mod verify;
+mod worker;
 
 pub use compare::{LabelChanges, compare_labels};
 pub use create::{DatasetReport, DatasetRequest, create};

@@ -9,7 +9,7 @@ use lineate_node::{
     api::{Notice, NoticeKind},
 };
 
-use crate::{Error, Result, create::spine_intake};
+use crate::{Error, Result, columns::spine_intake};
 
 /// The column that is chosen if the labels have it.
 const USUAL: &str = "event_timestamp";

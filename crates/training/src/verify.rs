@@ -10,8 +10,9 @@ use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
 
 use crate::{
     Error, Result,
-    create::{Worker, blob_name, histories},
+    create::{blob_name, histories},
     join::{Hashed, Join},
+    worker::Worker,
 };
 
 /// The result of verifying a training set.

@@ -18,7 +18,7 @@ use super::{
     key_rows::{KEPT, KeyRows, Winner},
 };
 use crate::{
-    keys::HashedKeys,
+    hashed_keys::HashedKeys,
     row::{PackedRow, RowHeader},
 };
 

@@ -35,7 +35,7 @@ use super::{
     window::lock,
     workers,
 };
-use crate::{Result, create::spine_intake, threads};
+use crate::{Result, columns::spine_intake, threads};
 
 /// Bytes of the features that are in memory at the same time, roughly.
 const WINDOW_BYTES: usize = 2 * limits::TRAINING_BATCH_BYTES;

@@ -14,7 +14,7 @@ use lineate_segment::{
 };
 use lineate_types::{BucketRange, PeriodFinder, TimestampUs};
 
-use crate::{Result, create::Worker};
+use crate::{Result, worker::Worker};
 
 /// The rows of a run.
 pub(super) enum MatchedRun {

@@ -14,7 +14,7 @@ use lineate_node::{OnDemandPlan, ServicePlan, ViewPlan};
 use lineate_segment::row_bytes::{is_varying, least_row_bytes};
 use lineate_types::{BucketRange, TimestampUs, limits};
 
-use crate::{Error, Result, create::Worker};
+use crate::{Error, Result, worker::Worker};
 
 /// The memory budget in bytes for the views that are joined first. Windows are sized to use about half of it.
 const EARLY_BYTES: usize = 2 * limits::TRAINING_WINDOW_BYTES;

@@ -40,13 +40,15 @@ use lineate_segment::{logical_hash::ColumnHasher, matcher::Visibility};
 use lineate_state::command::SpineDraft;
 use lineate_types::Hash;
 
-use self::{cost::Cost, matches::visibility, window::join_window};
 use crate::{
     Error, Result,
-    create::Worker,
     files::OutputFiles,
     spine::{StoredSpine, Window},
+    worker::Worker,
 };
+use cost::Cost;
+use matches::visibility;
+use window::join_window;
 
 pub use cost::ViewCost;
 pub use elsewhere::match_labels;

@@ -15,11 +15,12 @@ use lineate_types::{Hash, TimestampUs, limits};
 
 use crate::{
     Result,
-    create::{Worker, describe},
+    columns::describe,
     entity_labels::ErasedLabels,
     files::{ColumnEncoder, EncodedColumn, TableWriter},
     join::{KeySets, SortedLabels},
     threads::{self, Consumer, Consumers, feed},
+    worker::Worker,
 };
 
 /// A spine that was stored.

@@ -16,11 +16,11 @@ use lineate_types::{Hash, Hasher, TimestampUs, limits};
 
 use crate::{
     Error, Result,
-    create::Worker,
     join::{
         answers::gather_distinct,
         matches::{RunMatches, match_range, visibility},
     },
+    worker::Worker,
 };
 
 /// Bytes of rows that are sent at a time, roughly.

@@ -17,8 +17,8 @@ use lineate_state::meta::CONTRACT_VERSION;
 use lineate_types::{BucketRange, BucketRanges, TimestampUs, VersionedName, limits};
 
 use crate::{
-    create::Worker,
     join::matches::{Found, MatchedRun, RunMatches},
+    worker::Worker,
 };
 
 /// The limits of one part of an answer.
