@@ -134,6 +134,11 @@ class Server:
         """The program, asking this server."""
         return Lineate(self.directory, ("--addr", self.address))
 
+    def reports_read(self) -> int:
+        """How many reports of MLflow and OpenLineage it has read again. It needs `LINEATE_LOG=lineate=debug`."""
+        log = (self.directory / "server.log").read_text()
+        return sum(map(int, re.findall(r"reading earlier reports records=(\d+)", log)))
+
     def stop(self) -> None:
         """Asks it to finish what is under way and to end."""
         self.ended = True

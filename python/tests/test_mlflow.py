@@ -1,7 +1,5 @@
 """MLflow's own client, with a store as its tracking server and registry."""
 
-import statistics
-import time
 import urllib.request
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -9,9 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 import mlflow
 import pandas as pd
 import pytest
+import stock
 from mlflow import MlflowClient
 from mlflow.entities import Metric, ViewType
 from mlflow.exceptions import MlflowException
+from program import Lineate, serving
 
 with warnings.catch_warnings():
     # It warns of its own types when it is first used.
@@ -270,27 +270,28 @@ def test_similar_names_are_different_models(tracked):
     assert tracked.client.json("show", "model:fraud_model")["title"] == "model:shop/fraud_model@v2"
 
 
-def test_a_report_takes_as_long_as_the_first_one(tracked):
-    client = MlflowClient()
-    experiment = client.create_experiment("long")
+def test_a_report_reads_no_more_than_the_first_ones(tmp_path):
+    stock.prepare(Lineate(tmp_path))
+    with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:
+        client = MlflowClient(f"http://{server.address}")
+        experiment = client.create_experiment("long")
 
-    def report(run: str, step: int) -> float:
-        """How long a report takes."""
-        began = time.perf_counter()
-        client.log_metric(run, "loss", 1 / (step + 1), step=10_000 + step)
-        return time.perf_counter() - began
+        def read_for_reports(run: str) -> int:
+            before = server.reports_read()
+            for step in range(5):
+                client.log_metric(run, "loss", 1 / (step + 1), step=10_000 + step)
+            return server.reports_read() - before
 
-    new, old = (client.create_run(experiment).info.run_id for _ in range(2))
-    with ThreadPoolExecutor(16) as pool:
-        list(pool.map(lambda step: client.log_metric(old, "loss", 1.0, step=step), range(1_000)))
-    # In turn, so that both meet the same load of the machine.
-    times = [(report(old, step), report(new, step)) for step in range(20)]
-    of_old, of_new = (statistics.median(of_run) for of_run in zip(*times, strict=True))
-    assert of_old < 4 * of_new
-    client.log_metric(old, "loss", 7.0, step=1)
-    runs = tracked.client.json("run", "list", "--all")["runs"]
+        new, old = (client.create_run(experiment).info.run_id for _ in range(2))
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda step: client.log_metric(old, "loss", 1.0, step=step), range(200)))
+        for run in (new, old):
+            client.log_metric(run, "loss", 1.0, step=200)
+        assert 0 < read_for_reports(old) <= 2 * read_for_reports(new)
+        client.log_metric(old, "loss", 7.0, step=1)
+        runs = server.client.json("run", "list", "--all")["runs"]
     run = next(run for run in runs if run["id"].replace("-", "") == old)
-    assert run["metrics"] == {"loss": "0.05"}
+    assert run["metrics"] == {"loss": "0.2"}
 
 
 def test_registered_models_are_those_of_the_store(tracked, trained):

@@ -4,8 +4,6 @@ import datetime
 import gzip
 import itertools
 import json
-import statistics
-import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -333,23 +331,24 @@ def test_the_datasets_of_an_event_are_written_together(served):
     assert files() - before < count / 2
 
 
-def test_an_event_takes_as_long_as_the_first_one(served):
+def test_an_event_reads_no_more_than_the_first_ones(tmp_path):
     def progress(run: str) -> bytes:
         return Serde.to_json(event(RunState.RUNNING, "stream", run, ["clicks"], ["sessions"])).encode()
 
-    def report(run: str) -> float:
-        """How long an event takes."""
-        sent, began = progress(run), time.perf_counter()
-        assert post(served, sent) == 201
-        return time.perf_counter() - began
+    stock.prepare(Lineate(tmp_path))
+    with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:
 
-    new, old = (str(uuid.uuid4()) for _ in range(2))
-    with ThreadPoolExecutor(16) as pool:
-        assert set(pool.map(lambda sent: post(served, sent), [progress(old) for _ in range(2_000)])) == {201}
-    # In turn, so that both meet the same load of the machine.
-    times = [(report(old), report(new)) for _ in range(20)]
-    of_old, of_new = (statistics.median(of_run) for of_run in zip(*times, strict=True))
-    assert of_old < 4 * of_new
+        def read_for_events(run: str, count: int) -> int:
+            before = server.reports_read()
+            assert {post(server, progress(run)) for _ in range(count)} == {201}
+            return server.reports_read() - before
+
+        new, old = (str(uuid.uuid4()) for _ in range(2))
+        with ThreadPoolExecutor(16) as pool:
+            assert set(pool.map(lambda sent: post(server, sent), [progress(old) for _ in range(200)])) == {201}
+        for run in (new, old):
+            read_for_events(run, 2)
+        assert 0 < read_for_events(old, 5) <= 2 * read_for_events(new, 5)
 
 
 def test_a_dataset_is_known_before_a_job_reads_it(served):

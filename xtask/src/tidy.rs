@@ -72,7 +72,13 @@ pub const RULES: &[Rule] = &[
         asks: "tests wait for states, and neither sleep nor measure time",
         check: waits::check,
     },
-    Rule { name: "rooms", asks: "the rooms of `node` import one way", check: rooms::check },
+    Rule {
+        name: "rooms",
+        asks: "the top-level modules of the large crates import one way",
+        check: rooms::cycles,
+    },
+    Rule { name: "locks", asks: "nothing above `service` locks the state", check: rooms::locks },
+    Rule { name: "size", asks: "a library has at most 16,000 lines", check: rooms::sizes },
     Rule {
         name: "versions",
         asks: "versions and features of dependencies stand in the root manifest only",

@@ -26,10 +26,13 @@ pub(crate) const DEFAULT_FILTER: &str = "info";
 const INCLUDED_TARGETS: &[(&str, &str)] = &[
     ("lineate_node", "lineate_replica"),
     ("lineate_node", "lineate_online"),
-    ("lineate_node::blobs", "lineate_replica::blobs"),
-    ("lineate_node::read", "lineate_replica::read"),
-    ("lineate_node::replica", "lineate_replica::replica"),
     ("lineate_node::online", "lineate_online"),
+    ("lineate_server", "lineate_service"),
+    ("lineate_server", "lineate_compat"),
+    ("lineate_server", "lineate_console"),
+    ("lineate_server::doors", "lineate_compat"),
+    ("lineate_server::gate", "lineate_server::middleware::gate"),
+    ("lineate_server::peer", "lineate_server::cluster"),
 ];
 /// How long a server waits for the collector during shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -134,7 +137,7 @@ fn with_lower_crates(filter: &str) -> String {
     let added = filter.split(',').flat_map(|directive| {
         INCLUDED_TARGETS.iter().filter_map(move |(named, included)| {
             let rest = directive.strip_prefix(named)?;
-            (rest.is_empty() || rest.starts_with(['=', '['])).then(|| format!("{included}{rest},"))
+            (rest.is_empty() || rest.starts_with(['=', '[', ':'])).then(|| format!("{included}{rest},"))
         })
     });
     added.collect::<String>() + filter
@@ -150,8 +153,14 @@ mod tests {
             with_lower_crates("info,lineate_node=debug"),
             "lineate_replica=debug,lineate_online=debug,info,lineate_node=debug"
         );
-        assert_eq!(with_lower_crates("lineate_node::online"), "lineate_online,lineate_node::online");
-        for unchanged in ["", "warn", "info,lineate_node::background=debug"] {
+        for (filter, included) in [
+            ("lineate_node::online", "lineate_online"),
+            ("lineate_node::blobs::objects=debug", "lineate_replica::blobs::objects=debug"),
+            ("lineate_server::upkeep=off", "lineate_service::upkeep=off"),
+        ] {
+            assert!(with_lower_crates(filter).split(',').any(|directive| directive == included), "{filter}");
+        }
+        for unchanged in ["", "warn", "info,lineate_nodes=debug"] {
             assert_eq!(with_lower_crates(unchanged), unchanged);
         }
     }

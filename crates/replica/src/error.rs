@@ -1,8 +1,8 @@
-//! The errors of a node.
+//! The errors of a replica, and of the node around it.
 
 use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, PeerId, limits};
 
-/// An error of a node.
+/// An error of a replica or a node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -15,6 +15,10 @@ use lineate_types::DataType;
 
 use crate::Result;
 
+/// Why a program has no engine, and what to do.
+pub(crate) const WITHOUT_SQL: &str =
+    "it was built without SQL; `cargo install --locked --path crates/lineate` builds all of it";
+
 /// Computes one value for each row. The value depends on nothing but the row.
 pub trait Expression: fmt::Debug + Send + Sync {
     /// Computes the values of some rows, which have the columns that the expression was compiled for.
@@ -47,7 +51,8 @@ pub fn check(
     text: &str,
     columns: &[(String, DataType)],
 ) -> std::result::Result<CheckedExpression, String> {
-    let compile = compile.ok_or("this program cannot compute on-demand features")?;
+    let compile =
+        compile.ok_or_else(|| format!("this program cannot compute on-demand features: {WITHOUT_SQL}"))?;
     let fields = columns.iter().map(|(name, data_type)| arrow_field(name, data_type, true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
     let compiled = compile(text, &schema).map_err(|error| error.to_string())?;

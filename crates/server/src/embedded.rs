@@ -5,15 +5,12 @@ use std::{io, path::PathBuf, sync::Arc};
 use lineate_evidence::{Signer, SigningOptions};
 use lineate_node::{Node, api::ObjectOptions, sql::SqlPlugin};
 use lineate_proto::v1::Progress;
+use lineate_service::{
+    App, Bounds, Result, access::Admission, messages::progress_message, settings::node_options, upkeep,
+};
 use tokio::io::DuplexStream;
 
-use crate::{
-    Bounds, Result,
-    access::Admission,
-    app::{App, node_options},
-    grpc::progress_message,
-    listener::Connections,
-};
+use crate::{listener::Connections, router::services};
 
 /// The buffer size of a pipe.
 const PIPE_BYTES: usize = 256 * 1024;
@@ -55,7 +52,8 @@ impl Embedded {
         let opened =
             Opened { store_id: node.data_dir().store_id().to_string(), created: node.data_dir().created() };
         let app = App::new(node.clone(), Admission::embedded(), Bounds::default(), signer, None, sql);
-        Ok(Self { node, connections: Connections::new(&app, None), opened })
+        upkeep::start(&app);
+        Ok(Self { node, connections: Connections::new(&app, services(&app, None), None), opened })
     }
 
     /// The store that was opened.

@@ -1,65 +1,36 @@
 //! Serves a node over gRPC, Arrow Flight and HTTP, on one port or over in-memory pipes, and lookups also over RESP.
 //!
-//! - [`Server`] listens on an address; [`Embedded`] serves its own process. Both use the same router and services, so
-//!   that commands behave the same with either.
-//! - `grpc` implements the services of `proto/lineate/v1`, `flight` Arrow Flight, `pages` HTTP, `resp` the protocol of Redis.
-//! - `doors` takes what other tools report, in their own protocols.
-//! - Every request passes the `gate`. Lookups are answered on the threads of `serving`, and everything else goes through the `router`.
+//! - [`Server`] listens on an address; [`Embedded`] serves its own process. Both use the same router, so that commands behave the same with
+//!   either.
+//! - A connection goes from the `listener` through the `middleware` to a protocol: `grpc`, `flight` or `http`, which also has the routes of
+//!   `lineate-compat` and `lineate-console`. Lookups are answered on the threads of `serving`, and everything else goes through the `router`.
+//! - `resp` is the protocol of Redis, and `cluster` the traffic between nodes. Each has a port of its own.
 //!
 //! Invariants:
 //! - all network input is limited in size, number and time before it is decoded;
-//! - every request has a caller, whose name is recorded with every change, and needs a role in its project (`access`);
-//! - one table maps errors to status codes (`lineate_proto::status`), and only internal errors are logged as errors.
+//! - protocols only translate: every request of a client ends in an operation of `lineate-service`.
 //!
-//! Deliberately absent: features, loads and training sets themselves (see `lineate-node`, `lineate-training`), and an engine for SQL, which
-//! the program plugs in (`lineate_node::sql`).
+//! Deliberately absent: an engine for SQL, which the program plugs in (`lineate_node::sql`).
 
-mod access;
-mod activity;
-mod answer;
-mod app;
-mod arrival;
-mod bounds;
-mod checkpoint;
-mod commit_times;
-mod comparison;
-mod definitions;
-mod doors;
+mod cluster;
 mod embedded;
-mod error;
 mod flight;
-mod gate;
 mod grpc;
-mod health;
+mod http;
 mod listener;
-mod members;
-mod methods;
-mod metrics;
-mod origin;
-mod pages;
-mod peer;
-mod principal;
-mod read_ahead;
-mod reader;
+mod middleware;
 mod resp;
 mod router;
 mod server;
-mod service;
 mod serving;
-mod silence;
-mod sql;
-mod tls;
-mod trace;
-mod upkeep;
+mod transport;
 
-pub use access::AllowedHost;
-pub use bounds::Bounds;
+pub use cluster::{ClusterOptions, TaskPlugin};
 pub use embedded::{Embedded, Opened};
-pub use error::{Error, Result};
 pub use lineate_evidence::SigningOptions;
 pub use lineate_node::{Recovery, api::ObjectOptions, peers::RemoteJoins};
+pub use lineate_service::{Bounds, Error, ListenAddress, Result};
 pub use lineate_state::level::Release;
-pub use listener::ListenAddress;
-pub use peer::{ClusterOptions, TaskPlugin};
+pub use middleware::AllowedHost;
 pub use server::{ServeOptions, Server};
-pub use tls::TlsOptions;
+pub use transport::tls::TlsOptions;

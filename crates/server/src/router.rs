@@ -10,28 +10,38 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use lineate_service::{
+    App,
+    http::{is_grpc, refuse},
+    methods,
+};
 use tower::ServiceExt;
 
 use crate::{
-    access::Watched,
-    activity::Activity,
-    app::App,
-    gate::{Gate, Head, is_grpc, refuse},
-    methods,
-    peer::{Forwarder, Retriable, is_for_leader},
-    silence::Unsilenced,
+    cluster::{Forwarder, Retriable, is_for_leader},
+    flight, grpc, http,
+    middleware::{
+        Watched,
+        activity::Activity,
+        admit,
+        gate::{Gate, Head},
+        keep_alive::KeepAliveBody,
+    },
+    serving::Lookups,
 };
 
-/// Combines the gRPC services and the pages of an app in one router, which rejects requests once the app is asked to stop.
+/// The router for all protocols, and what answers lookups without it. They share their limits.
 ///
 /// In a cluster, `forwarder` passes requests on to the leader.
-pub(crate) fn router(
-    app: &App,
-    gate: Gate,
-    grpc: Router,
-    pages: Router,
-    forwarder: Option<Forwarder>,
-) -> Router {
+pub(crate) fn services(app: &App, forwarder: Option<Forwarder>) -> (Router, Lookups) {
+    let gate = Gate::new(app);
+    let grpc = flight::add_to(grpc::routes(app), app, forwarder.clone()).into_axum_router();
+    let pages = http::router(app.clone(), forwarder.clone());
+    (router(app, gate.clone(), grpc, pages, forwarder), Lookups::new(app.clone(), gate))
+}
+
+/// Combines the gRPC services and the pages of an app in one router, which rejects requests once the app is asked to stop.
+fn router(app: &App, gate: Gate, grpc: Router, pages: Router, forwarder: Option<Forwarder>) -> Router {
     let app = app.clone();
     let all = pages.fallback(move |request: Request| {
         let (app, grpc, forwarder) = (app.clone(), grpc.clone(), forwarder.clone());
@@ -58,7 +68,7 @@ pub(crate) fn router(
 
 /// Answers a gRPC request, if its caller may send it.
 async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
-    if let Err(refusal) = app.admit(&mut request, true).await {
+    if let Err(refusal) = admit(app, &mut request, true).await {
         return refuse(true, &refusal);
     }
     let watched = request.extensions().get::<App>().filter(|app| app.caller().can_lose_access()).cloned();
@@ -66,9 +76,9 @@ async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
         Some(app) => request.map(|body| Body::new(Watched::request(body, app))),
         None => request,
     };
-    let is_kept_alive = Unsilenced::is_kept_alive(request.headers());
+    let is_kept_alive = KeepAliveBody::is_kept_alive(request.headers());
     let response = match grpc.oneshot(request).await {
-        Ok(response) => Unsilenced::answer(response, is_kept_alive),
+        Ok(response) => KeepAliveBody::answer(response, is_kept_alive),
         Err(never) => match never {},
     };
     match &watched {

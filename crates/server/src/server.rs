@@ -10,28 +10,31 @@ use lineate_node::{
     sql::SqlPlugin,
 };
 use lineate_proto::v1::Progress;
+use lineate_service::{
+    App, Bounds, Error, ListenAddress, Result, access::Admission, messages::progress_message,
+    network::ClusterNetwork, settings::node_options, upkeep,
+};
 use lineate_tls::Acceptor;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    AllowedHost, Bounds, Error, ListenAddress, Result, TlsOptions,
-    access::{Admission, HostCheck},
-    app::{App, node_options},
-    grpc::progress_message,
+    cluster::{ClusterOptions, Forwarder, Network, PeerServer, TaskPlugin, wait_for_cluster},
     listener::{Connections, Listener},
-    peer::{ClusterOptions, Network, PeerServer, TaskPlugin, wait_for_cluster},
+    middleware::{AllowedHost, HostCheck},
     resp::{self, Sessions},
+    router::services,
     serving::ServingThreads,
+    transport::tls::TlsOptions,
 };
 
 /// How long a failed store may take to send its remaining responses, which are mostly errors.
 const FAILED_DRAIN: Duration = Duration::from_secs(2);
 /// How long to wait for rows to be read into memory before requests are accepted. Larger stores are read while they serve.
-const HOT_PATIENCE: Duration = Duration::from_secs(2);
+const HOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for transferring leadership during shutdown.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for the last users of a store that is opened again.
-const REOPEN_PATIENCE: Duration = Duration::from_secs(30);
+const REOPEN_TIMEOUT: Duration = Duration::from_secs(30);
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
 /// The options of a server.
@@ -136,7 +139,7 @@ impl Server {
                 let node = Node::open_with_progress(options, move |step| on_progress(progress_message(step)))
                     .await?;
                 // Lookups are slow until then, and the readiness probe says so.
-                let _ = timeout(HOT_PATIENCE, node.hot()).await;
+                let _ = timeout(HOT_TIMEOUT, node.lookups().hot()).await;
                 node.data_dir().set_address(&address.to_string()).map_err(lineate_node::Error::from)?;
                 Store::Open(node)
             }
@@ -190,13 +193,14 @@ impl Server {
         let mut stop = std::pin::pin!(stop);
         let (network, peers, options) = match store {
             Store::Open(node) => {
-                let app = App::new(node, Admission::Network { insecure }, bounds, signer, None, sql);
+                let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
+                upkeep::start(&app);
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
-                return serve(app, &listeners, hosts, stop).await.map(drop);
+                return serve(app, node, None, &listeners, hosts, stop).await.map(drop);
             }
             Store::Member { network, peers, options } => (network, peers, options),
         };
-        let hosts = HostCheck::of(address, &allowed_hosts, Some(network.options()));
+        let hosts = HostCheck::of(address, &allowed_hosts, Some(&network.options().nodes));
         tokio::select! {
             () = wait_for_cluster(&network, &listeners.main, hosts.clone(), insecure) => {}
             () = resp::reject(listeners.resp.as_ref()) => {}
@@ -206,10 +210,14 @@ impl Server {
             let node = open_member(&options, &network).await?;
             node.data_dir().set_address(&address.to_string()).map_err(lineate_node::Error::from)?;
             let admission = Admission::Network { insecure };
-            let (signer, network) = (signer.clone(), Some(network.clone()));
-            let app = App::new(node.clone(), admission, bounds.clone(), signer, network, sql);
-            peers.open(node, app.router(), app.sql().running.clone());
-            let served = serve(app, &listeners, hosts.clone(), &mut stop).await;
+            let others: Arc<dyn ClusterNetwork> = Arc::new(network.clone());
+            let app = App::new(node.clone(), admission, bounds.clone(), signer.clone(), Some(others), sql);
+            upkeep::start(&app);
+            let forwarder = Some(Forwarder::new(network.clone(), node.clone()));
+            // The requests that other nodes pass on have limits of their own.
+            let (router, _) = services(&app, forwarder.clone());
+            peers.open(node.clone(), router, app.running_queries().clone());
+            let served = serve(app, node, forwarder, &listeners, hosts.clone(), &mut stop).await;
             peers.close_node();
             match served {
                 Ok(Ended::ToBeReopened) => {}
@@ -248,7 +256,7 @@ async fn open_member(options: &Options, network: &Network) -> Result<Node> {
     loop {
         match Node::open_member(options.clone(), Arc::new(network.clone())).await {
             Err(lineate_node::Error::Storage(lineate_storage::Error::Locked { .. }))
-                if since.elapsed() < REOPEN_PATIENCE =>
+                if since.elapsed() < REOPEN_TIMEOUT =>
             {
                 sleep(REOPEN_PAUSE).await;
             }
@@ -270,6 +278,8 @@ async fn drain_all(connections: &Connections, sessions: &Sessions, longest: Dura
 /// Serves a store until `stop` completes or the store fails, and closes it.
 async fn serve(
     app: App,
+    node: Node,
+    forwarder: Option<Forwarder>,
     listeners: &Listeners,
     hosts: Option<HostCheck>,
     stop: impl Future<Output = ()>,
@@ -277,9 +287,9 @@ async fn serve(
     let threads = ServingThreads::start();
     let threads =
         Arc::new(threads.map_err(|cause| Error::Invalid(format!("cannot start threads: {cause}")))?);
-    let node = app.node().clone();
     let hosts = hosts.map(|hosts| hosts.until_grant(node.clone()));
-    let connections = Connections::new(&app, Some(threads.clone())).checking_hosts(hosts);
+    let connections =
+        Connections::new(&app, services(&app, forwarder), Some(threads.clone())).checking_hosts(hosts);
     let sessions = Sessions::new(&app, connections.permits(), threads);
     let accept = || accept_all(listeners, &connections, &sessions);
     tracing::info!("serving");
@@ -300,7 +310,7 @@ async fn serve(
     if failure.is_none() {
         // Until then this node answers as before, and afterwards it passes requests on.
         tokio::select! {
-            () = node.hand_over(HAND_OVER_PATIENCE) => {}
+            () = node.cluster().hand_over(HAND_OVER_TIMEOUT) => {}
             () = accept() => {}
         }
     }

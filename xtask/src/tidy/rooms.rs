@@ -1,91 +1,198 @@
-//! The rule that the rooms of `node` import one way.
+//! Rules about the size of crates and the imports inside them. `layers` has those between crates.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
-use crate::tree::Tree;
+use crate::tree::{TextFile, Tree};
 
-const SOURCES: &str = "crates/node/src/";
+/// The crates whose top-level modules import one way.
+const WITHOUT_CYCLES: [&str; 6] = ["compat", "node", "online", "replica", "server", "service"];
+/// The crates that leave the state to `service`.
+const PROTOCOLS: [&str; 3] = ["compat", "console", "server"];
+/// The methods of a node that return the locks of its state.
+const LOCKS: [&str; 2] = [".meta()", ".rows().read()"];
+/// The most lines of source in a library, unit tests included.
+const LIBRARY_LINES: usize = 16_000;
 
-/// A directory of the crate, and the others it may import. What stands beside them (errors, plain data) is for all of them;
-/// the facade (`node`) imports all of them, and none imports it.
-const ROOMS: [(&str, &[&str]); 8] = [
-    ("blobs", &[]),
-    ("replica", &["blobs"]),
-    ("read", &["blobs", "replica"]),
-    ("write", &["blobs", "replica", "read"]),
-    ("meta", &["blobs", "replica", "write"]),
-    ("online", &["blobs", "replica", "read"]),
-    ("background", &["blobs", "replica", "meta"]),
-    ("node", &["blobs", "replica", "read", "write", "meta", "online", "background"]),
-];
+/// For each top-level module, those that it imports, and a file that does.
+type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
 
-pub(super) fn check(tree: &Tree) -> Vec<Finding> {
+pub(super) fn cycles(tree: &Tree) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in &tree.texts {
-        let path = file.path.strip_prefix(SOURCES).and_then(|path| path.split_once('/'));
-        let Some((room, _)) = path else { continue };
-        let Some((_, may_import)) = ROOMS.iter().find(|(name, _)| *name == room) else {
-            found.push(Finding::new(
-                &file.path,
-                0,
-                format!("`{room}` has no row in xtask/src/tidy/rooms.rs"),
-            ));
-            continue;
-        };
-        let mut is_use = false;
-        // Tests may reach further.
-        for (number, line) in file.lines().take_while(|(_, line)| !line.starts_with("#[cfg(test)]")) {
-            is_use |= line.starts_with("use crate::") || line.contains("pub use crate::");
-            let is_import = |other: &str| {
-                let from_root = line.contains(&format!("crate::{other}::"));
-                from_root || (is_use && words_before_path(line).any(|word| word == other))
-            };
-            let others = ROOMS.iter().map(|(name, _)| *name);
-            for other in others.filter(|other| *other != room && !may_import.contains(other)) {
-                if is_import(other) {
-                    let may_import = may_import.join(", ");
-                    let message = format!("`{room}` imports `{other}`, and may import only [{may_import}]");
-                    found.push(Finding::new(&file.path, number, message));
-                }
+    for name in WITHOUT_CYCLES {
+        let imports = imports(tree, name);
+        for (module, imported) in &imports {
+            for (other, path) in imported.iter().filter(|(other, _)| reaches(&imports, other, module)) {
+                let message =
+                    format!("`{module}` imports `{other}`, which leads back to it; move what both need");
+                found.push(Finding::new(path, 0, message));
             }
-            is_use &= !line.ends_with(';');
         }
     }
     found
 }
 
-/// The names that stand before a `::`.
-fn words_before_path(line: &str) -> impl Iterator<Item = &str> {
-    let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    let before = line.match_indices("::").filter_map(|(at, _)| line.get(..at));
-    before.filter_map(move |before| before.rsplit(|letter| !is_part(letter)).next())
+pub(super) fn locks(tree: &Tree) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (_, file) in PROTOCOLS.iter().flat_map(|name| sources(tree, name)) {
+        let code: String = without_tests(file).split_whitespace().collect();
+        if LOCKS.iter().any(|lock| code.contains(lock)) {
+            found.push(Finding::new(&file.path, 0, "it locks the state; add an operation to `service`"));
+        }
+    }
+    found
+}
+
+pub(super) fn sizes(tree: &Tree) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for root in tree.ending("/src/lib.rs") {
+        let name = root.path.strip_prefix("crates/").and_then(|path| path.strip_suffix("/src/lib.rs"));
+        let Some(name) = name else { continue };
+        let lines: usize = sources(tree, name).map(|(_, file)| file.lines().count()).sum();
+        if lines > LIBRARY_LINES {
+            let message =
+                format!("the crate has {lines} lines, and may have {LIBRARY_LINES}; split it by job");
+            found.push(Finding::new(&root.path, 0, message));
+        }
+    }
+    found
+}
+
+/// The source files of a crate, with their paths below `src` and without their ending.
+fn sources<'a>(tree: &'a Tree, name: &str) -> impl Iterator<Item = (&'a str, &'a TextFile)> + use<'a> {
+    let directory = format!("crates/{name}/src/");
+    let inside =
+        move |file: &'a TextFile| Some((file.path.strip_prefix(&directory)?.strip_suffix(".rs")?, file));
+    tree.texts.iter().filter_map(inside)
+}
+
+fn imports<'a>(tree: &'a Tree, name: &str) -> Imports<'a> {
+    let top = |path: &'a str| path.split('/').next().unwrap_or(path);
+    let mut homes: BTreeMap<&str, &str> =
+        sources(tree, name).map(|(path, _)| (top(path), top(path))).collect();
+    // What the root exports is imported from the module that has it.
+    for (_, root) in sources(tree, name).filter(|(path, _)| *path == "lib") {
+        let statements = root.text.split(';').filter_map(|statement| statement.rsplit_once("use "));
+        for (_, statement) in statements {
+            let mut names = words(statement).skip_while(|word| *word == "crate");
+            if let Some(home) = names.next().and_then(|first| homes.get(first).copied()) {
+                names.for_each(|name| _ = homes.entry(name).or_insert(home));
+            }
+        }
+    }
+    let mut imports = Imports::new();
+    // Tests may reach further.
+    for (path, file) in sources(tree, name).filter(|(path, _)| *path != "lib" && !path.ends_with("/tests")) {
+        let depth = path.trim_end_matches("/mod").split('/').count();
+        let code = without_tests(file);
+        let paths = ["crate::".to_owned(), "super::".repeat(depth)]
+            .map(|root| code.split(&root).skip(1).flat_map(first_names).collect::<Vec<_>>());
+        for other in paths.into_iter().flatten().filter_map(|name| homes.get(name)) {
+            if *other != top(path) {
+                imports.entry(top(path)).or_default().entry(other).or_insert(&file.path);
+            }
+        }
+    }
+    imports
+}
+
+/// The first name of a path, or of each path in a group: `a` and `d` in `{a::{b, c}, d}`.
+fn first_names(rest: &str) -> Vec<&str> {
+    if !rest.starts_with('{') {
+        return words(rest).take(1).collect();
+    }
+    let (mut names, mut depth) = (Vec::new(), 0);
+    for (at, letter) in rest.char_indices() {
+        match letter {
+            '{' => depth += 1,
+            '}' if depth == 1 => break,
+            '}' => depth -= 1,
+            _ => {}
+        }
+        let next = rest.get(at + 1..).unwrap_or_default().trim_start();
+        if depth == 1 && matches!(letter, '{' | ',') && !next.starts_with('}') {
+            names.extend(words(next).next());
+        }
+    }
+    names
+}
+
+/// The names in a text.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        .filter(|word| !word.is_empty())
+}
+
+/// The code of a file up to its module of tests, without comments.
+fn without_tests(file: &TextFile) -> String {
+    let code = file.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
+
+fn reaches(imports: &Imports<'_>, from: &str, to: &str) -> bool {
+    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+    while let Some(module) = next.pop() {
+        if seen.insert(module) {
+            next.extend(imports.get(module).into_iter().flat_map(BTreeMap::keys));
+        }
+    }
+    seen.contains(to)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn paths(found: Vec<Finding>) -> Vec<String> {
+        found.into_iter().map(|finding| finding.path).collect()
+    }
+
     #[test]
-    fn an_import_the_other_way_is_a_breach_however_it_is_written() {
-        let allowed = "use crate::{\n    Error,\n    replica::{Replica, checkpoint::TREE},\n};\n";
-        let in_block =
-            "use crate::{\n    Error,\n    online::{Online, LookupCaches},\n};\nfn f() { write::g() }\n";
+    fn a_cycle_is_a_breach_however_it_is_written() {
+        let check = |back: &str| {
+            let files = [
+                ("crates/node/src/lib.rs", "mod meta;\nmod write;\npub use write::{Push, Pusher};\n"),
+                ("crates/node/src/write/a.rs", "use crate::{\n    error::{Error, meta},\n    read,\n};\n"),
+                ("crates/node/src/read.rs", "fn f() { crate::meta::g() }\n"),
+                ("crates/node/src/meta/mod.rs", back),
+            ];
+            paths(cycles(&Tree::of(&files))).len()
+        };
+        for back in [
+            "use crate::write::Push;\n",
+            "use crate::{\n    error::{Error, Result},\n    write::{Push, Pusher},\n};\n",
+            "use crate::Pusher;\n",
+            "use super::write;\n",
+            "fn f(push: &crate::write::Push) {}\n",
+        ] {
+            assert_eq!(check(back), 3, "{back}");
+        }
+        for none in [
+            "use crate::{error::{Error, write}};\n",
+            "/// See [`crate::Pusher`].\nfn f() { write::g() }\n",
+            "#[cfg(test)]\nmod tests {\n    use crate::Pusher;\n}\n",
+        ] {
+            assert_eq!(check(none), 0, "{none}");
+        }
+    }
+
+    #[test]
+    fn a_protocol_may_not_lock_the_state() {
+        let locking = "fn f() {\n    node\n        .meta()\n        .read();\n}\n";
+        let files = [("crates/compat/src/a.rs", locking), ("crates/service/src/b.rs", locking)];
+        assert_eq!(paths(locks(&Tree::of(&files))), ["crates/compat/src/a.rs"]);
+    }
+
+    #[test]
+    fn a_library_has_a_limit_and_the_program_has_none() {
+        let full = "\n".repeat(LIBRARY_LINES);
         let files = [
-            ("crates/node/src/write/a.rs", allowed),
-            ("crates/node/src/write/b.rs", in_block),
-            ("crates/node/src/blobs/c.rs", "use crate::{Error, replica::Replica};\n"),
-            ("crates/node/src/read/d.rs", "fn f(node: &crate::node::Node) {}\n"),
-            ("crates/node/src/read/e.rs", "#[cfg(test)]\nmod tests {\n    use crate::node::Node;\n}\n"),
-            ("crates/node/src/attic/f.rs", ""),
+            ("crates/full/src/lib.rs", full.as_str()),
+            ("crates/large/src/lib.rs", "\n"),
+            ("crates/large/src/part/a.rs", &full),
+            ("crates/program/src/main.rs", "\n"),
+            ("crates/program/src/a.rs", &full),
         ];
-        let found = check(&Tree::of(&files));
-        let places: Vec<(&str, usize)> =
-            found.iter().map(|found| (found.path.as_str(), found.line)).collect();
-        let expected = [
-            ("crates/node/src/write/b.rs", 3),
-            ("crates/node/src/blobs/c.rs", 1),
-            ("crates/node/src/read/d.rs", 1),
-            ("crates/node/src/attic/f.rs", 0),
-        ];
-        assert_eq!(places, expected);
+        assert_eq!(paths(sizes(&Tree::of(&files))), ["crates/large/src/lib.rs"]);
     }
 }

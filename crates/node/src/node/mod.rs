@@ -1,10 +1,10 @@
 //! The public interface of a node: a thin facade, and handles that each do one job. A handle only borrows the node, so what its
 //! methods return lives as long as the node. What they do is implemented in the other modules of the crate.
 
+mod admin;
 mod data;
 mod metadata;
 mod opening;
-mod operations;
 
 use std::{
     collections::BTreeSet,
@@ -32,9 +32,9 @@ use crate::{
     write::{FairQueue, RecentNotices, Uploads},
 };
 
+pub use admin::{ClusterHandle, HealthHandle, MaintenanceHandle, TasksHandle, TimeHandle};
 pub use data::{ErasuresHandle, ExportsHandle, FilesHandle, LookupsHandle, ReadsHandle, WritesHandle};
 pub use metadata::{AccessHandle, DefinitionsHandle, RecordsHandle, TextsHandle};
-pub use operations::{ClusterHandle, HealthHandle, MaintenanceHandle, TasksHandle, TimeHandle};
 
 /// A running node. Its operations are methods of the handles that it returns. Cheap to clone. Call [`Node::shutdown`] to stop it.
 #[derive(Clone)]

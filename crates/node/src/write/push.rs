@@ -213,6 +213,10 @@ impl Pusher {
 
     /// Waits until there is room for more unsealed rows.
     async fn wait_for_sealing(&self) -> Result<()> {
+        if self.has_room() {
+            return Ok(());
+        }
+        tracing::debug!("a push waits until rows are sealed");
         let since = Instant::now();
         while !self.has_room() {
             if since.elapsed() > SEALING_TIMEOUT {

@@ -5,7 +5,7 @@
 //!   reached only delays reads of these files;
 //! - the cached blocks of a file are evicted when the file is dropped, because some of its rows may have been erased.
 //!
-//! Deliberately absent: what is uploaded and deleted, and when (`background::objects`).
+//! Deliberately absent: what is uploaded and deleted, and when (`lineate_node::background::files::objects`).
 
 mod block_files;
 mod bucket;

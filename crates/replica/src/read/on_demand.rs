@@ -14,7 +14,7 @@ use lineate_types::{DataType, ErrorKind, HasKind, Name, OnDemand, OnDemandFeatur
 
 use crate::{
     Error, Result,
-    expressions::{CompileExpression, Expression},
+    expressions::{CompileExpression, Expression, WITHOUT_SQL},
 };
 
 /// The on-demand features of a service version.
@@ -188,7 +188,9 @@ impl OnDemandColumn {
     fn compile(&self) -> Result<Arc<dyn Expression>> {
         let name = self.field.name();
         let compile = self.compile.ok_or_else(|| {
-            Error::Invalid(format!("`{name}` is an on-demand feature, which this program cannot compute"))
+            Error::Invalid(format!(
+                "`{name}` is an on-demand feature, which this program cannot compute: {WITHOUT_SQL}"
+            ))
         })?;
         let compiled = compile(&self.text, &self.schema)?;
         if compiled.inputs.len() != self.inputs.len() {

@@ -6,14 +6,10 @@ use lineate_proto::{
     any,
     v1::{CreateDatasetRequest, create_dataset_event::Event},
 };
+use lineate_service::{App, Error, Result, datasets, streams::Events};
 use tonic::Request;
 
 use super::sql;
-use crate::{
-    Error, Result,
-    app::App,
-    grpc::{Events, datasets},
-};
 
 const CREATE_DATASET: &str = "create_dataset";
 
@@ -61,4 +57,17 @@ fn create_dataset(app: &App, request: CreateDatasetRequest) -> Result<Events<Act
         })
     });
     Ok(made.boxed())
+}
+
+#[cfg(test)]
+mod tests {
+    use lineate_service::methods;
+
+    use super::*;
+
+    #[test]
+    fn every_action_is_known_to_the_table_of_rules() {
+        let names: Vec<String> = all().into_iter().map(|action| action.r#type).collect();
+        assert_eq!(names, methods::FLIGHT_ACTIONS);
+    }
 }

@@ -3,36 +3,27 @@
 
 use std::ops::Range;
 
-use arrow::{
-    array::RecordBatch,
-    datatypes::{Schema, SchemaRef},
-    ipc::writer::IpcWriteOptions,
-};
+use arrow::array::RecordBatch;
 use arrow_flight::{
-    FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, IpcMessage, SchemaAsIpc, SchemaResult, Ticket,
+    FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, IpcMessage, SchemaResult, Ticket,
     encode::{FlightDataEncoderBuilder, GRPC_TARGET_MAX_FLIGHT_SIZE_BYTES},
     error::FlightError,
 };
-use futures::{Stream, StreamExt, TryStreamExt, stream};
-use lineate_ledger::Record;
-use lineate_node::Error as NodeError;
+use futures::{StreamExt, TryStreamExt, stream};
 use lineate_proto::{KEEP_ALIVE, v1::DatasetTicket};
 use lineate_segment::run::batch_bytes;
+use lineate_service::{
+    App, Error, Result, blocking,
+    datasets::{self, rows},
+    messages::schema_message,
+    streams::{Events, RowStream},
+};
 use lineate_state::meta::DatasetState;
-use lineate_training::DatasetRows;
-use lineate_types::{HasKind, Hash};
+use lineate_types::Hash;
 use prost::Message;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Status, metadata::MetadataMap};
 
 use super::{history, named, sql};
-use crate::{
-    Error, Result,
-    app::App,
-    grpc::{Events, blocking, datasets},
-    read_ahead::read_ahead,
-    trace,
-};
 
 /// The maximum number of rows of an endpoint.
 const ENDPOINT_ROWS: u64 = 262_144;
@@ -61,27 +52,13 @@ impl Endpoints {
 /// Lists the newest version of every training set. Their files are opened one by one, as the caller reads the list.
 pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
     let reader = app.clone();
-    let newest = blocking(move || Ok(newest(&reader))).await?;
+    let newest = blocking(move || Ok(datasets::states(&reader, "", false))).await?;
     let app = app.clone();
     let infos = stream::iter(newest).then(move |state| {
         let app = app.clone();
         async move { blocking(move || describe(&app, &state, Endpoints::Several)).await.map_err(Status::from) }
     });
     Ok(infos.boxed())
-}
-
-fn newest(app: &App) -> Vec<DatasetState> {
-    let mut newest: Vec<DatasetState> = Vec::new();
-    for state in app.node().meta().read().datasets().filter(|state| app.may_use(&state.draft.project)) {
-        let same = |known: &DatasetState| {
-            known.draft.project == state.draft.project && known.draft.name == state.draft.name
-        };
-        match newest.last_mut().filter(|known| same(known)) {
-            Some(known) => *known = state.clone(),
-            None => newest.push(state.clone()),
-        }
-    }
-    newest
 }
 
 /// Describes a training set, the rows of a view, or the result of a statement.
@@ -109,12 +86,12 @@ pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Resul
 /// The path does not name a training set.
 pub(super) async fn schema(app: &App, descriptor: &FlightDescriptor) -> Result<SchemaResult> {
     if let Some((columns, view)) = history::wanted(descriptor) {
-        let IpcMessage(schema) = ipc(history::schema(app, columns, view)?.as_ref())?;
+        let IpcMessage(schema) = schema_message(history::schema(app, columns, view)?.as_ref())?;
         return Ok(SchemaResult { schema });
     }
     let (app, name) = (app.clone(), named(descriptor, "dataset")?.to_owned());
-    let schema = blocking(move || Ok(open(&app, &datasets::find(&app, &name)?)?.schema().clone())).await?;
-    let IpcMessage(schema) = ipc(&schema)?;
+    let schema = blocking(move || rows::schema(&app, &datasets::find(&app, &name)?)).await?;
+    let IpcMessage(schema) = schema_message(&schema)?;
     Ok(SchemaResult { schema })
 }
 
@@ -127,53 +104,14 @@ pub(super) async fn rows(app: &App, request: Request<Ticket>) -> Result<Events<F
     if let Some(command) = sql::command(&ticket.ticket)? {
         return sql::rows(app, command, &headers).await;
     }
-    if let Some(part) = history::Part::of_ticket(app, &ticket) {
-        return part?.rows(app).await;
+    if let Some(part) = history::of_ticket(app, &ticket) {
+        return Ok(encoded(part?.rows(app).await?));
     }
-    let permit = app.reading()?;
-    let reader = app.clone();
-    let (state, batches) = blocking(move || {
-        let (state, rows) = of_ticket(&reader, &ticket)?;
-        let all = open(&reader, &state)?;
-        let batches = match rows {
-            Some(rows) => all.part(rows),
-            None => all,
-        };
-        Ok((state, batches))
-    })
-    .await?;
-    trace::about("dataset", &format!("{}/{}@v{}", state.draft.project, state.draft.name, state.version));
-    let schema = batches.schema().clone();
-    Ok(streamed(app, permit, schema, move |send| {
-        for batch in batches {
-            send(batch?)?;
-        }
-        Ok(())
-    }))
+    Ok(encoded(rows::read(app, move |app| of_ticket(app, &ticket)).await?))
 }
 
-/// Streams the batches that `read` hands over, as [`read_ahead`] does.
-pub(super) fn streamed(
-    app: &App,
-    permit: OwnedSemaphorePermit,
-    schema: SchemaRef,
-    read: impl FnOnce(&mut dyn FnMut(RecordBatch) -> Result<(), NodeError>) -> Result<()> + Send + 'static,
-) -> Events<FlightData> {
-    let reader = app.clone();
-    let batches = read_ahead(app, permit, move |send| {
-        read(&mut |batch: RecordBatch| {
-            reader.metrics().rows_read(batch.num_rows() as u64);
-            send(batch)
-        })
-    });
-    encoded(schema, batches)
-}
-
-/// Encodes batches with this schema.
-pub(super) fn encoded(
-    schema: SchemaRef,
-    batches: impl Stream<Item = Result<RecordBatch, Status>> + Send + 'static,
-) -> Events<FlightData> {
+/// Encodes rows as the messages of Flight.
+pub(super) fn encoded(RowStream { schema, batches }: RowStream) -> Events<FlightData> {
     let batches = batches.map_err(|status| FlightError::Tonic(Box::new(status)));
     let messages = batches.map_ok(|batch| stream::iter(messages_of(batch).map(Ok))).try_flatten();
     // The encoder would split by the size of buffers. If columns share one, it counts that for each, and sends tiny messages.
@@ -195,7 +133,7 @@ fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<Fli
     let descriptor = FlightDescriptor::new_path(vec!["dataset".to_owned(), name]);
     let bytes: u64 = draft.files.iter().map(|file| file.bytes).sum();
     let mut info = FlightInfo::new()
-        .try_with_schema(open(app, state)?.schema())
+        .try_with_schema(rows::schema(app, state)?.as_ref())
         .map_err(|cause| Error::Segment(cause.into()))?
         .with_descriptor(descriptor)
         .with_total_records(i64::try_from(draft.rows).unwrap_or(-1))
@@ -222,8 +160,7 @@ fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<u
     let DatasetTicket { record, file, first_row, rows } =
         DatasetTicket::decode(ticket.ticket.as_ref()).map_err(|_| foreign())?;
     let record = Hash::from_bytes(record.as_ref().try_into().map_err(|_| foreign())?);
-    let mut state = of_record(app, record).ok_or_else(foreign)?;
-    app.check_project(&state.draft.project)?;
+    let mut state = datasets::of_record(app, record)?.ok_or_else(foreign)?;
     if file == ALL_FILES {
         return Ok((state, None));
     }
@@ -235,26 +172,4 @@ fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<u
     // Files have fewer rows than 64 bits can count.
     let row = |row: u64| row.min(file.rows) as usize;
     Ok((state, Some(row(first_row)..row(first_row.saturating_add(rows)))))
-}
-
-fn of_record(app: &App, record: Hash) -> Option<DatasetState> {
-    let meta = app.node().meta().read();
-    let Record::Dataset(dataset) = meta.ledger().record(&record).ok()?? else { return None };
-    let versions = meta.dataset_versions(&dataset.project, &dataset.name);
-    versions.iter().find(|state| state.record == record).cloned()
-}
-
-/// Opens the rows of a training set. This reads its first file, so it must run on a blocking thread.
-fn open(app: &App, state: &DatasetState) -> Result<DatasetRows> {
-    Ok(DatasetRows::new(app.node(), state)?)
-}
-
-/// The message with a schema.
-pub(crate) fn ipc(schema: &Schema) -> Result<IpcMessage> {
-    let options = IpcWriteOptions::default();
-    SchemaAsIpc::new(schema, &options).try_into().map_err(|cause: arrow::error::ArrowError| {
-        let error = lineate_segment::Error::from(cause);
-        tracing::error!(kind = %error.kind(), "a schema cannot be encoded");
-        error.into()
-    })
 }

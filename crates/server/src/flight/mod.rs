@@ -6,12 +6,9 @@
 
 mod action;
 mod exchange;
-mod feast;
 mod get;
 mod history;
-mod incoming;
 mod put;
-mod spine;
 mod sql;
 
 use arrow_flight::{
@@ -20,30 +17,27 @@ use arrow_flight::{
     flight_service_server::{FlightService, FlightServiceServer},
 };
 use futures::{StreamExt, stream};
+use lineate_service::{App, Error, Result, streams::Events};
 use lineate_types::limits;
 use tonic::{Status, Streaming, service::Routes};
 
-use crate::{Error, Result, access::PerCaller, app::App, grpc::Events, service::service};
-
-#[cfg(test)]
-pub(crate) use action::all as actions;
-pub(crate) use get::ipc;
+use crate::{cluster::Forwarder, grpc::grpc_service, middleware::PerCaller};
 
 /// Implements Arrow Flight.
 #[derive(Clone)]
-struct Flight(App);
+struct Flight(App, Option<Forwarder>);
 
-/// Adds Arrow Flight to the services.
-pub(crate) fn add_to(routes: Routes, app: &App) -> Routes {
-    routes.add_service(PerCaller::new(app, |app| {
-        FlightServiceServer::new(Flight(app))
+/// Adds Arrow Flight to the services. In a cluster, `forwarder` passes the exchanges of Feast on to the leader.
+pub(crate) fn add_to(routes: Routes, app: &App, forwarder: Option<Forwarder>) -> Routes {
+    routes.add_service(PerCaller::new(app, move |app| {
+        FlightServiceServer::new(Flight(app, forwarder.clone()))
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(limits::MESSAGE_BYTES)
     }))
 }
 
-service! {
-    impl FlightService for Flight, |Flight(app), request| {
+grpc_service! {
+    impl FlightService for Flight, |Flight(app, forwarder), request| {
         type HandshakeStream = Events<HandshakeResponse>;
         type ListFlightsStream = Events<FlightInfo>;
         type DoGetStream = Events<FlightData>;
@@ -58,7 +52,7 @@ service! {
         fn do_get(Ticket) -> Events<FlightData> = get::rows(app, request).await?;
         fn do_put(Streaming<FlightData>) -> Events<PutResult> = put::acks(app.clone(), request);
         fn do_exchange(Streaming<FlightData>) -> Events<FlightData> =
-            exchange::answers(app.clone(), request);
+            exchange::answers(app.clone(), forwarder.clone(), request);
         fn do_action(Action) -> Events<arrow_flight::Result> = action::act(app, request).await?;
         fn list_actions(Empty) -> Events<ActionType> = stream::iter(action::all()).map(Ok).boxed();
         fn handshake(Streaming<HandshakeRequest>) -> Events<HandshakeResponse> = Err(Status::unimplemented(

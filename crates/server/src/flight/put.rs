@@ -1,35 +1,36 @@
 //! `DoPut`. Each message with rows of a view is one batch, answered with a `PushAck`. A stream of labels is one upload,
 //! answered with an `UploadReply`. What drivers send is answered as in Flight SQL, and commands of Feast as by its server.
 
+use std::future::ready;
+
 use arrow_flight::{FlightData, PutResult, sql::Command};
-use futures::{StreamExt, stream};
-use lineate_node::{InputRows, Push, Pusher, api};
+use futures::{StreamExt, TryStreamExt, stream};
+use lineate_compat::feast::offline;
+use lineate_node::{InputRows, Pusher, api};
 use lineate_proto::v1::RequestPosition;
 use lineate_segment::ipc::IpcLimits;
+use lineate_service::{
+    App, Error, Result,
+    messages::parse,
+    streams::{Events, Incoming, IncomingBatch},
+    trace,
+    writes::{
+        labels,
+        push::{self, DecodedBatch},
+        sessions::{AckLayout, session_of},
+    },
+};
 use prost::Message;
 use tonic::{Request, Status, Streaming};
 
-use super::{
-    feast,
-    incoming::{Arrived, Incoming},
-    named, spine, sql,
-};
-use crate::{
-    Error, Result,
-    app::App,
-    grpc::{
-        self, Events, push,
-        writer::{AckLayout, session_of},
-    },
-    reader, trace,
-};
+use super::{named, sql};
 
 /// The content of a stream.
 enum Put {
     Rows(Pusher),
     Labels,
     Sql(Command),
-    Feast(feast::Command),
+    Feast(offline::Command),
 }
 
 /// Answers a `DoPut`. The stream ends with the first batch that is rejected.
@@ -39,7 +40,7 @@ pub(super) fn acks(app: App, request: Request<Streaming<FlightData>>) -> Events<
         match open(&app, request.into_inner()).await {
             Ok((Put::Rows(pusher), incoming)) => answers(app, pusher, incoming),
             Ok((Put::Labels, incoming)) => {
-                stream::once(async move { spine::keep(&app, incoming).await.map_err(Status::from) }).boxed()
+                stream::once(async move { keep_labels(&app, incoming).await.map_err(Status::from) }).boxed()
             }
             Ok((Put::Sql(command), incoming)) => {
                 let put =
@@ -47,7 +48,9 @@ pub(super) fn acks(app: App, request: Request<Streaming<FlightData>>) -> Events<
                 stream::once(put).boxed()
             }
             Ok((Put::Feast(command), incoming)) => {
-                stream::once(async move { command.put(&app, incoming).await.map_err(Status::from) }).boxed()
+                let put =
+                    async move { Ok(command.put(&app, incoming).await.map(|()| PutResult::default())?) };
+                stream::once(put).boxed()
             }
             Err(error) => stream::once(async { Err(Status::from(error)) }).boxed(),
         }
@@ -60,7 +63,7 @@ async fn open(app: &App, messages: Streaming<FlightData>) -> Result<(Put, Incomi
     if let Some(command) = sql::command(&descriptor.cmd)? {
         return Ok((Put::Sql(command), incoming));
     }
-    if let Some(command) = feast::Command::of(&descriptor)? {
+    if let Some(command) = offline::Command::of(&descriptor.cmd)? {
         return Ok((Put::Feast(command), incoming));
     }
     let app = &app.for_writing()?;
@@ -69,7 +72,12 @@ async fn open(app: &App, messages: Streaming<FlightData>) -> Result<(Put, Incomi
     }
     let view = named(&descriptor, "view")?;
     trace::about("view", view);
-    Ok((Put::Rows(grpc::pusher(app, view, &api::Reading::default())?), incoming))
+    Ok((Put::Rows(push::open(app, view, &api::Reading::default())?), incoming))
+}
+
+/// Stores a stream of labels, and answers with its upload.
+async fn keep_labels(app: &App, incoming: Incoming) -> Result<PutResult> {
+    Ok(PutResult { app_metadata: labels::upload(app, incoming).await?.encode_to_vec().into() })
 }
 
 fn answers(app: App, pusher: Pusher, incoming: Incoming) -> Events<PutResult> {
@@ -86,23 +94,10 @@ fn answers(app: App, pusher: Pusher, incoming: Incoming) -> Events<PutResult> {
             Err(error) => Some((Err(error), None)),
         }
     });
-    let writer = pusher.clone();
-    let ready = arrived.map(move |arrived| {
-        let pusher = pusher.clone();
-        async move {
-            let (arrived, sent) = arrived?;
-            prepare(&pusher, arrived, sent).await
-        }
-    });
-    // One at a time: without positions, a batch after a rejected one would still be written.
-    let mut told = push::Told::default();
-    push::in_order(ready.buffered(push::READY_AHEAD), writer, 1)
-        .map(move |written| {
-            let ((sequence, layout), written) = written?;
-            let ack = push::acknowledge(&app, sequence, written, &mut told);
-            Ok(PutResult { app_metadata: layout.encode(&ack).into() })
-        })
-        .boxed()
+    let batches = arrived.map(|arrived| ready(arrived.and_then(|(arrived, sent)| decode(arrived, sent))));
+    // Each batch may have a position or not.
+    let acks = push::write_stream(app, pusher, batches, false);
+    acks.map_ok(|ack| PutResult { app_metadata: ack.into() }).boxed()
 }
 
 /// What the stream has sent so far.
@@ -112,18 +107,17 @@ struct Sent {
     rows: u64,
 }
 
-/// Prepares a batch for writing. Returns its number, and how it is acknowledged.
-async fn prepare(pusher: &Pusher, arrived: Arrived, sent: Sent) -> Result<((u64, AckLayout), Push)> {
-    let Arrived { batch, metadata } = arrived;
+fn decode(arrived: IncomingBatch, sent: Sent) -> Result<DecodedBatch> {
+    let IncomingBatch { batch, metadata } = arrived;
     let (position, layout) = match metadata.is_empty() {
         true => (None, AckLayout::Session),
         false => {
             let position = RequestPosition::decode(metadata)
                 .map_err(|_| Error::Invalid("app_metadata must be a lineate.v1.RequestPosition".into()))?;
             let (session_id, layout) = session_of(position.session_id);
-            (Some(reader::position(&RequestPosition { session_id, ..position })?), layout)
+            (Some(parse::position(&RequestPosition { session_id, ..position })?), layout)
         }
     };
     let sequence = position.map_or(sent.batches + 1, |position| position.sequence);
-    Ok(((sequence, layout), pusher.prepare(InputRows::Arrow(batch), sent.rows, position).await?))
+    Ok(DecodedBatch { sequence, layout, rows: InputRows::Arrow(batch), rows_before: sent.rows, position })
 }

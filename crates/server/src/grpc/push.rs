@@ -1,21 +1,25 @@
-//! Streams rows into a view. Batches are written and answered in the order in which they arrive.
-
-use std::collections::BTreeSet;
+//! The method `Push`: decodes batches, and sends their acknowledgements.
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use axum::{Extension, body::Body, extract::Request, response::Response};
 use bytes::{BufMut, Bytes};
-use futures::{Stream, StreamExt};
-use lineate_node::{
-    InputRows, Push, Pusher, Written,
-    api::{Notice, Reading},
-    spawn_computation,
-};
+use futures::StreamExt;
+use lineate_node::{InputRows, Pusher, api::Reading, spawn_computation};
 use lineate_proto::v1::{
-    PushAck, PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows,
-    push_request::Request as Step,
+    PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows, push_request::Request as Step,
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
+use lineate_service::{
+    App, Error, Result,
+    access::CLOSED_MEANWHILE,
+    messages::parse,
+    streams::Events,
+    trace,
+    writes::{
+        push::{self, DecodedBatch},
+        sessions::{self, AckLayout},
+    },
+};
 use lineate_types::limits;
 use prost::Message;
 use tonic::{
@@ -24,19 +28,6 @@ use tonic::{
     server::Grpc,
 };
 use tower::service_fn;
-
-use super::{
-    store,
-    work::Events,
-    writer::{self, AckLayout},
-};
-use crate::{Error, Result, access::CLOSED_MEANWHILE, app::App, reader, trace};
-
-/// How many batches are prepared ahead of the one that is being written.
-pub(crate) const READY_AHEAD: usize = 2;
-/// How many batches of a session are in flight. Without a session it is one, since a batch after a rejected one would
-/// still be written.
-const IN_FLIGHT: usize = 8;
 
 /// The view and the session of a push.
 struct Target {
@@ -63,7 +54,7 @@ pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> 
 fn acks(app: App, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
     let opened = futures::stream::once(async move {
         match open(app, requests).await {
-            Ok((target, batches)) => answers(target, batches).boxed(),
+            Ok((target, batches)) => answers(target, batches),
             Err(error) => futures::stream::once(async { Err(Status::from(error)) }).boxed(),
         }
     });
@@ -78,58 +69,26 @@ async fn open(app: App, mut requests: Streaming<PushRequest>) -> Result<(Target,
     };
     trace::about("view", &first.view);
     let reading = Reading { columns: first.columns, is_strict: first.strict };
-    let pusher = super::pusher(&app, &first.view, &reading)?;
-    let (session_id, layout) = writer::session_of(first.session.unwrap_or_default().session_id);
+    let pusher = push::open(&app, &first.view, &reading)?;
+    let (session_id, layout) = sessions::session_of(first.session.unwrap_or_default().session_id);
     let session = first.session.map(|session| Session { session_id, ..session });
     Ok((Target { app, pusher, session, layout }, requests))
 }
 
-fn answers(
-    target: Target,
-    requests: Streaming<PushRequest>,
-) -> impl Stream<Item = Result<Vec<u8>, Status>> + Send {
+fn answers(target: Target, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
     let Target { app, pusher, session, layout } = target;
-    let writer = pusher.clone();
-    let ready = requests.map(move |request| prepare(pusher.clone(), session, request)).buffered(READY_AHEAD);
-    let mut told = Told::default();
-    in_order(ready, writer, if session.is_some() { IN_FLIGHT } else { 1 })
-        .map(move |written| {
-            written.map(|(sequence, written)| layout.encode(&acknowledge(&app, sequence, written, &mut told)))
-        })
-        .map(|answer| answer.map_err(Status::from))
-}
-
-/// Writes batches in order, several at a time, and returns their results in the same order. Ends with the first batch
-/// that is rejected; later ones are not sent. Each result has the label of its batch.
-pub(crate) fn in_order<Label: Send>(
-    ready: impl Stream<Item = Result<(Label, Push)>> + Send,
-    writer: Pusher,
-    in_flight: usize,
-) -> impl Stream<Item = Result<(Label, Written)>> + Send {
-    let queued = ready.then(move |ready| {
-        let writer = writer.clone();
-        async move {
-            let (label, push) = ready?;
-            let writing = writer.write(push).await?;
-            Ok::<_, Error>(async move { Ok((label, writing.await?)) })
-        }
-    });
-    let written = queued.map(|queued| async move { queued?.await }).buffered(in_flight);
-    written.scan(false, |has_failed, written| {
-        let is_over = std::mem::replace(has_failed, written.is_err());
-        std::future::ready((!is_over).then_some(written))
-    })
+    let batches = requests.map(move |request| decode(session, layout, request));
+    push::write_stream(app, pusher, batches, session.is_some())
 }
 
 /// Arrow batches up to this size are decoded on the serving thread.
 const SMALL_BYTES: usize = 16 * 1024;
 
-/// Prepares a batch for writing, and returns its number.
-async fn prepare(
-    pusher: Pusher,
+async fn decode(
     session: Option<Session>,
+    layout: AckLayout,
     request: Result<PushRequest, Status>,
-) -> Result<(u64, Push)> {
+) -> Result<DecodedBatch> {
     let batch = match request {
         Ok(PushRequest { request: Some(Step::Batch(batch)) }) => batch,
         Ok(_) => {
@@ -140,7 +99,7 @@ async fn prepare(
     let PushBatch { sequence, rows, first_row, fingerprint } = batch;
     let position = match session {
         Some(Session { session_id, epoch }) => {
-            Some(reader::position(&RequestPosition { session_id, epoch, sequence, fingerprint })?)
+            Some(parse::position(&RequestPosition { session_id, epoch, sequence, fingerprint })?)
         }
         None => None,
     };
@@ -155,7 +114,7 @@ async fn prepare(
         }),
         None => return Err(Error::Invalid("a batch has no rows".into())),
     };
-    Ok((sequence, pusher.prepare(rows, first_row.saturating_sub(1), position).await?))
+    Ok(DecodedBatch { sequence, layout, rows, rows_before: first_row.saturating_sub(1), position })
 }
 
 fn arrow_ipc(bytes: &Bytes) -> Result<RecordBatch> {
@@ -163,28 +122,16 @@ fn arrow_ipc(bytes: &Bytes) -> Result<RecordBatch> {
     Ok(concat_batches(&schema, &batches).map_err(lineate_segment::Error::from)?)
 }
 
-/// The notices that a stream has sent. Most batches have the same ones.
-#[derive(Default)]
-pub(crate) struct Told(BTreeSet<Notice>);
-
-impl Told {
-    /// Those that were not sent before.
-    fn new_ones(&mut self, mut notices: Vec<Notice>) -> Vec<Notice> {
-        // Sending a notice twice is better than unbounded memory.
-        if self.0.len() > limits::NOTICES {
-            self.0.clear();
+fn cut_short(status: &Status) -> Error {
+    match status.code() {
+        Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
+            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
         }
-        notices.retain(|notice| self.0.insert(notice.clone()));
-        notices
+        Code::Unavailable => Error::Stopping,
+        // The caller lost its access.
+        Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
+        _ => Error::Invalid(format!("the push was interrupted: {}", status.message())),
     }
-}
-
-/// Counts a written batch and returns its answer.
-pub(crate) fn acknowledge(app: &App, sequence: u64, written: Written, told: &mut Told) -> PushAck {
-    let Written { commit_time, rows, repeated, notices } = written;
-    app.metrics().rows_written(if repeated { 0 } else { rows });
-    let (commit_time_us, notices) = (app.time_us(commit_time), store::notices(told.new_ones(notices)));
-    PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }
 }
 
 impl Codec for PushCodec {
@@ -219,17 +166,5 @@ impl Decoder for PushCodec {
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<PushRequest>, Status> {
         // gRPC prescribes this status for messages that cannot be parsed.
         PushRequest::decode(buffer).map(Some).map_err(|cause| Status::internal(cause.to_string()))
-    }
-}
-
-fn cut_short(status: &Status) -> Error {
-    match status.code() {
-        Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
-            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
-        }
-        Code::Unavailable => Error::Stopping,
-        // The caller lost its access.
-        Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
-        _ => Error::Invalid(format!("the push was interrupted: {}", status.message())),
     }
 }

@@ -1,9 +1,9 @@
 //! Authentication: the password of a client is its token (`docs/access.md`). User names are ignored.
 
+use lineate_service::Login;
 use lineate_types::{ErrorKind, HasKind};
 
 use super::refusal::Refusal;
-use crate::access::Login;
 
 /// Checks the password of a client. If it is a valid token, the connection acts as the owner of that token from now on.
 ///

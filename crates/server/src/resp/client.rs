@@ -1,5 +1,6 @@
 //! What a client says about itself, and what it asks about the server.
 
+use lineate_service::Login;
 use lineate_types::{ErrorKind, limits};
 
 use super::{
@@ -8,7 +9,6 @@ use super::{
     refusal::Refusal,
     reply::{Protocol, array, integer, ok, string},
 };
-use crate::access::Login;
 
 /// The version of Redis that clients are told, because some derive from it which commands exist.
 const REDIS_VERSION: &str = "7.2.0";

@@ -3,6 +3,7 @@
 use std::{io, pin::pin};
 
 use bytes::{Buf, BytesMut};
+use lineate_service::Bounds;
 use lineate_types::limits;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -11,7 +12,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::session::{Progress, Session};
-use crate::Bounds;
 
 /// The space for input that is free before each read.
 const READ_BYTES: usize = 16 * 1024;

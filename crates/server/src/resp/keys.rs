@@ -5,9 +5,8 @@ use std::{borrow::Cow, sync::Arc};
 
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use lineate_node::{LookupKeys, LookupPlan};
+use lineate_service::{Error, Result};
 use lineate_types::{KeyType, KeyValue, Name, limits, percent_decode};
-
-use crate::{Error, Result};
 
 /// Shorter texts are valid keys whatever they contain, because encoding makes them at most twice as long.
 const SHORT_BYTES: usize = limits::KEY_BYTES / 4;

@@ -18,7 +18,7 @@ mod commands;
 mod connection;
 mod keys;
 mod parser;
-mod question;
+mod prepared_lookup;
 mod refusal;
 mod repeated;
 mod reply;
@@ -34,16 +34,15 @@ use std::{
     time::Duration,
 };
 
+use lineate_service::{App, Login};
 use lineate_tls::Acceptor;
 use tokio::{io::AsyncWriteExt, net::TcpStream, sync::Semaphore, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    access::Login,
-    app::App,
-    listener::{Listener, Stream, secure},
-    origin::{Origin, Sender},
+    listener::{Listener, secure},
     serving::ServingThreads,
+    transport::{Stream, origin::Origin},
 };
 use session::Session;
 
@@ -120,7 +119,7 @@ impl Sessions {
 
 /// The state of a connection whose client has said nothing yet.
 fn session(app: &App, origin: &Origin, id: i64) -> Session {
-    Session::new(app.clone(), Login::new(app.clone(), Sender::at(origin)), id)
+    Session::new(app.clone(), Login::new(app.clone(), origin.sender()), id)
 }
 
 /// Serves a connection after its TLS handshake.

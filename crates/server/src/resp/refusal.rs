@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use lineate_proto::status;
+use lineate_service::{Error, methods};
 use lineate_types::ErrorKind;
 
 use super::reply::error;
-use crate::{Error, methods};
 
 /// Why a command has no answer.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use lineate_types::limits;
 use super::{
     keys::SentKeys,
     parser::{Command, length},
-    question::Question,
+    prepared_lookup::PreparedLookup,
 };
 
 /// Larger commands are parsed each time, so that connections need little memory.
@@ -20,7 +20,7 @@ pub(super) struct Repeated {
     before: Vec<u8>,
     /// What follows the key.
     after: Vec<u8>,
-    pub(super) question: Arc<Question>,
+    pub(super) prepared: Arc<PreparedLookup>,
 }
 
 /// The lookups at the start of some input.
@@ -32,17 +32,17 @@ pub(super) struct Repetitions<'a> {
 
 impl Repeated {
     /// Remembers a lookup, whose second word is the key. Returns `None` if it was typed or is large.
-    pub(super) fn new(command: &Command<'_>, question: Arc<Question>) -> Option<Self> {
+    pub(super) fn new(command: &Command<'_>, prepared: Arc<PreparedLookup>) -> Option<Self> {
         if command.is_line() || command.bytes() > REMEMBERED_BYTES {
             return None;
         }
         let (before, after) = command.around(1)?;
-        Some(Self { before: before.to_vec(), after: after.to_vec(), question })
+        Some(Self { before: before.to_vec(), after: after.to_vec(), prepared })
     }
 
     /// The lookups at the start of the input, while they have plain keys.
     pub(super) fn find<'a>(&'a self, input: &'a [u8]) -> Repetitions<'a> {
-        let plan = self.question.plan();
+        let plan = self.prepared.plan();
         let together = plan.entities_locked().clamp(1, limits::RESP_LOOKUPS_TOGETHER);
         let mut found = Repetitions { keys: SentKeys::new(plan), ends: Vec::new() };
         let mut end = 0;
@@ -63,7 +63,7 @@ impl Repeated {
         let (length, line) = length(rest, b'$').ok()??;
         let (key, rest) = rest.get(line..)?.split_at_checked(length)?;
         let rest = rest.strip_prefix(b"\r\n")?.strip_prefix(self.after.as_slice())?;
-        let key = std::str::from_utf8(key).ok()?.strip_prefix(self.question.service())?.strip_prefix(':')?;
+        let key = std::str::from_utf8(key).ok()?.strip_prefix(self.prepared.service())?.strip_prefix(':')?;
         Some((key, input.len() - rest.len()))
     }
 }

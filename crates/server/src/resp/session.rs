@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use lineate_node::{FoundRows, LookupKeys, LookupPlan, Moment, api::Freshness};
+use lineate_service::{App, Login, Result, lookup, methods};
 use lineate_types::limits;
 use tokio::task::yield_now;
 
@@ -12,12 +13,11 @@ use super::{
     commands::{self, Usage, Verb},
     keys,
     parser::{Command, Malformed, Parser},
-    question::{Field, Question, Wanted, resolve},
+    prepared_lookup::{Field, PreparedLookup, ReplyShape, resolve},
     refusal::Refusal,
     repeated::Repeated,
     reply::{integer, ok, status, string},
 };
-use crate::{Result, access::Login, app::App, methods};
 
 /// The state of a connection.
 pub(super) struct Session {
@@ -111,7 +111,7 @@ impl Session {
             Verb::Client => self.client.describe(command, out)?,
             Verb::Config => self.client.settings(command, out)?,
             Verb::Command => commands::describe(command, out)?,
-            Verb::Info => describe_server(out, !self.app.node().is_hot()),
+            Verb::Info => describe_server(out, !lookup::is_hot(&self.app)),
             Verb::Ping if command.len() > 1 => string(out, command.word(1)),
             Verb::Ping => status(out, "PONG"),
             Verb::Select if command.word(1) == b"0" => ok(out),
@@ -156,13 +156,12 @@ impl Session {
         let (service, key) = keys::split(command.word(1))?;
         let app = self.admitted().await?;
         // Before the service is resolved, because only then is this node sure to know its newest version.
-        let time = app.node().lookup_time(None, Freshness::default()).await?;
-        app.check_access()?;
-        let question = Question::new(&app, service, |plan| wanted(verb, command, plan))?;
-        let keys = keys::encode(question.plan(), key)?;
-        let question = Arc::new(question);
-        self.look_up(&question, keys, time, out).await?;
-        self.repeated = Repeated::new(command, question);
+        let time = lookup::time(&app, None, Freshness::default()).await?;
+        let prepared = PreparedLookup::new(&app, service, |plan| wanted(verb, command, plan))?;
+        let keys = keys::encode(prepared.plan(), key)?;
+        let prepared = Arc::new(prepared);
+        self.look_up(&prepared, keys, time, out).await?;
+        self.repeated = Repeated::new(command, prepared);
         Ok(())
     }
 
@@ -177,18 +176,15 @@ impl Session {
             }
             (found.keys.encode().ok()?, found.ends)
         };
-        let (question, started) = (repeated.question.clone(), Instant::now());
-        let time = self.app.node().lookup_time(None, Freshness::default()).await;
-        // Afterwards, because only then is this node sure to know the newest definitions and callers.
-        let is_outdated = self.login.current().is_none() || !self.app.node().is_current(question.plan());
-        if is_outdated {
+        let (prepared, started) = (repeated.prepared.clone(), Instant::now());
+        let Some(time) = lookup::time_to_repeat(&self.login, prepared.plan()).await else {
             self.repeated = None;
             return None;
-        }
+        };
         let timer = self.app.metrics().time(methods::RESP, started);
         let answered = match time {
-            Ok(time) => self.look_up(&question, keys, time, out).await,
-            Err(error) => Err(error.into()),
+            Ok(time) => self.look_up(&prepared, keys, time, out).await,
+            Err(error) => Err(error),
         };
         match answered {
             Ok(answered) => {
@@ -211,14 +207,14 @@ impl Session {
     /// Looks up some entities and writes an answer for each. Returns how many were answered: not all if the answers are large.
     async fn look_up(
         &self,
-        question: &Arc<Question>,
+        prepared: &Arc<PreparedLookup>,
         keys: LookupKeys,
         time: Moment,
         out: &mut Vec<u8>,
     ) -> Result<usize> {
         // What is passed on is lost if the lookup fails, so it must not contain earlier answers.
         let mut answers = if out.is_empty() { std::mem::take(out) } else { Vec::new() };
-        let (asked, protocol) = (question.clone(), self.client.protocol);
+        let (asked, protocol) = (prepared.clone(), self.client.protocol);
         let answer = move |rows: &FoundRows<'_>| {
             let mut answered = 0;
             while answered < rows.entities() && answers.len() < limits::RESP_UNSENT_BYTES {
@@ -227,7 +223,7 @@ impl Session {
             }
             (answers, answered)
         };
-        let (answers, answered) = self.app.node().look_up(question.plan(), keys, time, answer).await?;
+        let (answers, answered) = lookup::read(&self.app, prepared.plan(), keys, time, answer).await?;
         self.app.metrics().looked_up(answered as u64);
         match out.is_empty() {
             true => *out = answers,
@@ -239,8 +235,7 @@ impl Session {
     /// Counts the keys of a command that have any feature.
     async fn count_existing(&mut self, command: &Command<'_>, out: &mut Vec<u8>) -> Result<()> {
         let app = self.admitted().await?;
-        let time = app.node().lookup_time(None, Freshness::default()).await?;
-        app.check_access()?;
+        let time = lookup::time(&app, None, Freshness::default()).await?;
         let mut existing = 0;
         for key in command.words_from(1) {
             // There may be thousands, and other connections wait.
@@ -251,7 +246,7 @@ impl Session {
             let exists =
                 move |rows: &FoundRows<'_>| (0..features).any(|feature| rows.value(feature, 0).is_ok());
             let keys = keys::encode(&plan, key)?;
-            existing += i64::from(app.node().look_up(&plan, keys, time.clone(), exists).await?);
+            existing += i64::from(lookup::read(&app, &plan, keys, time.clone(), exists).await?);
             app.metrics().looked_up(1);
         }
         integer(out, existing);
@@ -263,12 +258,12 @@ impl Session {
 ///
 /// # Errors
 /// The service has no such feature.
-fn wanted(verb: Verb, command: &Command<'_>, plan: &LookupPlan) -> Result<Wanted> {
+fn wanted(verb: Verb, command: &Command<'_>, plan: &LookupPlan) -> Result<ReplyShape> {
     match verb {
-        Verb::Hget => Ok(Wanted::Value(Field::new(plan, command.word(2))?)),
-        Verb::Hexists => Ok(Wanted::HasField(Field::new(plan, command.word(2))?)),
-        Verb::Hmget => Wanted::values(plan, command.words_from(2)),
-        _ => Ok(Wanted::Present),
+        Verb::Hget => Ok(ReplyShape::Value(Field::new(plan, command.word(2))?)),
+        Verb::Hexists => Ok(ReplyShape::HasField(Field::new(plan, command.word(2))?)),
+        Verb::Hmget => ReplyShape::values(plan, command.words_from(2)),
+        _ => Ok(ReplyShape::Present),
     }
 }
 

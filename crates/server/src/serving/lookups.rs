@@ -3,14 +3,20 @@
 use std::{pin::pin, sync::Arc};
 
 use axum::{extract::Request, http, response::Response};
+use lineate_service::{
+    App,
+    access::Sender,
+    http::{is_grpc, refuse},
+    lookup, methods,
+};
 
 use super::queue::{AllLookups, LookupQueue, QueuedLookup};
 use crate::{
-    activity::Activity,
-    app::App,
-    gate::{Gate, Head, is_grpc, refuse, too_late},
-    grpc, methods,
-    origin::Sender,
+    grpc,
+    middleware::{
+        activity::Activity,
+        gate::{Gate, Head, too_late},
+    },
 };
 
 /// Answers lookups. Clones share the limits.
@@ -35,8 +41,7 @@ impl Lookups {
     /// it if this node was taken out.
     pub(crate) fn takes<Body>(&self, request: &http::Request<Body>) -> bool {
         let is_lookup = request.uri().path() == methods::LOOKUP && is_grpc(request.headers());
-        let node = self.app.node();
-        is_lookup && (self.app.network().is_none() || (node.keeps_up() && !node.is_removed()))
+        is_lookup && lookup::is_answered_here(&self.app)
     }
 
     /// Answers a lookup.
@@ -73,7 +78,7 @@ impl Lookups {
             Err(refusal) => return refuse(true, &refusal),
         };
         match self.app.admit_lookups(token, sender, callers).await {
-            Ok(app) => grpc::online::look_up(app, request).await,
+            Ok(app) => grpc::look_up(app, request).await,
             Err(refusal) => refuse(true, &refusal),
         }
     }

@@ -21,10 +21,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_service::{Error, Result};
 use lineate_types::limits;
 use tokio::{sync::Semaphore, task::yield_now};
-
-use crate::{Error, Result};
 
 /// How long there may be many lookups in flight before that is no longer a burst.
 const BURST: Duration = Duration::from_millis(100);
@@ -73,7 +72,7 @@ pub(crate) struct LookupQueue {
 
 /// What is decided about a lookup when it arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Admission {
+enum LoadShedding {
     /// It is answered, however long it waits.
     Taken,
     /// It is answered if its turn comes soon.
@@ -87,7 +86,7 @@ enum Admission {
 pub(crate) struct QueuedLookup {
     queue: Arc<LookupQueue>,
     arrived: Instant,
-    admission: Admission,
+    admission: LoadShedding,
 }
 
 /// A running lookup; timed until it is dropped.
@@ -137,7 +136,7 @@ impl Load {
     }
 }
 
-impl Admission {
+impl LoadShedding {
     /// Whether a lookup is answered whose turn has come.
     fn allows(self, waited: Duration) -> bool {
         match self {
@@ -200,7 +199,7 @@ impl LookupQueue {
     }
 
     /// Counts a lookup that arrives now, unless it is refused.
-    fn admit(&self, now: Instant) -> Admission {
+    fn admit(&self, now: Instant) -> LoadShedding {
         let of_connection = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
         if of_connection == 1 {
             self.all.connections.fetch_add(1, Ordering::Relaxed);
@@ -218,11 +217,11 @@ impl LookupQueue {
         if load.is_too_much() {
             self.all.keep_short(now);
             self.leave();
-            Admission::Refused
+            LoadShedding::Refused
         } else if load.is_dispensable() && self.all.are_kept_short(now) {
-            Admission::IfSoon
+            LoadShedding::IfSoon
         } else {
-            Admission::Taken
+            LoadShedding::Taken
         }
     }
 
@@ -267,7 +266,7 @@ impl QueuedLookup {
     /// # Errors
     /// There are constantly too many, or it has waited too long after an overload.
     pub(crate) async fn turn(self) -> Result<RunningLookup> {
-        if self.admission == Admission::Refused {
+        if self.admission == LoadShedding::Refused {
             return Err(Error::Overloaded);
         }
         let (queue, turns, is_long) = (&self.queue, self.queue.turns_of_next(), self.queue.is_next_long());
@@ -289,7 +288,7 @@ impl QueuedLookup {
 
 impl Drop for QueuedLookup {
     fn drop(&mut self) {
-        if self.admission != Admission::Refused {
+        if self.admission != LoadShedding::Refused {
             self.queue.leave();
         }
     }
@@ -336,7 +335,7 @@ mod tests {
         now: Instant,
         connections: Vec<Arc<LookupQueue>>,
         /// When each lookup arrived, what was decided then, and its connection.
-        waiting: VecDeque<(Instant, Admission, Arc<LookupQueue>)>,
+        waiting: VecDeque<(Instant, LoadShedding, Arc<LookupQueue>)>,
         /// When the first one began.
         began: Option<Instant>,
         arrived: usize,
@@ -369,7 +368,7 @@ mod tests {
             let queue = self.connections[self.arrived % CONNECTIONS].clone();
             self.arrived += 1;
             match queue.admit(self.now) {
-                Admission::Refused => self.refused += 1,
+                LoadShedding::Refused => self.refused += 1,
                 admission => self.waiting.push_back((self.now, admission, queue)),
             }
         }
@@ -449,10 +448,10 @@ mod tests {
         thread.work(Duration::from_secs(1), WORK * 10 / 12);
         let (queue, now) = (thread.connections[0].clone(), thread.now);
         let arrive = |now| [(); 2].map(|()| queue.admit(now))[1];
-        assert_eq!(arrive(now), Admission::IfSoon);
-        assert_eq!(arrive(now + AFTER_OVERLOAD), Admission::Taken);
+        assert_eq!(arrive(now), LoadShedding::IfSoon);
+        assert_eq!(arrive(now + AFTER_OVERLOAD), LoadShedding::Taken);
         queue.work_us.store(LONG_US, Ordering::Relaxed);
-        assert_eq!(arrive(now), Admission::Taken, "they are short");
+        assert_eq!(arrive(now), LoadShedding::Taken, "they are short");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::{
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::listener::{Detached, Stream};
+use crate::transport::{Detached, Stream};
 
 /// One thread for each core. They end when this is dropped.
 pub(crate) struct ServingThreads {

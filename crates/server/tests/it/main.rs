@@ -3,8 +3,8 @@
 #![allow(clippy::panic, reason = "a helper that fails its test says why")]
 
 mod broken_downloads;
+mod compat;
 mod counted;
-mod doors;
 mod drain;
 mod exchange;
 mod feast;

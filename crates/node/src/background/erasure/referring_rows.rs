@@ -16,7 +16,7 @@ use lineate_segment::{
 use lineate_state::rows::ErasedKey;
 use lineate_types::{Bucket, HistoryId, TimestampUs, ViewDefinition};
 
-use super::rows_of_keys::WantedRows;
+use super::rows_of_keys::RowsToErase;
 use crate::{Result, background::WantedKeys};
 
 /// The number of rows whose foreign keys are read at a time.
@@ -27,7 +27,7 @@ pub(super) type RanksByKey = BTreeMap<Vec<u8>, BTreeSet<Rank>>;
 
 /// The foreign keys of a view that refer to wanted entities.
 #[derive(Clone)]
-pub(super) struct WantedReferences(Arc<[(ForeignKey, WantedRows)]>);
+pub(super) struct WantedReferences(Arc<[(ForeignKey, RowsToErase)]>);
 
 /// The keys of a view that have rows which refer to wanted entities.
 #[derive(Debug, Default)]

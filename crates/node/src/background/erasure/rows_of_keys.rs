@@ -23,7 +23,7 @@ use crate::{
 
 /// The rows of one entity to find.
 #[derive(Clone)]
-pub(super) enum WantedRows {
+pub(super) enum RowsToErase {
     /// Rows of these keys. Reads little of a segment.
     Listed(Arc<BTreeMap<Vec<u8>, ErasedKey>>),
     /// The rows of an erasure whose keys are only known by their tags. Reads all keys.
@@ -34,7 +34,7 @@ pub(super) enum WantedRows {
 #[derive(Clone)]
 pub(super) struct WantedInView {
     /// By the view's own key.
-    own: Option<WantedRows>,
+    own: Option<RowsToErase>,
     /// By its foreign keys.
     references: WantedReferences,
 }
@@ -97,8 +97,8 @@ impl WantedInView {
     fn count_unsealed(&self, replica: &Replica, history: HistoryId) -> Result<(u64, Vec<SegmentInfo>)> {
         let own = || {
             let listed = self.own.iter().filter_map(|own| match own {
-                WantedRows::Listed(keys) => Some(keys.keys()),
-                WantedRows::Tagged(..) => None,
+                RowsToErase::Listed(keys) => Some(keys.keys()),
+                RowsToErase::Tagged(..) => None,
             });
             listed.flatten()
         };
@@ -126,7 +126,7 @@ impl WantedInView {
     }
 }
 
-impl WantedRows {
+impl RowsToErase {
     /// All rows of some keys.
     pub(super) fn all_of(keys: &BTreeSet<EntityKey>) -> Self {
         let all = ErasedKey { until: TimestampUs::MAX, began: TimestampUs::MAX };

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use lineate_replica::ErasedKeys;
 use lineate_types::Name;
 
-use super::rows_of_keys::WantedRows;
+use super::rows_of_keys::RowsToErase;
 use crate::api::EntityKeys;
 
 /// Keys of any entities. Cheap to clone.
@@ -15,19 +15,19 @@ pub struct WantedKeys(Source);
 #[derive(Clone)]
 enum Source {
     /// By the project and the name of their entity.
-    Listed(Arc<BTreeMap<(Name, Name), WantedRows>>),
+    Listed(Arc<BTreeMap<(Name, Name), RowsToErase>>),
     /// Those of an erasure, which are only known by their tags.
     Tagged(ErasedKeys, u64),
 }
 
 /// The wanted keys of one entity. Cheap to clone.
 #[derive(Clone)]
-pub struct WantedEntity(pub(super) WantedRows);
+pub struct WantedEntity(pub(super) RowsToErase);
 
 impl WantedKeys {
     /// All rows of some keys.
     pub fn all_of(keys: &EntityKeys) -> Self {
-        let listed = keys.iter().map(|(entity, keys)| (entity.clone(), WantedRows::all_of(keys)));
+        let listed = keys.iter().map(|(entity, keys)| (entity.clone(), RowsToErase::all_of(keys)));
         Self(Source::Listed(Arc::new(listed.collect())))
     }
 
@@ -36,7 +36,7 @@ impl WantedKeys {
         let Some(keys) = keys else { return Self(Source::Tagged(erased, erasure)) };
         let listed = keys.iter().map(|(entity, keys)| {
             let erased = erased.of_entity(&entity.0, &entity.1);
-            (entity.clone(), WantedRows::of_erasure(&erased, erasure, keys))
+            (entity.clone(), RowsToErase::of_erasure(&erased, erasure, keys))
         });
         Self(Source::Listed(Arc::new(listed.collect())))
     }
@@ -46,7 +46,7 @@ impl WantedKeys {
         let rows = match &self.0 {
             Source::Listed(listed) => listed.get(&(project.clone(), entity.clone()))?.clone(),
             Source::Tagged(erased, erasure) => {
-                WantedRows::Tagged(erased.of_entity(project, entity), *erasure)
+                RowsToErase::Tagged(erased.of_entity(project, entity), *erasure)
             }
         };
         Some(WantedEntity(rows))
@@ -62,8 +62,8 @@ impl WantedEntity {
     /// The encoded keys. `None` if only their tags are known.
     pub fn listed(&self) -> Option<impl Iterator<Item = &[u8]>> {
         match &self.0 {
-            WantedRows::Listed(keys) => Some(keys.keys().map(Vec::as_slice)),
-            WantedRows::Tagged(..) => None,
+            RowsToErase::Listed(keys) => Some(keys.keys().map(Vec::as_slice)),
+            RowsToErase::Tagged(..) => None,
         }
     }
 }

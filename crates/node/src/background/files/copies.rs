@@ -2,12 +2,12 @@
 //!
 //! The leader copies files before a command names them, and says which ones a command stops naming. A node that only applies the
 //! commands finds out here: by comparing what is named now with what was named before. It does not see files that were named and
-//! dropped in between. It promised to keep these, so it asks the leader whether they are still needed (`blobs::copies::promises`).
+//! dropped in between. It promised to keep these, so it asks the leader whether they are still needed (`lineate_replica::blobs::copies::promises`).
 //! It also does not see names that were dropped just before it stopped. So it looks for files without a name once after each start, and
 //! treats them as promised. It also copies what it lacks, and removes what others hold, after a change of the members.
 //!
 //! Invariant: this node says that it holds a file only while it has it and is one of its holders, and removes named files only
-//! when it does not say so any more (`blobs::copies::uses` says why nothing is lost).
+//! when it does not say so any more (`lineate_replica::blobs::copies::uses` says why nothing is lost).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -121,7 +121,8 @@ impl LookupsHandle<'_> {
     }
 
     /// Returns the row of a key that a lookup with the read point `up_to` finds, or no rows if it is absent, deleted or expired. Returns
-    /// `None` if the hot table of this node does not know it; then [`ReadsHandle::open_rows`](crate::ReadsHandle::open_rows) does. `up_to` is obtained as for that method.
+    /// `None` if the hot table of this node does not know it; then [`ReadsHandle::open_rows`](crate::ReadsHandle::open_rows) does. `up_to`
+    /// is obtained as for that method.
     /// `columns` are one or more positions of keys, times and features in [`history_schema`](crate::history_schema). Locks the hot table
     /// for a moment.
     ///

@@ -50,7 +50,8 @@ impl ReadsHandle<'_> {
         Ok(Snapshot::new(replica.clone(), at))
     }
 
-    /// Opens rows of a view that were committed up to a time that was obtained with [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time), or before that. Unlike
+    /// Opens rows of a view that were committed up to a time that was obtained with
+    /// [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time), or before that. Unlike
     /// [`Self::snapshot`], this seals nothing, so any node of a cluster can do it. `reads` counts what is read of segments.
     ///
     /// # Errors

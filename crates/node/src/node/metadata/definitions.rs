@@ -110,7 +110,8 @@ impl DefinitionsHandle<'_> {
         meta::annotations_of(&self.node.inner.replica, kind, project, name)
     }
 
-    /// The version of the current catalog. Takes no lock. It includes all definitions up to an earlier [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time).
+    /// The version of the current catalog. Takes no lock. It includes all definitions up to an earlier
+    /// [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time).
     #[inline]
     pub fn catalog_version(self) -> u64 {
         self.node.inner.online.catalog_version()

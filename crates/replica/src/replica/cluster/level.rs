@@ -3,7 +3,7 @@
 //! No node of a cluster is ever below the level of the store:
 //! - the leader asks all of them. It knows them when an entry of its term is applied, since the log has all earlier changes before that;
 //! - it proposes the level in the same term, in which no other node can change the members;
-//! - a leader only lets a node in that supports as much as itself (`lineate_server::peer`).
+//! - a leader only lets a node in that supports as much as itself (`lineate_server::cluster`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -11,11 +11,11 @@ use arrow_flight::{
 };
 use bytes::Bytes;
 use lineate_proto::v1::SqlTicket;
+use lineate_service::{App, Error, Result, messages::schema_message, sql};
 use prost::Message;
 use uuid::Uuid;
 
 use super::{command, statement, unpacked};
-use crate::{Error, Result, app::App, flight::get::ipc};
 
 const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 const CANCEL_QUERY: &str = "CancelQuery";
@@ -74,9 +74,9 @@ pub(in crate::flight) async fn act(app: &App, action: &Action, project: String) 
 }
 
 async fn prepare(app: &App, ticket: &SqlTicket) -> Result<ActionCreatePreparedStatementResult> {
-    let planned = statement::plan(app, ticket).await?;
+    let planned = sql::plan(app, ticket).await?;
     let encoded = |schema: &Schema| -> Result<Bytes> {
-        let IpcMessage(schema) = ipc(schema)?;
+        let IpcMessage(schema) = schema_message(schema)?;
         Ok(schema)
     };
     Ok(ActionCreatePreparedStatementResult {
@@ -95,11 +95,7 @@ async fn cancel(app: &App, info: &FlightInfo) -> Result<CancelStatus> {
     };
     let ticket = statement::ticket(&ticket.statement_handle)?;
     let id = Uuid::from_slice(&ticket.query).map_err(|_| unknown_query())?;
-    let is_cancelled = app.sql().running.cancel(id, app.principal())
-        || match app.network() {
-            Some(network) => network.cancel_query(id, app.principal()).await,
-            None => false,
-        };
+    let is_cancelled = sql::cancel(app, id).await;
     // If not, it has ended.
     Ok(if is_cancelled { CancelStatus::Cancelled } else { CancelStatus::NotCancellable })
 }

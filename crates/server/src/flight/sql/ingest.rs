@@ -4,16 +4,9 @@ use arrow_flight::{
     PutResult,
     sql::{CommandStatementIngest, DoPutUpdateResult, TableExistsOption},
 };
-use lineate_node::{InputRows, Pusher, api::Reading};
-use lineate_types::{HasKind, limits};
+use lineate_node::{Pusher, api::Reading};
+use lineate_service::{App, Error, Result, streams::Incoming, trace, writes::push};
 use prost::Message;
-
-use crate::{
-    Error, Result,
-    app::App,
-    flight::incoming::{Arrived, Incoming},
-    grpc, trace,
-};
 
 /// Writes the rows of a table to a view, and returns their number. `project` is that of a view which is named without one.
 ///
@@ -26,26 +19,9 @@ pub(super) async fn rows(
     mut incoming: Incoming,
 ) -> Result<PutResult> {
     let pusher = pusher(app, command, project)?;
-    let written = write_all(app, &pusher, &mut incoming).await?;
+    let written = push::write_all(app, &pusher, &mut incoming).await?;
     let result = DoPutUpdateResult { record_count: i64::try_from(written).unwrap_or(i64::MAX) };
     Ok(PutResult { app_metadata: result.encode_to_vec().into() })
-}
-
-/// Writes all rows of a stream, and returns their number.
-///
-/// # Errors
-/// A row does not fit. Rows before it stay, and the error says how many.
-pub(in crate::flight) async fn write_all(app: &App, pusher: &Pusher, incoming: &mut Incoming) -> Result<u64> {
-    let mut written = 0;
-    let writing = write(app, pusher, incoming, &mut written).await;
-    writing.map_err(|error| match written {
-        0 => error,
-        _ => {
-            let why = format!("{error}; {written} rows before that were written");
-            lineate_node::Error::Query { kind: error.kind(), why }.into()
-        }
-    })?;
-    Ok(written)
 }
 
 fn pusher(app: &App, command: CommandStatementIngest, project: String) -> Result<Pusher> {
@@ -63,18 +39,5 @@ fn pusher(app: &App, command: CommandStatementIngest, project: String) -> Result
     let view = if project.is_empty() { command.table } else { format!("{project}/{}", command.table) };
     trace::about("view", &view);
     // A driver cannot show which columns were left out.
-    grpc::pusher(app, &view, &Reading { is_strict: true, ..Reading::default() })
-}
-
-async fn write(app: &App, pusher: &Pusher, incoming: &mut Incoming, written: &mut u64) -> Result<()> {
-    while let Some(Arrived { batch, .. }) = incoming.next().await? {
-        for first in (0..batch.num_rows()).step_by(limits::INTAKE_BATCH_ROWS) {
-            let rows = limits::INTAKE_BATCH_ROWS.min(batch.num_rows() - first);
-            let push = pusher.prepare(InputRows::Arrow(batch.slice(first, rows)), *written, None).await?;
-            let rows = pusher.write(push).await?.await?.rows;
-            app.metrics().rows_written(rows);
-            *written += rows;
-        }
-    }
-    Ok(())
+    push::open(app, &view, &Reading { is_strict: true, ..Reading::default() })
 }

@@ -6,8 +6,7 @@ use arrow_flight::sql::{
     metadata::{SqlInfoData, SqlInfoDataBuilder, XdbcTypeInfo, XdbcTypeInfoData, XdbcTypeInfoDataBuilder},
 };
 use lineate_node::sql::{CATALOG, SYSTEM, SchemaInfo};
-
-use crate::{Error, Result, app::App};
+use lineate_service::{App, Error, Result, sql};
 
 /// The type of the tables of projects.
 const TABLE: &str = "TABLE";
@@ -58,14 +57,14 @@ pub(super) async fn batch(app: &App, command: Command) -> Result<RecordBatch> {
         }
         Command::CommandGetDbSchemas(command) => {
             let mut schemas = command.into_builder();
-            for schema in known(app, false).await? {
+            for schema in sql::schemas(app, false).await? {
                 schemas.append(CATALOG, schema.name);
             }
             schemas.build()
         }
         Command::CommandGetTables(command) => {
             let mut tables = command.into_builder();
-            for SchemaInfo { name, tables: of_schema } in known(app, tables.include_schema()).await? {
+            for SchemaInfo { name, tables: of_schema } in sql::schemas(app, tables.include_schema()).await? {
                 let kind = if name == SYSTEM { SYSTEM_TABLE } else { TABLE };
                 for table in of_schema {
                     let columns = table.columns.unwrap_or_else(|| arrow::datatypes::Schema::empty().into());
@@ -90,10 +89,6 @@ pub(super) async fn batch(app: &App, command: Command) -> Result<RecordBatch> {
         other => return Err(unsupported(&other)),
     };
     batch.map_err(unbuilt)
-}
-
-async fn known(app: &App, with_columns: bool) -> Result<Vec<SchemaInfo>> {
-    Ok(app.sql_engine().await?.schemas(app.may_read(), with_columns).await?)
 }
 
 fn facts() -> Result<SqlInfoData> {

@@ -3,7 +3,7 @@
 //! Nothing is kept between two requests. Tickets and handles contain the statement, and what the caller may read is checked each time.
 
 pub(super) mod actions;
-pub(super) mod ingest;
+mod ingest;
 mod metadata;
 mod progress;
 mod statement;
@@ -14,19 +14,16 @@ use arrow_flight::{
     FlightData, FlightDescriptor, FlightEndpoint, FlightInfo, PutResult, Ticket,
     sql::{Any, Command, ProstMessageExt},
 };
-use futures::stream;
 use lineate_node::sql::ScannedRows;
 use lineate_proto::{QUERY_PROGRESS, v1::SqlTicket};
-use lineate_types::Name;
+use lineate_service::{
+    App, Error, Result, sql,
+    streams::{Events, Incoming},
+};
 use prost::Message;
 use tonic::metadata::MetadataMap;
 
-use crate::{
-    Error, Result,
-    app::App,
-    flight::{get::encoded, incoming::Incoming},
-    grpc::Events,
-};
+use super::get::encoded;
 
 /// The common prefix of its message names.
 const PREFIX: &str = "type.googleapis.com/arrow.flight.protocol.sql.";
@@ -82,21 +79,12 @@ pub(super) async fn rows(app: &App, command: Command, headers: &MetadataMap) -> 
         Command::CommandPreparedStatementQuery(prepared) => prepared.prepared_statement_handle,
         command => {
             let batch = metadata::batch(app, command).await?;
-            return Ok(encoded(batch.schema(), stream::iter([Ok(batch)])));
+            return Ok(encoded(batch.into()));
         }
     };
     let scanned = Arc::new(ScannedRows::default());
-    let data = statement::rows(app, statement::ticket(&handle)?, scanned.clone()).await?;
+    let data = encoded(sql::rows(app, statement::ticket(&handle)?, scanned.clone()).await?);
     Ok(if headers.contains_key(QUERY_PROGRESS) { progress::between(data, scanned) } else { data })
-}
-
-/// Streams the result of a statement that the server wrote for the caller.
-///
-/// # Errors
-/// The statement is invalid, or the caller may not read its tables.
-pub(super) async fn answer(app: &App, project: &Name, text: String) -> Result<Events<FlightData>> {
-    let ticket = SqlTicket { statement: text, project: project.to_string(), ..SqlTicket::default() };
-    statement::rows(app, ticket, Arc::default()).await
 }
 
 /// Takes the parameters of a prepared statement, or the rows of a table.

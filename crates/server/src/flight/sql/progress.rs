@@ -6,11 +6,10 @@ use std::{sync::Arc, time::Duration};
 use arrow_flight::FlightData;
 use futures::{StreamExt, stream};
 use lineate_node::sql::ScannedRows;
+use lineate_service::{messages::progress_message, streams::Events};
 use prost::Message;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Status;
-
-use crate::grpc::{Events, progress_message};
 
 /// The time between two reports.
 const PAUSE: Duration = Duration::from_millis(200);

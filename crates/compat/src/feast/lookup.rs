@@ -1,0 +1,283 @@
+//! `POST /get-online-features`: the newest features of some entities, with their statuses and event times.
+
+use std::{collections::BTreeMap, iter::repeat_n, sync::Arc};
+
+use arrow::{
+    array::{Array, ArrayRef, AsArray, RecordBatch, StringArray},
+    datatypes::{DataType, Field, Schema, TimestampMicrosecondType},
+};
+use axum::{
+    Extension,
+    body::Body,
+    extract::Path,
+    http::{HeaderMap, header::CONTENT_TYPE},
+    response::{IntoResponse, Response},
+};
+use lineate_intake::values;
+use lineate_node::{
+    EncodedFeatures, FoundRows, LookupPlan,
+    api::{Freshness, Status},
+};
+use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
+use lineate_service::{App, Error, Result, blocking, http::HttpError, lookup, trace};
+use lineate_types::{Name, TimestampUs, VersionedName, limits};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{
+    check_distinct, features, name, project, read,
+    values::{Encoding, Raw, decoded},
+};
+
+/// The key that the plug-ins add to feature views without an entity. It has one value, the empty text.
+const NO_ENTITY: &str = "dummy_id";
+/// The event time of values that have none.
+const NO_TIME: &str = "1970-01-01T00:00:00Z";
+
+/// What a client asks for.
+#[derive(Deserialize)]
+struct OnlineRequest {
+    /// The values of the keys, and of what on-demand features need.
+    entities: BTreeMap<String, Vec<Raw>>,
+    feature_service: Option<String>,
+    #[serde(default)]
+    features: Vec<String>,
+    #[serde(default)]
+    full_feature_names: bool,
+}
+
+/// The keys that were sent, and then the features.
+#[derive(Serialize)]
+struct OnlineResponse<'a> {
+    metadata: Metadata<'a>,
+    results: Vec<Column<'a>>,
+}
+
+#[derive(Serialize)]
+struct Metadata<'a> {
+    feature_names: Vec<&'a str>,
+}
+
+#[derive(Serialize)]
+struct Column<'a> {
+    values: Values<'a>,
+    statuses: Vec<&'static str>,
+    event_timestamps: &'a [String],
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Values<'a> {
+    /// Keys, as the client wrote them.
+    Sent(&'a [Raw]),
+    Features(Vec<Value>),
+}
+
+/// What a lookup found.
+struct OnlineFeatures {
+    features: EncodedFeatures,
+    /// For each view, the event time of each entity's row.
+    times: Vec<Vec<Option<TimestampUs>>>,
+}
+
+/// Answers a lookup.
+pub(super) async fn answer(
+    Extension(app): Extension<App>,
+    path: Option<Path<String>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, HttpError> {
+    let request = read(&headers, body).await?;
+    let answer = look_up(&app, project(path), request).await?;
+    Ok(([(CONTENT_TYPE, "application/json")], answer).into_response())
+}
+
+async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Result<Vec<u8>> {
+    let time = lookup::time(app, None, Freshness::default()).await?;
+    let project = app.project(project)?;
+    let (plan, shown) = request.plan(app, project)?;
+    trace::about("service", plan.name());
+    let entities = request.columns(&plan)?;
+    let (rows, columns) = (entities.num_rows(), shown.len());
+    if rows > limits::LOOKUP_ENTITIES || rows * columns > limits::FEAST_VALUES {
+        return Err(Error::Invalid(format!(
+            "{rows} entities with {columns} features are too many; one request can have {} entities and \
+             {} values",
+            limits::LOOKUP_ENTITIES,
+            limits::FEAST_VALUES
+        )));
+    }
+    let keys = plan.keys_of(&entities)?;
+    let planned = plan.clone();
+    let reply = move |rows: &FoundRows<'_>, features| {
+        let times_of = |view| (0..rows.entities()).map(|entity| rows.event_time(view, entity)).collect();
+        OnlineFeatures { features, times: (0..planned.views().count()).map(times_of).collect() }
+    };
+    let found = lookup::encoded(app, &plan, keys, time, reply).await?;
+    blocking(move || found.write(&plan, request, &shown)).await
+}
+
+impl OnlineRequest {
+    /// The plan of the lookup, and the name of each feature in the answer.
+    ///
+    /// # Errors
+    /// There is no such service or feature, or two features have the same name.
+    fn plan(&self, app: &App, project: Option<Name>) -> Result<(Arc<LookupPlan>, Vec<String>)> {
+        let Some(service) = self.feature_service.as_deref().filter(|service| !service.is_empty()) else {
+            let (wanted, shown) = features(&self.features, self.full_feature_names)?;
+            return Ok((lookup::plan_of(app, project, &wanted)?, shown));
+        };
+        // A name of a version, such as `model@v2`, has no counterpart in Feast.
+        let version: Option<VersionedName> = service.parse().ok();
+        let service = version.unwrap_or_else(|| VersionedName { name: name(service), version: None });
+        let plan = lookup::plan(app, project, &service)?;
+        let definition = &plan.service().service;
+        let stored = definition.features.iter().map(|stored| match self.full_feature_names {
+            true => format!("{}__{}", stored.alias, stored.feature),
+            false => stored.feature.to_string(),
+        });
+        let computed = definition.on_demand_features().iter().map(|computed| computed.name.to_string());
+        let shown: Vec<String> = stored.chain(computed).collect();
+        check_distinct(&shown)?;
+        Ok((plan, shown))
+    }
+
+    /// The columns that the lookup needs, as texts: the node reads them as the types of the keys. As in Feast, others are ignored.
+    ///
+    /// # Errors
+    /// They have different lengths.
+    fn columns(&self, plan: &LookupPlan) -> Result<RecordBatch> {
+        let keys = plan.key_columns()?.iter().map(|(key, key_type)| (key, Some(key_type.data_type())));
+        let others = plan.columns_beside_keys().map(|column| {
+            let of_request = plan.request_columns().iter().find(|(name, _)| name == column);
+            (column, of_request.map(|(_, data_type)| data_type.clone()))
+        });
+        let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
+        for (needed, data_type) in keys.chain(others) {
+            let sent = self.entities.iter().find(|(sent, _)| name(sent) == *needed);
+            let texts: StringArray = match sent {
+                Some((_, values)) => {
+                    let values = decoded(values, data_type.as_ref(), Encoding::Json);
+                    values.into_iter().map(text).collect::<Result<_>>()?
+                }
+                None if needed.as_str() == NO_ENTITY => {
+                    let rows = self.entities.values().next().map_or(1, Vec::len);
+                    repeat_n(Some(""), rows).collect()
+                }
+                // The node says that it is missing.
+                None => continue,
+            };
+            columns.push((needed.as_str(), Arc::new(texts) as ArrayRef));
+        }
+        if columns.is_empty() {
+            return Ok(RecordBatch::new_empty(Arc::new(Schema::empty())));
+        }
+        RecordBatch::try_from_iter(columns)
+            .map_err(|_| Error::Invalid("every key needs one value per entity".to_owned()))
+    }
+}
+
+impl OnlineFeatures {
+    /// Writes the answer. `shown` has the names of the features.
+    fn write(&self, plan: &LookupPlan, mut request: OnlineRequest, shown: &[String]) -> Result<Vec<u8>> {
+        let (_, batches) = decode_ipc_stream(&self.features.batch.stream(plan.schema()), IpcLimits::FILE)?;
+        let entities = batches.first().map_or(0, RecordBatch::num_rows);
+        let to_text = |time: &Option<TimestampUs>| time.map_or(NO_TIME.to_owned(), |time| time.to_string());
+        let times: Vec<Vec<String>> =
+            self.times.iter().map(|of_view| of_view.iter().map(to_text).collect()).collect();
+        let no_times = vec![NO_TIME.to_owned(); entities];
+        let keys: Vec<(String, Vec<Raw>)> = plan
+            .key_columns()?
+            .iter()
+            .filter_map(|(key, _)| {
+                let sent = request.entities.keys().find(|sent| name(sent) == *key)?.clone();
+                request.entities.remove_entry(&sent)
+            })
+            .collect();
+        let mut feature_names: Vec<&str> = Vec::with_capacity(keys.len() + shown.len());
+        let mut results = Vec::with_capacity(keys.len() + shown.len());
+        for (key, values) in &keys {
+            feature_names.push(key);
+            let statuses = vec![status(Status::Present as u8); entities];
+            results.push(Column { values: Values::Sent(values), statuses, event_timestamps: &no_times });
+        }
+        let features =
+            batches.iter().flat_map(|batch| batch.schema_ref().fields().iter().zip(batch.columns()));
+        for (position, ((field, column), shown)) in features.zip(shown).enumerate() {
+            feature_names.push(shown);
+            let statuses = self.features.statuses.iter().skip(position * entities).take(entities);
+            let of_view = plan.view_of(position).and_then(|view| times.get(view));
+            results.push(Column {
+                values: Values::Features((0..entities).map(|entity| value(field, column, entity)).collect()),
+                statuses: statuses.map(|number| status(*number)).collect(),
+                event_timestamps: of_view.unwrap_or(&no_times),
+            });
+        }
+        let answer = OnlineResponse { metadata: Metadata { feature_names }, results };
+        serde_json::to_vec(&answer)
+            .map_err(|cause| Error::Invalid(format!("the answer is not JSON: {cause}")))
+    }
+}
+
+/// The JSON of a value as text. A number keeps its digits.
+fn text(json: String) -> Result<Option<String>> {
+    match json.as_str() {
+        "null" => Ok(None),
+        string if string.starts_with('"') => serde_json::from_str(string)
+            .map_err(|cause| Error::Invalid(format!("a value of an entity is not text: {cause}"))),
+        _ => Ok(Some(json)),
+    }
+}
+
+/// The name of a status, given by its number.
+fn status(number: u8) -> &'static str {
+    match Status::ALL.into_iter().find(|status| *status as u8 == number) {
+        Some(Status::Present) => "PRESENT",
+        Some(Status::Null) => "NULL_VALUE",
+        Some(Status::Absent) => "NOT_FOUND",
+        Some(Status::Expired) => "OUTSIDE_MAX_AGE",
+        None => "INVALID",
+    }
+}
+
+/// A value as Feast writes it. Its times are seconds since 1970.
+fn value(field: &Field, column: &ArrayRef, row: usize) -> Value {
+    if row >= column.len() || column.is_null(row) {
+        return Value::Null;
+    }
+    match field.data_type() {
+        DataType::Timestamp(..) => {
+            column.as_primitive::<TimestampMicrosecondType>().value(row).div_euclid(1_000_000).into()
+        }
+        DataType::List(element) => {
+            let values = column.as_list::<i32>().value(row);
+            (0..values.len()).map(|position| value(element, &values, position)).collect()
+        }
+        _ => values::json(field, column, row),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::{
+        array::{Float64Array, ListArray, TimestampMicrosecondArray},
+        datatypes::Int64Type,
+    };
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_are_those_of_feast() {
+        let of = |column: ArrayRef| {
+            let field = Field::new("f", column.data_type().clone(), true);
+            (0..column.len()).map(|row| value(&field, &column, row)).collect::<Value>()
+        };
+        let times =
+            TimestampMicrosecondArray::from(vec![Some(1_500_000), Some(-1), None]).with_timezone("UTC");
+        assert_eq!(of(Arc::new(times)), json!([1, -1, null]));
+        let lists = ListArray::from_iter_primitive::<Int64Type, _, _>([Some([Some(1), None]), None]);
+        assert_eq!(of(Arc::new(lists)), json!([[1, null], null]));
+        assert_eq!(of(Arc::new(Float64Array::from(vec![0.5, f64::NAN]))), json!([0.5, "NaN"]));
+    }
+}

@@ -1,0 +1,311 @@
+//! Files that clients of MLflow store on the tracking server, in parts that are erasable texts.
+//!
+//! An experiment can have another place for them, such as a bucket (`artifact_location`). Clients then write there themselves.
+//!
+//! Invariant: a file appears when all of its parts are recorded. A new one replaces an earlier one with the same path.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    io,
+};
+
+use axum::{
+    Extension, Json,
+    body::Body,
+    extract::{Path, Query},
+    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use lineate_ledger::Commitment;
+use lineate_node::{
+    OpenedText,
+    api::{ForeignMetadata, ForeignName, Imported, SourceRequest},
+};
+use lineate_service::{App, Error, Result, blocking, writes::uploads};
+use lineate_types::{RunRef, limits};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::{
+    MlflowError, logged_models, name, number, past,
+    registry::{self, Origin},
+    runs, text, unknown,
+};
+use crate::events_of;
+
+const SCHEME: &str = "mlflow-artifacts:/";
+/// How a source begins that is relative to a run.
+pub(super) const RUNS: &str = "runs:/";
+/// A time after all requests.
+const NOW: i64 = i64::MAX;
+/// Bytes of the path of a file. It is also found by each directory above it.
+const PATH_BYTES: usize = 4_096;
+
+/// A stored file.
+struct Artifact {
+    /// Below the directory that was asked for.
+    path: String,
+    bytes: i64,
+    parts: ForeignName,
+}
+
+/// Stores a file.
+pub(super) async fn write(
+    Extension(app): Extension<App>,
+    Path(path): Path<String>,
+    body: Body,
+) -> std::result::Result<Json<Value>, MlflowError> {
+    let app = app.for_writing()?;
+    check(&path)?;
+    let (upload, mut body) = (Uuid::new_v4().simple().to_string(), body.into_data_stream());
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    while let Some(piece) = body.next().await {
+        let mut piece = piece.map_err(|cause| Error::Invalid(format!("the file did not arrive: {cause}")))?;
+        bytes += piece.len();
+        if bytes > limits::ARTIFACT_BYTES {
+            return Err(MlflowError::from(Error::Invalid(format!(
+                "`{path}` has more than {} bytes; create the experiment with an `artifact_location` in another store",
+                limits::ARTIFACT_BYTES
+            ))));
+        }
+        while !piece.is_empty() {
+            let room = limits::SEALED_TEXT_BYTES - part.len();
+            part.extend_from_slice(&piece.split_to(room.min(piece.len())));
+            if part.len() == limits::SEALED_TEXT_BYTES {
+                write_part(&app, &path, &upload, std::mem::take(&mut part)).await?;
+            }
+        }
+    }
+    if !part.is_empty() {
+        write_part(&app, &path, &upload, part).await?;
+    }
+    let parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
+    let directories = parents.map(|parent| name("directory", &[parent]));
+    let names = directories.chain([name("artifact", &[&path])]).collect();
+    let event = json!({"path": path, "bytes": bytes, "upload": upload}).to_string().into_bytes();
+    let source = SourceRequest {
+        project: app.project(None)?,
+        location: format!("{SCHEME}{path}"),
+        run: run_of(&app, &path),
+        foreign: ForeignMetadata { time: None, name: Some("artifact".into()), event: Some(event) },
+    };
+    past::import(&app, None, names, Imported::Source(source)).await?;
+    Ok(Json(json!({})))
+}
+
+async fn write_part(app: &App, path: &str, upload: &str, part: Vec<u8>) -> Result<()> {
+    let source = SourceRequest {
+        project: app.project(None)?,
+        location: format!("{SCHEME}{path}"),
+        run: None,
+        foreign: ForeignMetadata { event: Some(part), ..ForeignMetadata::default() },
+    };
+    past::import(app, None, vec![parts_of(upload)], Imported::Source(source)).await?;
+    Ok(())
+}
+
+fn parts_of(upload: &str) -> ForeignName {
+    name("upload", &[upload])
+}
+
+/// The run whose artifact has this path: `EXPERIMENT/RUN/artifacts/…`.
+fn run_of(app: &App, path: &str) -> Option<RunRef> {
+    past::run(app, path.split('/').nth(1)?).ok()
+}
+
+fn check(path: &str) -> Result<()> {
+    if path.len() > PATH_BYTES {
+        return Err(Error::Invalid(format!("the path of the file has more than {PATH_BYTES} bytes")));
+    }
+    match path.split('/').all(|part| !matches!(part, "" | "." | "..")) {
+        true => Ok(()),
+        false => Err(Error::Invalid(format!("`{path}` is not a path of an artifact"))),
+    }
+}
+
+/// Returns a file.
+pub(super) async fn read(
+    Extension(app): Extension<App>,
+    Path(path): Path<String>,
+) -> std::result::Result<Response, MlflowError> {
+    let stored = past::read_one(&app, name("artifact", &[&path])).await?;
+    let upload = stored.last().and_then(|last| text(&last.fields, "upload"));
+    let parts = parts(&app, &parts_of(upload.ok_or_else(|| unknown("artifact", &path))?)).await?;
+    let pieces = stream::iter(parts).then(move |part| {
+        let read = read_part(app.clone(), part);
+        async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
+    });
+    // The file is a user's. A browser must save it, and not show it as a page of this server.
+    let headers = [
+        (CONTENT_TYPE, "application/octet-stream"),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (CONTENT_DISPOSITION, "attachment"),
+    ];
+    Ok((headers, Body::from_stream(pieces)).into_response())
+}
+
+/// The parts of a file.
+async fn parts(app: &App, name: &ForeignName) -> Result<Vec<Commitment>> {
+    let (records, app) = (app.records().imported(name).await?, app.clone());
+    blocking(move || events_of(&app, &records)).await
+}
+
+async fn read_part(app: App, part: Commitment) -> Result<Bytes> {
+    let read = move || match app.records().open_text(part)? {
+        OpenedText::Text(bytes) => Ok(bytes.into()),
+        OpenedText::Erased => Err(Error::Invalid("a part of this file was erased".into())),
+    };
+    blocking(read).await
+}
+
+/// The files in and below a directory, each as it was written last.
+async fn below(app: &App, directory: &str) -> Result<Vec<Artifact>> {
+    let stored = past::read_one(app, name("directory", &[directory])).await?;
+    let mut newest: BTreeMap<String, Artifact> = BTreeMap::new();
+    for past in &stored {
+        let path =
+            text(&past.fields, "path").and_then(|path| path.strip_prefix(directory)?.strip_prefix('/'));
+        if let (Some(path), Some(upload)) = (path, text(&past.fields, "upload")) {
+            let bytes = number(&past.fields, "bytes").unwrap_or_default();
+            let artifact = Artifact { path: path.to_owned(), bytes, parts: parts_of(upload) };
+            newest.insert(path.to_owned(), artifact);
+        }
+    }
+    Ok(newest.into_values().collect())
+}
+
+/// Lists a directory.
+pub(super) async fn list(
+    Extension(app): Extension<App>,
+    Query(parameters): Query<BTreeMap<String, String>>,
+) -> std::result::Result<Json<Value>, MlflowError> {
+    let directory = parameters.get("path").map_or("", |path| path.trim_matches('/'));
+    let mut files: BTreeMap<String, Value> = BTreeMap::new();
+    for Artifact { path, bytes, .. } in below(&app, directory).await? {
+        let (entry, file) = match path.split_once('/') {
+            Some((inner, _)) => (inner.to_owned(), json!({"path": inner, "is_dir": true})),
+            None => (path.clone(), json!({"path": path, "is_dir": false, "file_size": bytes})),
+        };
+        if let Entry::Vacant(place) = files.entry(entry) {
+            place.insert(file);
+        }
+    }
+    Ok(Json(json!({"files": files.into_values().collect::<Vec<_>>()})))
+}
+
+/// Where the files are that the source of a new version names. `runs:/ID/PATH` and `models:/m-ID` are places relative to a run or a logged
+/// model, and `models:/NAME/N` is where those of a version are.
+///
+/// # Errors
+/// There is no such run, model or version.
+pub(super) async fn uri_of_source(app: &App, source: &str) -> std::result::Result<String, MlflowError> {
+    if let Some((title, number)) = version_in(source) {
+        return uri_of_version(app, registry::origin_of(app, title, number).await?).await;
+    }
+    match logged_model_in(source) {
+        Some(model) => Ok(logged_models::find(app, model).await?.artifacts),
+        None => uri_at(app, source, NOW).await,
+    }
+}
+
+/// Where the files of a version are: where its source was when it was registered, also if that was deleted since.
+///
+/// # Errors
+/// The location was not kept with the version, and its source was removed from the store or erased.
+pub(super) async fn uri_of_version(
+    app: &App,
+    mut origin: Origin,
+) -> std::result::Result<String, MlflowError> {
+    // A version can be a copy of another one, which was there before.
+    let mut copied = BTreeSet::new();
+    while let Some((title, number)) = version_in(&origin.source) {
+        if !copied.insert(origin.source.clone()) {
+            return Err(unknown("source of the model version", &origin.source));
+        }
+        origin = registry::origin_even_if_deleted(app, title, number).await?;
+    }
+    uri_at(app, &origin.source, origin.registered_ms).await
+}
+
+/// What a source that is not a version meant at a time.
+async fn uri_at(app: &App, source: &str, at_ms: i64) -> std::result::Result<String, MlflowError> {
+    if let Some(rest) = source.strip_prefix(RUNS) {
+        let (run, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (found, root) = runs::find(app, run).await?;
+        let place = format!("{root}/{run}/artifacts/{path}").trim_end_matches('/').to_owned();
+        let Some(directory) = place.strip_prefix(SCHEME) else { return Ok(place) };
+        let first_file =
+            past::read_one(app, name("directory", &[directory])).await?.first().map(|file| file.time_ms);
+        // A version can be registered before its files are there.
+        for at_ms in [at_ms, NOW] {
+            if first_file.is_some_and(|written_ms| written_ms <= at_ms) {
+                break;
+            }
+            // A model that a run logs is not among its files.
+            if let Some(logged) = logged_models::of_run(app, found.experiment(), run, path, at_ms).await? {
+                return Ok(logged);
+            }
+        }
+        return Ok(place);
+    }
+    match logged_model_in(source) {
+        Some(model) => Ok(logged_models::find_even_if_deleted(app, model).await?.artifacts),
+        // Later, it could mean another version, and even the one that is registered with it.
+        None if source.starts_with("models:/") => {
+            Err(Error::Invalid(format!("`{source}` names no version; write models:/NAME/1")).into())
+        }
+        None => Ok(source.to_owned()),
+    }
+}
+
+/// The id in `models:/m-ID`.
+fn logged_model_in(source: &str) -> Option<&str> {
+    source.strip_prefix("models:/").filter(|model| model.starts_with("m-"))
+}
+
+/// The name and the number in `models:/NAME/N`.
+fn version_in(source: &str) -> Option<(&str, i64)> {
+    let (title, number) = source.strip_prefix("models:/")?.rsplit_once('/')?;
+    Some((title, number.parse().ok()?))
+}
+
+/// Makes uploads of the files of a model that are stored here, so that it can be registered with them.
+pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
+    let Some(directory) = uri.strip_prefix(SCHEME) else { return Ok(Vec::new()) };
+    let mut uploads = Vec::new();
+    for Artifact { path, parts: of_file, .. } in below(app, directory.trim_matches('/')).await? {
+        let mut sink = uploads::begin(app).await?;
+        for part in parts(app, &of_file).await? {
+            sink.write(read_part(app.clone(), part).await?).await?;
+        }
+        uploads.push((path, sink.finish().await?.id));
+    }
+    Ok(uploads)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A path with thousands of directories could take gigabytes of memory.
+    #[test]
+    fn a_file_has_a_short_path_without_dots() {
+        for path in ["0/r/artifacts/a.b", "a", &"a".repeat(PATH_BYTES)] {
+            assert!(check(path).is_ok(), "{path}");
+        }
+        for path in ["", "a//b", "/a", "a/", "a/../b", "./a", &"a".repeat(PATH_BYTES + 1)] {
+            assert!(check(path).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn only_a_version_has_a_name_and_a_number() {
+        assert_eq!(version_in("models:/Echo/1"), Some(("Echo", 1)));
+        for source in ["models:/m-1", "models:/Echo@champion", "models:/Echo/latest", "runs:/a/1", "s3://a/1"]
+        {
+            assert_eq!(version_in(source), None, "{source}");
+        }
+    }
+}

@@ -1,0 +1,498 @@
+//! Registered models. Their versions are those of models here, also if they were registered in another way.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use lineate_ledger::{Record, record};
+use lineate_node::api::{
+    ForeignMetadata, ForeignName, Imported, ModelRequest, PromotionRequest, SourceRequest,
+};
+use lineate_service::{App, Error, Result, blocking, models};
+use lineate_state::meta::ModelState;
+use lineate_types::{Name, RunRef, VersionedName};
+use serde_json::{Value, json};
+
+use super::{
+    MlflowError, MlflowReply, Request, artifacts,
+    filter::{Column, ColumnValue, Filter, Orders, Searched},
+    list, listed, logged_models, name, number, page, pairs,
+    past::{self, Past},
+    project, text, unknown,
+};
+use crate::foreign_name::{distinct_name, name_like};
+
+/// Models or versions on one page of a search.
+const PAGE: i64 = 10_000;
+const SEARCHED: Searched = Searched {
+    attributes: &[
+        "name",
+        "version_number",
+        "run_id",
+        "source_path",
+        "creation_timestamp",
+        "last_updated_timestamp",
+        "timestamp",
+    ],
+    tables: &["tags"],
+};
+/// The stage of all versions.
+const STAGE: &str = "None";
+/// The tag that tells prompts from models in MLflow. There are no prompts here.
+const IS_PROMPT: &str = "mlflow.prompt.is_prompt";
+/// The field that is added to the request that registers a version: where its source had its files.
+const LOCATION: &str = "lineate_storage_location";
+
+/// Where the files of a version are from.
+pub(super) struct Origin {
+    /// Their location, or else the source that the request named.
+    pub(super) source: String,
+    pub(super) registered_ms: i64,
+}
+
+/// A version of a registered model, as its requests made it.
+struct Version {
+    /// The name of the registered model in MLflow.
+    model: String,
+    /// The name of the model here.
+    name: Name,
+    number: u32,
+    aliases: Vec<Alias>,
+    run_id: Option<String>,
+    created_ms: i64,
+    changed_ms: i64,
+    /// The request that registered it; null if that was not one of MLflow.
+    fields: Value,
+    description: Option<String>,
+    tags: BTreeMap<String, String>,
+    is_deleted: bool,
+}
+
+/// An alias of a version.
+struct Alias {
+    name: Name,
+    /// Its name in MLflow; none if it was moved here the last time.
+    title: Option<String>,
+}
+
+/// What requests say about a registered model itself.
+#[derive(Default)]
+struct Registered {
+    created_ms: Option<i64>,
+    description: Option<String>,
+    tags: BTreeMap<String, String>,
+}
+
+fn named(title: &str) -> ForeignName {
+    name("registered model", &[title])
+}
+
+fn version_name(model: &str, number: u32) -> ForeignName {
+    name("model version", &[model, &number.to_string()])
+}
+
+/// Reads the versions of a registered model, or of all, oldest first. Those that were deleted are missing.
+async fn versions(app: &App, title: Option<&str>) -> Result<Vec<Version>> {
+    let mut versions = recorded(app, title).await?;
+    versions.retain(|version| title.is_none_or(|title| version.model == title));
+    let names: Vec<ForeignName> =
+        versions.iter().map(|version| version_name(&version.model, version.number)).collect();
+    let later = past::read(app, &names).await?;
+    for (version, requests) in versions.iter_mut().zip(&later) {
+        requests.iter().for_each(|past| version.change(past));
+    }
+    versions.retain(|version| !version.is_deleted);
+    Ok(versions)
+}
+
+/// Reads the versions of all models, or of those whose names here a registered model can have. Later requests are not applied yet.
+async fn recorded(app: &App, title: Option<&str>) -> Result<Vec<Version>> {
+    let (app, project) = (app.clone(), project(app)?);
+    let names = title.map(|title| [name_like(title), distinct_name(title)]);
+    let read = move || {
+        let is_named = |name: &Name| names.as_ref().is_none_or(|names| names.contains(name));
+        let states = models::versions(&app, &project, is_named)?;
+        let mut versions = Vec::with_capacity(states.len());
+        for state in &states {
+            versions.extend(version(&app, state)?);
+        }
+        Ok(versions)
+    };
+    blocking(read).await
+}
+
+/// The name of a registered model here: that of its versions, or else the closest one that no other model has.
+async fn name_here(app: &App, title: &str) -> Result<Name> {
+    let (known, close) = (recorded(app, Some(title)).await?, name_like(title));
+    if let Some(own) = known.iter().rev().find(|version| version.model == title) {
+        return Ok(own.name.clone());
+    }
+    let is_taken = known.iter().any(|version| version.name == close);
+    Ok(if is_taken { distinct_name(title) } else { close })
+}
+
+fn version(app: &App, state: &ModelState) -> Result<Option<Version>> {
+    let record = app.records().record(&state.record)?;
+    let Some(Record::Model(record::Model { run, foreign, .. })) = record else { return Ok(None) };
+    let read = |text| app.records().text(text);
+    let title = foreign.as_ref().and_then(|foreign| foreign.name).and_then(read);
+    let event = foreign.as_ref().and_then(|foreign| foreign.event).and_then(read);
+    let fields: Value = event.and_then(|event| serde_json::from_str(&event).ok()).unwrap_or_default();
+    let created_ms = app.time_us(state.created) / 1_000;
+    let aliases = state.aliases.iter().map(|name| Alias::read(app, state, name));
+    Ok(Some(Version {
+        model: title.unwrap_or_else(|| state.draft.name.to_string()),
+        name: state.draft.name.clone(),
+        number: state.version,
+        aliases: aliases.collect::<Result<_>>()?,
+        run_id: past::run_id(app, &run)?,
+        created_ms,
+        changed_ms: created_ms,
+        description: text(&fields, "description").map(str::to_owned),
+        tags: pairs(&fields, "tags"),
+        fields,
+        is_deleted: false,
+    }))
+}
+
+impl Alias {
+    fn read(app: &App, state: &ModelState, name: &Name) -> Result<Self> {
+        let promotion = models::last_promotion(app, state, name)?;
+        let foreign = promotion.as_ref().and_then(Record::foreign);
+        let title = foreign.and_then(|foreign| foreign.name).and_then(|title| app.records().text(title));
+        Ok(Self { name: name.clone(), title })
+    }
+
+    /// Whether a client means this one.
+    fn is_called(&self, text: &str) -> bool {
+        self.title.as_ref().map_or_else(|| self.name == name_like(text), |title| title == text)
+    }
+
+    /// The alias here that a client means, among those of all versions: a known one, or else the closest name that none of them has.
+    fn name_here(versions: &[Version], text: &str) -> Name {
+        let aliases = || versions.iter().flat_map(|version| &version.aliases);
+        if let Some(known) = aliases().find(|alias| alias.is_called(text)) {
+            return known.name.clone();
+        }
+        let close = name_like(text);
+        if aliases().any(|alias| alias.name == close) { distinct_name(text) } else { close }
+    }
+
+    fn shown(&self) -> &str {
+        self.title.as_deref().unwrap_or(self.name.as_str())
+    }
+}
+
+impl Version {
+    /// Applies a later request.
+    fn change(&mut self, request: &Past) {
+        self.changed_ms = request.time_ms;
+        match request.call.as_str() {
+            "model-versions/update" => {
+                self.description = text(&request.fields, "description").map(str::to_owned);
+            }
+            "model-versions/delete" | "registered-models/delete" => self.is_deleted = true,
+            _ => request.change_tag(&mut self.tags),
+        }
+    }
+
+    fn json(&self) -> Value {
+        json!({
+            "name": self.model,
+            "version": self.number.to_string(),
+            "creation_timestamp": self.created_ms,
+            "last_updated_timestamp": self.changed_ms,
+            "current_stage": STAGE,
+            "status": "READY",
+            "description": self.description,
+            "source": self.source().map_or_else(|| self.uri(), str::to_owned),
+            "run_id": self.run_id,
+            "model_id": text(&self.fields, "model_id"),
+            "aliases": self.aliases.iter().map(Alias::shown).collect::<Vec<_>>(),
+            "tags": listed(&self.tags),
+        })
+    }
+
+    /// Where its files were when it was registered; none if that was not done with MLflow.
+    fn source(&self) -> Option<&str> {
+        text(&self.fields, "source")
+    }
+
+    /// # Errors
+    /// It was not registered with MLflow.
+    fn origin(&self) -> Result<Origin> {
+        let source = text(&self.fields, LOCATION).or_else(|| self.source()).ok_or_else(|| {
+            let why = "was not registered with MLflow, so its clients cannot read its files";
+            Error::Invalid(format!("`{}/{}` {why}", self.model, self.number))
+        })?;
+        Ok(Origin { source: source.to_owned(), registered_ms: self.created_ms })
+    }
+
+    fn uri(&self) -> String {
+        format!("models:/{}/{}", self.model, self.number)
+    }
+}
+
+impl Registered {
+    fn new(requests: &[Past]) -> Self {
+        let mut model = Self::default();
+        for request in requests {
+            match request.call.as_str() {
+                "registered-models/create" => {
+                    model.created_ms = Some(request.time_ms);
+                    model.description = text(&request.fields, "description").map(str::to_owned);
+                    model.tags = pairs(&request.fields, "tags");
+                }
+                "registered-models/update" => {
+                    model.description = text(&request.fields, "description").map(str::to_owned);
+                }
+                "registered-models/delete" => model = Self::default(),
+                _ => request.change_tag(&mut model.tags),
+            }
+        }
+        model
+    }
+}
+
+/// Returns a version that a request names.
+async fn find_version(request: &Request) -> Result<Version, MlflowError> {
+    let (title, wanted) = (request.text("name")?, number(&request.fields, "version"));
+    version_of(&request.app, title, wanted.unwrap_or_default()).await
+}
+
+async fn version_of(app: &App, title: &str, wanted: i64) -> Result<Version, MlflowError> {
+    let is_wanted = |version: &Version| i64::from(version.number) == wanted;
+    let found = versions(app, Some(title)).await?.into_iter().find(is_wanted);
+    found.ok_or_else(|| unknown("model version", &format!("{title}/{wanted}")))
+}
+
+/// Returns where the files of a version are from.
+///
+/// # Errors
+/// It does not exist, or was not registered with MLflow.
+pub(super) async fn origin_of(app: &App, title: &str, number: i64) -> Result<Origin, MlflowError> {
+    Ok(version_of(app, title, number).await?.origin()?)
+}
+
+/// Like [`origin_of`], for a version that another one was copied from.
+///
+/// # Errors
+/// The store does not have it, or it was not registered with MLflow.
+pub(super) async fn origin_even_if_deleted(
+    app: &App,
+    title: &str,
+    number: i64,
+) -> Result<Origin, MlflowError> {
+    let is_wanted = |version: &Version| version.model == title && i64::from(version.number) == number;
+    let found = recorded(app, Some(title)).await?.into_iter().find(is_wanted);
+    Ok(found.ok_or_else(|| unknown("model version", &format!("{title}/{number}")))?.origin()?)
+}
+
+fn one(version: &Version) -> Value {
+    json!({"model_version": version.json()})
+}
+
+/// The registered models with these titles that exist.
+async fn models(app: &App, titles: BTreeSet<String>, versions: &[Version]) -> Result<Vec<Value>> {
+    let names: Vec<ForeignName> = titles.iter().map(|title| named(title)).collect();
+    let requests = past::read(app, &names).await?;
+    let mut models = Vec::new();
+    for (title, requests) in titles.iter().zip(&requests) {
+        let Registered { created_ms, description, tags } = Registered::new(requests);
+        let of_model: Vec<&Version> = versions.iter().filter(|version| version.model == *title).collect();
+        let Some(since) = created_ms.or(of_model.first().map(|first| first.created_ms)) else { continue };
+        let aliases = of_model.iter().flat_map(|version| {
+            version
+                .aliases
+                .iter()
+                .map(move |alias| json!({"alias": alias.shown(), "version": version.number.to_string()}))
+        });
+        models.push(json!({
+            "name": title,
+            "creation_timestamp": since,
+            "last_updated_timestamp": of_model.last().map_or(since, |last| last.created_ms),
+            "description": description,
+            "latest_versions": of_model.last().map(|last| last.json()).into_iter().collect::<Vec<_>>(),
+            "aliases": aliases.collect::<Vec<_>>(),
+            "tags": listed(&tags),
+        }));
+    }
+    Ok(models)
+}
+
+async fn find(app: &App, title: &str) -> MlflowReply {
+    let found = models(app, [title.to_owned()].into(), &versions(app, Some(title)).await?).await?.pop();
+    found.ok_or_else(|| unknown("registered model", title))
+}
+
+pub(super) async fn create(request: &Request) -> MlflowReply {
+    let (app, title) = (&request.app, request.text("name")?);
+    if find(app, title).await.is_ok() {
+        return Err(MlflowError::AlreadyExists(format!("the registered model `{title}`")));
+    }
+    let source = SourceRequest {
+        project: app.project(None)?,
+        location: format!("mlflow:registered-models/{title}"),
+        run: None,
+        foreign: request.foreign(""),
+    };
+    let (all, this) = (name("registered models", &[]), named(title));
+    // A model that was deleted is created again.
+    let (once, names) = match past::read_one(app, named(title)).await?.is_empty() {
+        true => (Some(this), vec![all]),
+        false => (None, vec![this, all]),
+    };
+    past::import(app, once, names, Imported::Source(source)).await?;
+    get(request).await
+}
+
+/// Records a tag or a description of a registered model, or that it is deleted with all its versions.
+pub(super) async fn change(request: &Request) -> MlflowReply {
+    let (app, title) = (&request.app, request.text("name")?);
+    find(app, title).await?;
+    let is_deletion = request.call == "registered-models/delete";
+    let versions = if is_deletion { versions(app, Some(title)).await? } else { Vec::new() };
+    let versions = versions.iter().map(|version| version_name(title, version.number));
+    let names = [named(title)].into_iter().chain(versions).collect();
+    past::note(request, None, names, request.foreign("")).await?;
+    if is_deletion { Ok(json!({})) } else { get(request).await }
+}
+
+/// The newest version of a registered model, if its stage is wanted.
+pub(super) async fn latest_versions(request: &Request) -> MlflowReply {
+    let (app, title) = (&request.app, request.text("name")?);
+    find(app, title).await?;
+    let stages: Vec<&str> = list(&request.fields, "stages").filter_map(Value::as_str).collect();
+    let is_wanted = stages.is_empty() || stages.iter().any(|stage| stage.eq_ignore_ascii_case(STAGE));
+    let versions = versions(app, Some(title)).await?;
+    let latest = versions.last().filter(|_| is_wanted).map(Version::json);
+    Ok(json!({"model_versions": latest.into_iter().collect::<Vec<_>>()}))
+}
+
+pub(super) async fn get(request: &Request) -> MlflowReply {
+    Ok(json!({"registered_model": find(&request.app, request.text("name")?).await?}))
+}
+
+pub(super) async fn search(request: &Request) -> MlflowReply {
+    let (app, fields) = (&request.app, &request.fields);
+    let (filter, orders) = (Filter::of(fields, &SEARCHED)?, Orders::of(fields, "name", &SEARCHED)?);
+    let versions = versions(app, None).await?;
+    let created = past::read_one(app, name("registered models", &[])).await?;
+    let titles = created.iter().filter_map(|past| text(&past.fields, "name").map(str::to_owned));
+    let titles = titles.chain(versions.iter().map(|version| version.model.clone())).collect();
+    let mut found = models(app, titles, &versions).await?;
+    found.retain(|model| filter.matches(|column| value(model, column)));
+    // Sorted by name so far.
+    orders.sort(&mut found, value);
+    let (models, next) = page(request, found, PAGE);
+    Ok(json!({"registered_models": models, "next_page_token": next}))
+}
+
+/// The value of a column of a registered model or a version.
+fn value(of: &Value, column: &Column) -> Option<ColumnValue> {
+    let key = column.key.as_str();
+    match (column.table.as_str(), key) {
+        ("tags", IS_PROMPT) => Some(ColumnValue::Text("false".to_owned())),
+        ("tags", _) => pairs(of, "tags").remove(key).map(ColumnValue::Text),
+        ("attributes", "timestamp") => ColumnValue::of(of.get("last_updated_timestamp")?),
+        ("attributes", "source_path") => ColumnValue::of(of.get("source")?),
+        ("attributes", "version_number") => text(of, "version")?.parse().ok().map(ColumnValue::Number),
+        ("attributes", _) => ColumnValue::of(of.get(key)?),
+        _ => None,
+    }
+}
+
+pub(super) async fn create_version(request: &Request) -> MlflowReply {
+    let (app, title, source) = (&request.app, request.text("name")?, request.text("source")?);
+    find(app, title).await?;
+    let run = match (text(&request.fields, "run_id"), text(&request.fields, "model_id")) {
+        (Some(run), _) => Some(run.to_owned()),
+        (None, Some(model)) => logged_models::find_even_if_deleted(app, model).await?.run,
+        (None, None) => None,
+    };
+    let run: Option<RunRef> = run.map(|run| past::run(app, &run)).transpose()?;
+    let location = artifacts::uri_of_source(app, source).await?;
+    let artifact = artifacts::upload(app, &location).await?;
+    // A run can log the model after it has registered it.
+    let is_open = artifact.is_empty() && source.starts_with(artifacts::RUNS);
+    let event = Some(with_location(request, if is_open { source } else { &location }));
+    let foreign = ForeignMetadata { name: Some(title.to_owned()), event, ..request.foreign("") };
+    let model = ModelRequest {
+        project: app.project(None)?,
+        name: name_here(app, title).await?,
+        datasets: Vec::new(),
+        artifact,
+        code: None,
+        parameters: Vec::new(),
+        metrics: Vec::new(),
+        run,
+        foreign,
+    };
+    let made = models::record_version(app, app.principal().into(), model).await?;
+    let versions = versions(app, Some(title)).await?;
+    let version = versions.into_iter().find(|version| version.number == made.version);
+    Ok(one(&version.ok_or_else(|| unknown("model version", title))?))
+}
+
+/// The bytes of a request that registers a version, with the location of the files unless that is its source.
+fn with_location(request: &Request, location: &str) -> Vec<u8> {
+    let mut fields = request.fields.clone();
+    if text(&fields, LOCATION).or_else(|| text(&fields, "source")) == Some(location) {
+        return request.bytes.clone();
+    }
+    fields[LOCATION] = location.into();
+    fields.to_string().into_bytes()
+}
+
+pub(super) async fn get_version(request: &Request) -> MlflowReply {
+    Ok(one(&find_version(request).await?))
+}
+
+pub(super) async fn search_versions(request: &Request) -> MlflowReply {
+    let fields = &request.fields;
+    let filter = Filter::of(fields, &SEARCHED)?;
+    let orders = Orders::of(fields, "last_updated_timestamp DESC", &SEARCHED)?;
+    let mut versions = versions(&request.app, None).await?;
+    versions
+        .sort_by(|one, other| (&one.model, Reverse(one.number)).cmp(&(&other.model, Reverse(other.number))));
+    let mut found: Vec<Value> = versions.iter().map(Version::json).collect();
+    found.retain(|version| filter.matches(|column| value(version, column)));
+    orders.sort(&mut found, value);
+    let (versions, next) = page(request, found, PAGE);
+    Ok(json!({"model_versions": versions, "next_page_token": next}))
+}
+
+pub(super) async fn download_uri(request: &Request) -> MlflowReply {
+    let origin = find_version(request).await?.origin()?;
+    Ok(json!({"artifact_uri": artifacts::uri_of_version(&request.app, origin).await?}))
+}
+
+/// Records a tag or a description of a version, or that it is deleted.
+pub(super) async fn change_version(request: &Request) -> MlflowReply {
+    let Version { model, number, run_id, .. } = find_version(request).await?;
+    let run = run_id.map(|run| past::run(&request.app, &run)).transpose()?;
+    past::note(request, run, vec![version_name(&model, number)], request.foreign("")).await?;
+    if request.call == "model-versions/delete" { Ok(json!({})) } else { get_version(request).await }
+}
+
+pub(super) async fn set_alias(request: &Request) -> MlflowReply {
+    let (app, title, alias) = (&request.app, request.text("name")?, request.text("alias")?);
+    let version = find_version(request).await?;
+    let foreign = ForeignMetadata { name: Some(alias.to_owned()), ..request.foreign("") };
+    let promotion = PromotionRequest {
+        project: app.project(None)?,
+        model: VersionedName { name: version.name, version: Some(version.number) },
+        alias: Alias::name_here(&versions(app, Some(title)).await?, alias),
+        foreign,
+    };
+    models::record_promotion(app, app.principal().into(), promotion).await?;
+    Ok(json!({}))
+}
+
+pub(super) async fn get_alias(request: &Request) -> MlflowReply {
+    let (title, alias) = (request.text("name")?, request.text("alias")?);
+    let versions = versions(&request.app, Some(title)).await?;
+    let found = versions.iter().find(|version| version.aliases.iter().any(|one| one.is_called(alias)));
+    Ok(one(found.ok_or_else(|| unknown("alias", alias))?))
+}

@@ -1,0 +1,74 @@
+//! All routes of HTTP: probes for load balancers, metrics, the ledger as files, the console, and the routes of other tools.
+
+mod forward;
+mod ledger;
+
+use axum::{
+    Extension, Json, Router,
+    extract::{Request, State},
+    http::{
+        StatusCode,
+        header::{CONTENT_TYPE, ORIGIN},
+    },
+    middleware::{self, Next},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use lineate_compat::feast;
+use lineate_service::{App, Error, health::Health, http::HttpError};
+
+use crate::{cluster::Forwarder, middleware::admit};
+
+/// The router for all of HTTP. In a cluster, `forwarder` passes on what other tools report.
+pub(crate) fn router(app: App, forwarder: Option<Forwarder>) -> Router {
+    let admission = middleware::from_fn_with_state(app.clone(), admit_page);
+    let forwarding = middleware::from_fn_with_state(forwarder, forward::pass_on);
+    let compat = lineate_compat::routes().layer(admission.clone()).layer(forwarding.clone());
+    let feast = feast::routes().layer(admission.clone()).layer(forwarding);
+    let feast = feast.layer(middleware::map_response(feast::explain));
+    lineate_console::routes()
+        .route("/health", get(alive))
+        .route("/health/ready", get(ready))
+        .route("/metrics", get(metrics))
+        .route("/ledger/checkpoint", get(ledger::checkpoint))
+        .route("/ledger/tile/{*path}", get(ledger::tile))
+        .layer(admission)
+        .merge(compat)
+        .merge(feast)
+        .with_state(app)
+}
+
+/// Checks that a page may be seen, and adds an app with the caller to its request.
+async fn admit_page(State(app): State<App>, mut request: Request, next: Next) -> Response {
+    // Browsers mark requests that a page makes, and send them to this machine even if the page is from another site.
+    if !request.method().is_safe() && request.headers().contains_key(ORIGIN) {
+        let why = "pages in a browser cannot change a store";
+        return HttpError(Error::Forbidden(why.to_owned())).into_response();
+    }
+    match admit(&app, &mut request, false).await {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => HttpError(refusal).into_response(),
+    }
+}
+
+/// Liveness probe: 200 unless the store has failed.
+async fn alive(State(app): State<App>) -> Result<Response, HttpError> {
+    let health = app.health().await?;
+    Ok(tell(health.alive(), &health))
+}
+
+/// Readiness probe: 200 while reads are answered, and lookups from memory.
+async fn ready(State(app): State<App>) -> Result<Response, HttpError> {
+    let health = app.readiness().await?;
+    Ok(tell(health.ready(), &health))
+}
+
+fn tell(well: bool, health: &Health) -> Response {
+    let status = if well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(health.json())).into_response()
+}
+
+async fn metrics(Extension(app): Extension<App>) -> Result<Response, HttpError> {
+    let kind = [(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")];
+    Ok((kind, app.prometheus_text().await?).into_response())
+}

@@ -1,0 +1,385 @@
+//! What all operations share: the node, the limits on concurrent work, and the caller of their request.
+
+mod admission;
+mod checks;
+mod login;
+mod queries;
+mod watch;
+
+use std::{
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use lineate_evidence::Signer;
+use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
+use lineate_types::{AccessRole, Principal, TimestampUs, limits};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Bounds, Error, Result,
+    access::{Admission, Caller, CatchUp, KnownCallers, principal},
+    blocking,
+    health::{Health, State},
+    metrics::{CommitTimes, Metrics, MetricsSnapshot},
+    network::ClusterNetwork,
+};
+use queries::Sql;
+
+pub use login::Login;
+pub use queries::RunningQueries;
+pub use watch::AccessWatch;
+
+/// How long a node of a cluster may take to be up to date and still count as ready.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The store as the caller of one request may use it. Cheap to clone.
+#[derive(Clone)]
+pub struct App {
+    shared: Arc<Shared>,
+    caller: Arc<Caller>,
+    /// The role that the request needs.
+    role: AccessRole,
+}
+
+/// An app that does not keep the node open.
+pub struct WeakApp {
+    shared: Weak<Shared>,
+    caller: Arc<Caller>,
+    role: AccessRole,
+}
+
+struct Shared {
+    node: Node,
+    admission: Admission,
+    known_callers: KnownCallers,
+    catch_up: CatchUp,
+    anyone: Arc<Caller>,
+    metrics: Arc<Metrics>,
+    heavy: Arc<Semaphore>,
+    reading: Arc<Semaphore>,
+    sql: Sql,
+    started: TimestampUs,
+    bounds: Bounds,
+    stop: CancellationToken,
+    signer: Arc<Signer>,
+    /// None if the store is not a cluster.
+    network: Option<Arc<dyn ClusterNetwork>>,
+    commit_times: CommitTimes,
+    /// Nodes whose state differed at the last comparison.
+    differing_nodes: AtomicU64,
+    /// Whether this node of a cluster was ready since the store was opened.
+    was_ready: AtomicBool,
+}
+
+impl Shared {
+    /// What the metrics are computed from. Must run on a blocking thread.
+    fn metrics_snapshot(&self) -> MetricsSnapshot {
+        let differing_nodes = self.differing_nodes.load(Ordering::Relaxed);
+        MetricsSnapshot::of(
+            &self.node,
+            self.network.as_ref().map_or(0, |network| network.refused()),
+            &self.commit_times,
+            self.metrics.lookup_counts(),
+            differing_nodes,
+        )
+    }
+}
+
+impl WeakApp {
+    /// The app, unless it was dropped.
+    pub fn upgrade(&self) -> Option<App> {
+        let shared = self.shared.upgrade()?;
+        Some(App { shared, caller: self.caller.clone(), role: self.role })
+    }
+}
+
+impl App {
+    /// Serves a node. In a cluster, `network` reaches the other nodes. Before a request is [admitted](Self::admit), its caller may do
+    /// nothing. Without `sql`, queries are refused.
+    pub fn new(
+        node: Node,
+        admission: Admission,
+        bounds: Bounds,
+        signer: Arc<Signer>,
+        network: Option<Arc<dyn ClusterNetwork>>,
+        sql: Option<SqlPlugin>,
+    ) -> Self {
+        let started = node.time().now();
+        let heavy = Arc::new(Semaphore::new(limits::HEAVY_REQUESTS));
+        let metrics = Arc::new(Metrics::new());
+        let reading = Arc::new(Semaphore::new(limits::DATASET_STREAMS));
+        let stop = CancellationToken::new();
+        let (known_callers, anonymous) = (KnownCallers::default(), principal::anonymous());
+        let shared = Arc::new(Shared {
+            node,
+            admission,
+            known_callers,
+            catch_up: CatchUp::default(),
+            anyone: Arc::new(Caller::before_grants(anonymous.clone())),
+            metrics,
+            heavy,
+            reading,
+            sql: Sql::new(sql.map(|plugin| plugin.start)),
+            started,
+            bounds,
+            stop,
+            signer,
+            network,
+            commit_times: CommitTimes::default(),
+            differing_nodes: AtomicU64::new(0),
+            was_ready: AtomicBool::new(false),
+        });
+        let app =
+            Self { shared, caller: Arc::new(Caller::without_roles(anonymous)), role: AccessRole::Operate };
+        let exported = app.downgrade();
+        app.metrics().export(move || exported.upgrade().map(|app| app.shared.metrics_snapshot()));
+        app
+    }
+
+    /// The same, without keeping the node open.
+    pub fn downgrade(&self) -> WeakApp {
+        let Self { shared, caller, role } = self;
+        WeakApp { shared: Arc::downgrade(shared), caller: caller.clone(), role: *role }
+    }
+
+    /// The same for a request of this caller.
+    pub(crate) fn called_by(&self, caller: Arc<Caller>) -> Self {
+        Self { shared: self.shared.clone(), caller, role: self.role }
+    }
+
+    /// The same for a request that needs this role.
+    pub(crate) fn with_role(&self, role: AccessRole) -> Self {
+        Self { role, ..self.clone() }
+    }
+
+    /// The caller of the request.
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// The role that the request needs in the project that it is about.
+    pub(crate) fn role(&self) -> AccessRole {
+        self.role
+    }
+
+    /// Which callers the server admits before the first grant.
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.shared.admission
+    }
+
+    /// The callers that the store knows.
+    pub(crate) fn known_callers(&self) -> &KnownCallers {
+        &self.shared.known_callers
+    }
+
+    /// The read barriers of refused requests.
+    pub(crate) fn catch_up(&self) -> &CatchUp {
+        &self.shared.catch_up
+    }
+
+    /// The anonymous caller, before the first grant.
+    pub(crate) fn anyone(&self) -> &Arc<Caller> {
+        &self.shared.anyone
+    }
+
+    /// The node.
+    pub(crate) fn node(&self) -> &Node {
+        &self.shared.node
+    }
+
+    /// The connections to the other nodes; none if the store is not a cluster.
+    pub(crate) fn network(&self) -> Option<&dyn ClusterNetwork> {
+        self.shared.network.as_deref()
+    }
+
+    /// When this node learned how far the log is committed.
+    pub(crate) fn commit_times(&self) -> &CommitTimes {
+        &self.shared.commit_times
+    }
+
+    /// Records how many nodes differed from the others in their state.
+    pub(crate) fn set_differing_nodes(&self, count: u64) {
+        self.shared.differing_nodes.store(count, Ordering::Relaxed);
+    }
+
+    /// The principal of the caller.
+    pub fn principal(&self) -> &Principal {
+        &self.caller.principal
+    }
+
+    /// The metrics.
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.shared.metrics
+    }
+
+    /// The limits set by the operator.
+    pub fn bounds(&self) -> &Bounds {
+        &self.shared.bounds
+    }
+
+    /// Signs the head of the ledger.
+    pub(crate) fn signer(&self) -> &Signer {
+        &self.shared.signer
+    }
+
+    /// Cancelled when shutdown begins; new requests are then rejected.
+    pub fn stop(&self) -> &CancellationToken {
+        &self.shared.stop
+    }
+
+    /// Returns whether the server accepts reads and writes.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub async fn health(&self) -> Result<Health> {
+        let (node, stopping) = (self.node().clone(), self.stop().is_cancelled());
+        blocking(move || Ok(Health::of(&node, stopping))).await
+    }
+
+    /// Like [`Self::health`], but a node of a cluster is not ready before it includes everything that was acknowledged. So
+    /// the next node can be restarted when this one is ready.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub async fn readiness(&self) -> Result<Health> {
+        let health = self.health().await?;
+        if self.network().is_none() || !health.reads() {
+            return Ok(health);
+        }
+        let why = match timeout(CATCH_UP_TIMEOUT, self.node().cluster().include_acknowledged()).await {
+            Ok(Ok(())) => return Ok(Health { hot: health.hot && self.has_full_tables(), ..health }),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "this node has not caught up with the cluster yet".to_owned(),
+        };
+        Ok(Health { state: State::NotReady, reasons: vec![why], ..health })
+    }
+
+    /// Whether the hot tables were filled since this node has caught up with its cluster, when it may have learned of services. Those that
+    /// are defined later do not count, because lookups of them are slow on every node for a moment.
+    fn has_full_tables(&self) -> bool {
+        let was_ready = &self.shared.was_ready;
+        if !was_ready.load(Ordering::Relaxed) && !self.node().lookups().is_filling_tables() {
+            was_ready.store(true, Ordering::Relaxed);
+        }
+        was_ready.load(Ordering::Relaxed)
+    }
+
+    /// The metrics in the text format of Prometheus.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub async fn prometheus_text(&self) -> Result<String> {
+        let app = self.clone();
+        blocking(move || Ok(app.metrics().text(&app.shared.metrics_snapshot()))).await
+    }
+
+    /// Updates the metrics for the last time, before the store is closed.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub async fn finish_metrics(&self) -> Result<()> {
+        let app = self.clone();
+        let finish = move || {
+            app.metrics().finish(app.shared.metrics_snapshot());
+            Ok(())
+        };
+        blocking(finish).await
+    }
+
+    /// The state of the node.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub async fn status(&self) -> Result<NodeStatus> {
+        let node = self.node().clone();
+        blocking(move || Ok(node.health().status())).await
+    }
+
+    /// The queries in SQL.
+    pub(crate) fn sql(&self) -> &Sql {
+        &self.shared.sql
+    }
+
+    /// Converts a commit time to the time of day, which messages contain.
+    pub fn time_us(&self, commit_time: TimestampUs) -> i64 {
+        self.node().time().time_of(commit_time).0
+    }
+
+    /// When this server started.
+    pub fn started(&self) -> TimestampUs {
+        self.shared.started
+    }
+
+    /// Acquires one of the few permits for heavy requests.
+    ///
+    /// # Errors
+    /// There is no free permit.
+    pub(crate) fn heavy_permit(&self) -> Result<OwnedSemaphorePermit> {
+        self.shared.heavy.clone().try_acquire_owned().map_err(|_| {
+            Error::Busy(format!(
+                "too many loads, joins or verifications (limit {}); retry later",
+                limits::HEAVY_REQUESTS
+            ))
+        })
+    }
+
+    /// Acquires a permit for streaming a training set, which occupies a thread.
+    ///
+    /// # Errors
+    /// There is no free permit.
+    pub(crate) fn stream_permit(&self) -> Result<OwnedSemaphorePermit> {
+        self.shared.reading.clone().try_acquire_owned().map_err(|_| {
+            Error::Busy(format!(
+                "too many training sets are being read (limit {} parts); retry later",
+                limits::DATASET_STREAMS
+            ))
+        })
+    }
+
+    /// The time of day.
+    pub fn now(&self) -> TimestampUs {
+        self.node().time().now()
+    }
+
+    /// The time that commits get now.
+    pub fn commit_clock(&self) -> TimestampUs {
+        self.node().time().clock().now
+    }
+
+    /// Converts a commit time to the time of day.
+    pub fn time_of(&self, commit_time: TimestampUs) -> TimestampUs {
+        self.node().time().time_of(commit_time)
+    }
+
+    /// The queries that are being answered here.
+    pub fn running_queries(&self) -> &RunningQueries {
+        &self.sql().running
+    }
+
+    /// Whether this node leads its cluster. A store without a cluster always does.
+    pub fn leads(&self) -> bool {
+        self.node().health().log().leads
+    }
+
+    /// Whether this node has no space for new data, and another one leads or is expected to soon.
+    pub fn expects_successor(&self) -> bool {
+        self.network().is_some_and(|network| network.expects_successor(self.node()))
+    }
+
+    /// Waits until this node has everything that was acknowledged before, and checks the access of the caller against it.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or the caller has lost its access.
+    pub async fn include_acknowledged(&self) -> Result<()> {
+        self.node().cluster().include_acknowledged().await?;
+        self.check_access()
+    }
+}

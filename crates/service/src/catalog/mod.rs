@@ -1,0 +1,310 @@
+//! Definitions: applying, listing and resolving them.
+
+mod resolve;
+mod yaml;
+
+use lineate_ledger::graph::At;
+use lineate_node::api::DefinitionChanges;
+use lineate_proto::v1::{
+    Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, Entity, Plan, PlanEvent,
+    Service as ServiceMessage, SetDefaultProjectRequest, View, definition,
+    plan::{self, Change, Kind},
+    plan_event::Event,
+    service::Feature,
+};
+use lineate_state::catalog::{Catalog as Definitions, ChangeKind, ChangedAnswers, authored};
+use lineate_types::{
+    EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition,
+};
+
+use crate::{
+    App, Error, Result, blocking,
+    messages::parse,
+    streams::{Events, work},
+};
+
+pub use resolve::{
+    has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, view, view_named,
+};
+
+/// Applies the definitions in some files, or only plans that.
+///
+/// # Errors
+/// They are invalid, or the caller lacks the role in their project.
+pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
+    let ApplyRequest { files, plan_only, position, confirmed_version } = request;
+    let requester = parse::requester(app.principal(), position)?;
+    let definitions = blocking(move || yaml::read(&files)).await?;
+    app.check_project(&definitions.project)?;
+    let applied = match confirmed_version.filter(|_| !plan_only) {
+        Some(version) => app.node().definitions().apply_confirmed(requester, &definitions, version).await?,
+        None => app.node().definitions().apply(requester, &definitions, plan_only).await?,
+    };
+    Ok(plan_message(applied))
+}
+
+/// Applies definitions that the server wrote for a caller.
+///
+/// # Errors
+/// They are invalid, or the caller lacks the role in their project.
+pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -> Result<()> {
+    app.for_writing()?.check_project(&definitions.project)?;
+    app.node().definitions().apply(app.principal(), definitions, false).await?;
+    Ok(())
+}
+
+/// Plans definitions. Streams progress, then the plan.
+pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
+    let requester = parse::requester(app.principal(), None)?;
+    let definitions = blocking(move || yaml::read(&request.files)).await?;
+    app.check_project(&definitions.project)?;
+    let node = app.node().clone();
+    Ok(work::stream(
+        None,
+        |progress| async move {
+            Ok(plan_message(node.definitions().plan_with_progress(requester, definitions, progress).await?))
+        },
+        |progress| PlanEvent { event: Some(Event::Progress(progress)) },
+        |report| PlanEvent { event: Some(Event::Report(report)) },
+    ))
+}
+
+fn plan_message(applied: DefinitionChanges) -> Plan {
+    let changed_answers = applied
+        .changed_answers
+        .into_iter()
+        .map(|ChangedAnswers { from, to, differences, .. }| plan::ChangedAnswers { from, to, differences });
+    let old_rows = applied.old_rows.into_iter().map(|old| plan::OldRows {
+        view: old.view.to_string(),
+        kept_for_us: old.kept_for.0,
+        rows: old.rows,
+        all: old.all,
+    });
+    let changes = applied.changes.into_iter().map(|change| Change {
+        kind: match change.kind {
+            ChangeKind::New => Kind::New,
+            ChangeKind::Changed => Kind::Changed,
+            ChangeKind::Unchanged => Kind::Unchanged,
+        }
+        .into(),
+        what: change.what.to_owned(),
+        name: change.name,
+        details: change.details,
+        consequences: change.breaks,
+    });
+    Plan {
+        changes: changes.collect(),
+        applied: applied.applied,
+        repeated: applied.repeated,
+        catalog_version: applied.catalog_version,
+        changed_answers: changed_answers.collect(),
+        old_rows: old_rows.collect(),
+    }
+}
+
+/// Sets the project of names without one.
+///
+/// # Errors
+/// There is no such project.
+pub async fn set_default_project(app: &App, request: SetDefaultProjectRequest) -> Result<DefaultProject> {
+    let SetDefaultProjectRequest { project, position } = request;
+    let requester = parse::requester(app.principal(), position)?;
+    let name = Name::new(project.as_str()).map_err(|cause| Error::Invalid(format!("project {cause}")))?;
+    app.node().definitions().set_default_project(requester, name).await?;
+    Ok(DefaultProject { project })
+}
+
+/// The newest version of each definition of a project, or of all that the caller may see.
+///
+/// # Errors
+/// A definition cannot be read.
+pub fn list(app: &App, wanted: &str) -> Result<CatalogListing> {
+    let describer = Describer::new(app);
+    let mut definitions = Vec::new();
+    let projects: Vec<Name> = describer.catalog.projects().into_iter().cloned().collect();
+    let is_wanted = |project: &&Name| wanted.is_empty() || project.as_str() == wanted;
+    for project in projects.iter().filter(is_wanted).filter(|project| app.may_use(project)) {
+        definitions.extend(describer.project(project)?);
+    }
+    let default_project = describer.catalog.default_project().map(ToString::to_string).unwrap_or_default();
+    Ok(CatalogListing { definitions, default_project })
+}
+
+/// One definition.
+///
+/// # Errors
+/// It does not exist, or the caller lacks the role in its project.
+pub fn describe(app: &App, node: &str) -> Result<Definition> {
+    let describer = Describer::new(app);
+    let (kind, name) = node.split_once(':').unwrap_or(("", node));
+    let reference = parse::reference("definition", name)?;
+    let project = describer.catalog.project(reference.project.as_ref())?;
+    app.check_project(&project)?;
+    describer.one(kind, &project, &reference.name)
+}
+
+fn sorted<'a>(names: impl Iterator<Item = &'a Name>) -> Vec<&'a Name> {
+    let names: std::collections::BTreeSet<&Name> = names.collect();
+    names.into_iter().collect()
+}
+
+fn entity(entity: &EntityDefinition) -> Entity {
+    Entity {
+        project: entity.project.to_string(),
+        name: entity.name.to_string(),
+        keys: key_columns(&entity.keys),
+    }
+}
+
+fn key_columns(keys: &[KeyColumn]) -> Vec<Column> {
+    keys.iter().map(|key| column(key.name.as_str(), &key.key_type)).collect()
+}
+
+fn column(name: &str, data_type: &impl ToString) -> Column {
+    Column { name: name.to_owned(), r#type: data_type.to_string(), stored_column: String::new() }
+}
+
+/// Converts definitions to messages and adds their owners, tags and descriptions. Reads erasable texts from disk, so it
+/// must run on a blocking thread.
+struct Describer<'a> {
+    app: &'a App,
+    catalog: Definitions,
+}
+
+impl<'a> Describer<'a> {
+    fn new(app: &'a App) -> Self {
+        Self { app, catalog: app.node().catalog() }
+    }
+
+    fn one(&self, kind: &str, project: &Name, name: &VersionedName) -> Result<Definition> {
+        let definition = match kind {
+            "entity" => definition::Definition::Entity(entity(self.catalog.entity(project, &name.name)?)),
+            "view" => definition::Definition::View(self.view(self.catalog.view(project, name)?)),
+            "service" => definition::Definition::Service(self.service(self.catalog.service(project, name)?)?),
+            _ => {
+                return Err(Error::Invalid(format!(
+                    "`{kind}` is not a kind of definition; write entity:NAME, view:NAME or service:NAME"
+                )));
+            }
+        };
+        Ok(Definition { definition: Some(definition) })
+    }
+
+    /// The newest version of each definition in a project: entities, views, then services, sorted by name.
+    fn project(&self, project: &Name) -> Result<Vec<Definition>> {
+        let of = |candidate: &Name| candidate == project;
+        let entities =
+            self.catalog.entities().filter(|entity| of(&entity.project)).map(|entity| &entity.name);
+        let views = self.catalog.views().filter(|view| of(&view.project)).map(|view| &view.name);
+        let services =
+            self.catalog.services().filter(|service| of(&service.project)).map(|service| &service.name);
+        let mut names: Vec<(&str, &Name)> = entities.map(|name| ("entity", name)).collect();
+        names.extend(sorted(views).into_iter().map(|name| ("view", name)));
+        names.extend(sorted(services).into_iter().map(|name| ("service", name)));
+        names
+            .into_iter()
+            .map(|(kind, name)| self.one(kind, project, &VersionedName { name: name.clone(), version: None }))
+            .collect()
+    }
+
+    fn view(&self, view: &ViewDefinition) -> View {
+        let shares_history =
+            self.catalog.views().any(|other| other.history == view.history && other.version < view.version);
+        let record = self.app.node().meta().read().view_record(view.id);
+        let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
+        View {
+            project: view.project.to_string(),
+            name: view.name.to_string(),
+            version: view.version,
+            entity: view.entity.to_string(),
+            keys: key_columns(&view.keys),
+            event_time: view.event_time.to_string(),
+            created_time: view.created_time.as_ref().map(ToString::to_string),
+            ttl_us: view.ttl.map(|ttl| ttl.0),
+            naive_times_are_utc: view.naive_times_are_utc,
+            default_mode: view.default_mode().to_string(),
+            features: view
+                .features
+                .iter()
+                .map(|feature| Column {
+                    stored_column: feature.column.to_string(),
+                    ..column(feature.name.as_str(), &feature.data_type)
+                })
+                .collect(),
+            annotations: Some(self.annotations(NodeKind::View, &view.project, &view.name)),
+            record: record.map(|record| record.to_string()).unwrap_or_default(),
+            shares_history,
+            sources: view
+                .sources
+                .iter()
+                .flatten()
+                .map(|(column, source)| (column.to_string(), source.clone()))
+                .collect(),
+            retention_us: view.retention.map(|retention| retention.0),
+            removed_before_us: removed.map(|removal| removal.before.0),
+        }
+    }
+
+    fn service(&self, service: &ServiceDefinition) -> Result<ServiceMessage> {
+        let mut keys: Vec<Column> = Vec::new();
+        let mut features = Vec::with_capacity(service.features.len());
+        for feature in &service.features {
+            let view = self.catalog.view_by_id(feature.view).ok_or_else(|| {
+                Error::Stopped(format!("service {service} names a view that is not defined"))
+            })?;
+            let data_type =
+                view.feature(feature.feature.as_str()).map(|(_, feature)| feature.data_type.clone());
+            for mapping in &feature.keys {
+                let key = view.keys.iter().find(|key| key.name == mapping.key);
+                if let Some(key) =
+                    key.filter(|_| keys.iter().all(|known| known.name != mapping.column.as_str()))
+                {
+                    keys.push(column(mapping.column.as_str(), &key.key_type));
+                }
+            }
+            features.push(Feature {
+                column: format!("{}__{}", feature.alias, feature.feature),
+                view: view.to_string(),
+                alias: feature.alias.to_string(),
+                feature: feature.feature.to_string(),
+                r#type: data_type.map(|data_type| data_type.to_string()).unwrap_or_default(),
+                key_columns: feature.keys.iter().map(|mapping| mapping.column.to_string()).collect(),
+                expression: String::new(),
+            });
+        }
+        features.extend(service.on_demand_features().iter().map(|feature| Feature {
+            column: feature.name.to_string(),
+            r#type: feature.data_type.to_string(),
+            expression: feature.expression.clone(),
+            ..Feature::default()
+        }));
+        let request = service.request_columns().iter();
+        Ok(ServiceMessage {
+            project: service.project.to_string(),
+            name: service.name.to_string(),
+            version: service.version,
+            features,
+            keys,
+            annotations: Some(self.annotations(NodeKind::Service, &service.project, &service.name)),
+            record: self.service_record(service)?,
+            request: request.map(|sent| column(sent.name.as_str(), &sent.data_type)).collect(),
+        })
+    }
+
+    fn annotations(&self, kind: NodeKind, project: &Name, name: &Name) -> Annotations {
+        let said = self.app.node().definitions().annotations(kind, project, name);
+        Annotations {
+            owner: said.owner,
+            description: said.description,
+            tags: said.tags.into_iter().collect(),
+            columns: said.columns.into_iter().collect(),
+        }
+    }
+
+    fn service_record(&self, service: &ServiceDefinition) -> Result<String> {
+        let name = VersionedName { name: service.name.clone(), version: Some(service.version) };
+        let node = NodeRef::Named { kind: NodeKind::Service, project: Some(service.project.clone()), name };
+        let meta = self.app.node().meta().read();
+        Ok(meta.ledger().graph().resolve(&node, None, At::Newest)?.id.to_string())
+    }
+}

@@ -1,0 +1,415 @@
+//! Training sets: creating, describing, verifying and downloading them.
+
+pub mod rows;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::{StreamExt, stream};
+use lineate_ledger::{Commitment, Record};
+use lineate_node::{ServicePlan, api::OnProgress};
+use lineate_proto::{
+    match_mode,
+    v1::{
+        CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DownloadDatasetEvent,
+        Progress, VerifyDatasetEvent, VerifyReport, ViewCost, ViewMatches, create_dataset_event,
+        verify_dataset_event,
+        verify_report::{Check, Finding},
+    },
+};
+use lineate_state::{
+    command::{self, CreateDataset},
+    meta::DatasetState,
+};
+use lineate_training::DatasetRequest;
+use lineate_types::{BucketRange, Hash, MatchMode, Name, VersionedName, limits};
+
+use crate::{
+    App, Error, Result, blocking,
+    messages::{
+        self,
+        parse::{self, upload_id},
+    },
+    streams::{Events, read_ahead, work},
+    trace,
+};
+
+/// The default name of a spine.
+const SPINE: &str = "the spine";
+/// In a training set with fewer labels, two columns can be equal by chance.
+const LABELS_TO_COMPARE: u64 = 10;
+/// How many equal columns a warning names.
+const NAMED_COPIES: usize = 8;
+
+/// Describes a training set.
+///
+/// # Errors
+/// It does not exist, or the caller lacks the role in its project.
+pub fn show(app: &App, named: &str) -> Result<Dataset> {
+    trace::about("dataset", named);
+    Ok(message(app, &find(app, named)?))
+}
+
+/// Verifies a training set. Streams progress, then the report.
+pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
+    trace::about("dataset", named);
+    let reference = parse::reference("dataset", named)?;
+    let (project, name) = (app.project(reference.project)?, reference.name);
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            Ok(report(lineate_training::verify(worker.node(), project.as_ref(), &name, progress).await?))
+        },
+        |progress| VerifyDatasetEvent { event: Some(verify_dataset_event::Event::Progress(progress)) },
+        |report| VerifyDatasetEvent { event: Some(verify_dataset_event::Event::Report(report)) },
+    )
+}
+
+/// The training sets of a project, or of all that the caller may see: the newest version of each, or all.
+pub fn list(app: &App, project: &str, all_versions: bool) -> Vec<Dataset> {
+    states(app, project, all_versions).iter().map(|state| summary(app, state)).collect()
+}
+
+/// Creates a new version of a training set. Streams progress, then the result.
+///
+/// # Errors
+/// The request is invalid, or there are too many heavy requests.
+pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<CreateDatasetEvent>> {
+    trace::about("dataset", &request.name);
+    let requester = parse::requester(app.principal(), request.position.take())?;
+    let request = dataset_request(app, request)?;
+    // If the service does not exist, creating the training set reports it.
+    let plan = app.node().definitions().service_plan(request.project.as_ref(), &request.service);
+    let warnings = plan.map(|plan| warnings(&plan, request.mode)).unwrap_or_default();
+    let worker = app.clone();
+    let events = work::run(
+        app,
+        |progress| async move {
+            let made = lineate_training::create(worker.node(), requester, request, progress).await?;
+            let version = Some(made.versioned.version);
+            let name = VersionedName { name: made.versioned.name, version };
+            let dataset = message(&worker, &worker.node().records().dataset(&made.versioned.project, &name)?);
+            let costs = made.costs.into_iter().map(cost).collect();
+            Ok(Dataset { notices: messages::notices(made.notices), costs, ..dataset })
+        },
+        |progress| CreateDatasetEvent { event: Some(create_dataset_event::Event::Progress(progress)) },
+        |dataset| CreateDatasetEvent { event: Some(create_dataset_event::Event::Dataset(dataset)) },
+    )?;
+    let warned = warnings.into_iter().map(|warning| {
+        let progress = Progress { warning, ..Progress::default() };
+        Ok(CreateDatasetEvent { event: Some(create_dataset_event::Event::Progress(progress)) })
+    });
+    Ok(stream::iter(warned).chain(events).boxed())
+}
+
+/// Creates a training set from labels that the server has uploaded for its caller, without progress.
+///
+/// # Errors
+/// The request is invalid, the caller lacks the role in its project, or there are too many heavy requests.
+pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<DatasetState> {
+    let admitted = app
+        .for_writing()
+        .and_then(|writer| writer.project(request.project.clone()))
+        .and_then(|_| app.heavy_permit());
+    let permit = admitted.inspect_err(|_| drop(app.node().writes().uploads().take(request.spine)))?;
+    // The work may go on for a moment after the caller disconnected.
+    let progress: OnProgress = Arc::new(move |_| {
+        let _permit = &permit;
+    });
+    let created = lineate_training::create(app.node(), app.principal(), request, progress).await?.versioned;
+    let version = VersionedName { name: created.name, version: Some(created.version) };
+    Ok(app.node().records().dataset(&created.project, &version)?)
+}
+
+/// All versions of the training sets with a name, in the projects that the caller may use.
+pub fn versions_named(app: &App, name: &Name) -> Vec<DatasetState> {
+    let meta = app.node().meta().read();
+    let is_it = |state: &&DatasetState| state.draft.name == *name && app.may_use(&state.draft.project);
+    meta.datasets().filter(is_it).cloned().collect()
+}
+
+/// The training sets that the caller may see, by project, name and version: the newest version of each, or all. An empty project means all.
+pub fn states(app: &App, project: &str, all_versions: bool) -> Vec<DatasetState> {
+    let mut listed: BTreeMap<(Name, Name, u32), DatasetState> = BTreeMap::new();
+    for state in app.node().meta().read().datasets() {
+        let is_wanted = project.is_empty() || state.draft.project.as_str() == project;
+        if is_wanted && app.may_use(&state.draft.project) {
+            // Versions are in ascending order, so the newest one remains.
+            let version = if all_versions { state.version } else { 0 };
+            listed.insert((state.draft.project.clone(), state.draft.name.clone(), version), state.clone());
+        }
+    }
+    listed.into_values().collect()
+}
+
+/// The training set with this record, if there is one.
+///
+/// # Errors
+/// The caller lacks the role in its project.
+pub fn of_record(app: &App, record: Hash) -> Result<Option<DatasetState>> {
+    let find = || {
+        let meta = app.node().meta().read();
+        let Record::Dataset(dataset) = meta.ledger().record(&record).ok()?? else { return None };
+        let versions = meta.dataset_versions(&dataset.project, &dataset.name);
+        versions.iter().find(|state| state.record == record).cloned()
+    };
+    find().map(|state| app.check_project(&state.draft.project).map(|()| state)).transpose()
+}
+
+fn cost(of_view: lineate_training::ViewCost) -> ViewCost {
+    let elsewhere = BucketRange::all().filter(|range| of_view.elsewhere.contains(*range));
+    ViewCost {
+        alias: of_view.alias.to_string(),
+        segments: of_view.segments,
+        pages: of_view.pages,
+        pages_read: of_view.pages_read,
+        bytes_read: of_view.bytes_read,
+        time_us: of_view.time.as_micros() as u64,
+        ranges_elsewhere: elsewhere.map(|range| range.0.into()).collect(),
+    }
+}
+
+/// Streams a training set as one Parquet file.
+pub async fn download(app: &App, named: String) -> Result<Events<DownloadDatasetEvent>> {
+    trace::about("dataset", &named);
+    let permit = app.stream_permit()?;
+    let opener = app.clone();
+    let (rows, dataset, file) = blocking(move || {
+        let state = find(&opener, &named)?;
+        let DatasetState { draft, version, .. } = &state;
+        let dataset = format!("{}/{}@v{version}", draft.project, draft.name);
+        Ok((draft.rows, dataset, lineate_training::DatasetFile::open(opener.node(), &state)?))
+    })
+    .await?;
+    let sizes =
+        DownloadDatasetEvent { rows, bytes: file.bytes(), dataset, ..DownloadDatasetEvent::default() };
+    let reader = app.clone();
+    Ok(read_ahead(app, permit, move |send| {
+        send(sizes)?;
+        for piece in file {
+            send(DownloadDatasetEvent { data: piece?, ..DownloadDatasetEvent::default() })?;
+        }
+        reader.metrics().rows_read(rows);
+        Ok(())
+    }))
+}
+
+/// Resolves a reference to a training set.
+///
+/// # Errors
+/// It does not exist, or the caller lacks the role in its project.
+pub fn find(app: &App, text: &str) -> Result<DatasetState> {
+    let reference = parse::reference("dataset", text)?;
+    let project = app.node().meta().read().catalog().project(reference.project.as_ref())?;
+    app.check_project(&project)?;
+    Ok(app.node().records().dataset(&project, &reference.name)?)
+}
+
+fn dataset_request(app: &App, request: CreateDatasetRequest) -> Result<DatasetRequest> {
+    let (project, name) = parse::unversioned("dataset", &request.name)?;
+    let service = parse::reference("service", &request.service)?;
+    let project = match (project, service.project) {
+        (Some(project), Some(other)) if project != other => {
+            return Err(Error::Invalid(format!(
+                "a training set is in the project of its service, but `{}` is not in `{project}`; name the training set \
+                 `{other}/{name}`",
+                request.service
+            )));
+        }
+        // If only one of them names a project, it applies to both.
+        (project, of_service) => project.or(of_service),
+    };
+    Ok(DatasetRequest {
+        project: app.project(project)?,
+        name,
+        service: service.name,
+        spine: upload_id(&request.spine_upload_id)?,
+        spine_path: if request.spine_name.is_empty() { SPINE.to_owned() } else { request.spine_name },
+        time_column: request.time_column,
+        mode: match_mode("mode", &request.mode)?,
+        snapshot: parse::time(request.snapshot_us)
+            .map(|time| app.node().time().clock_corrections().commit_time_at(time)),
+        run: app.checked_run(&request.run)?,
+        window_rows: limits::TRAINING_WINDOW_ROWS,
+    })
+}
+
+/// A training set without its columns, files and inputs.
+fn summary(app: &App, state: &DatasetState) -> Dataset {
+    let draft = &state.draft;
+    Dataset {
+        project: draft.project.to_string(),
+        name: draft.name.to_string(),
+        version: state.version,
+        record: state.record.to_string(),
+        service: format!("{}@v{}", draft.service, draft.service_version),
+        mode: draft.mode.map(|mode| mode.to_string()).unwrap_or_default(),
+        snapshot_us: app.time_us(draft.snapshot),
+        contract_version: state.contract_version,
+        rows: draft.rows,
+        spine_hash: draft.spine.physical.to_string(),
+        time_column: draft.spine.time_column.clone(),
+        commit_time_us: app.time_us(state.created),
+        ..Dataset::default()
+    }
+}
+
+/// Warns about a likely mistake. Rows without a created time count as known from their commit, so in mode `known` a
+/// label does not see rows that were loaded after its time.
+fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<String> {
+    let views = plan.views.iter().map(|view| &view.view).filter(|view| view.created_time.is_none());
+    let mut names: Vec<String> = views.map(|view| format!("`{}`", view.name)).collect();
+    names.sort();
+    names.dedup();
+    let (views, have, their) = match names.len() {
+        0 => return Vec::new(),
+        1 => ("view", "has", "its"),
+        _ => ("views", "have", "their"),
+    };
+    match mode {
+        Some(MatchMode::Known) => vec![format!(
+            "{views} {} {have} no created time: in mode known {their} rows count as known from their commit to this \
+             store, so labels before that get nulls; use mode event, or declare `created_time`",
+            names.join(", ")
+        )],
+        _ => Vec::new(),
+    }
+}
+
+/// Warns about features that are equal to a column of the labels, other than keys and times. If a model is to predict this column, such a
+/// feature tells it the answer.
+fn copied_labels(plan: &ServicePlan, draft: &CreateDataset, hashes: &[Hash]) -> Option<String> {
+    let keys = plan.key_columns().unwrap_or_default();
+    let is_input = |name: &str| {
+        name == draft.spine.time_column
+            || keys.iter().any(|(key, _)| key.as_str() == name)
+            || plan.request_columns().iter().any(|(column, _)| column.as_str() == name)
+    };
+    let names = draft.columns.iter().map(|column| column.name.as_str());
+    let columns: Vec<(&str, Hash)> = names.zip(hashes.iter().copied()).collect();
+    let (labels, features) = columns.split_at_checked(draft.spine.columns as usize)?;
+    let copies = features.iter().filter_map(|&(feature, hash)| {
+        let (label, _) = labels.iter().find(|&&(name, of_label)| of_label == hash && !is_input(name))?;
+        Some(format!("`{feature}` to `{label}`"))
+    });
+    let mut copies: Vec<String> = copies.collect();
+    if copies.is_empty() || draft.rows < LABELS_TO_COMPARE {
+        return None;
+    }
+    let more = copies.len().saturating_sub(NAMED_COPIES);
+    copies.truncate(NAMED_COPIES);
+    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    Some(format!(
+        "features are equal to columns of the labels: {}{more}; leave out of the service what the model is to predict",
+        copies.join(", ")
+    ))
+}
+
+fn matches(plan: &ServicePlan, draft: &CreateDataset) -> Vec<ViewMatches> {
+    let of_view = |found: &command::ViewMatches| {
+        let view = plan.views.iter().find(|view| view.alias == found.alias);
+        let mode = view.map(|view| draft.mode.unwrap_or(view.view.default_mode()));
+        ViewMatches {
+            alias: found.alias.to_string(),
+            view: view.map(|view| view.view.to_string()).unwrap_or_default(),
+            mode: mode.map(|mode| mode.to_string()).unwrap_or_default(),
+            filled: found.filled,
+            null: draft.rows.saturating_sub(found.filled).saturating_sub(found.expired),
+            expired: found.expired,
+        }
+    };
+    draft.matches.iter().map(of_view).collect()
+}
+
+fn message(app: &App, state: &DatasetState) -> Dataset {
+    let draft = &state.draft;
+    let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+    // The hashes are omitted if they were erased or are damaged; `verify` reports damage.
+    let hashes = app.node().texts().open_hashes(Commitment(draft.hashes)).ok().flatten().unwrap_or_default();
+    let (matches, warnings) = match app.node().definitions().service_plan(Some(&draft.project), &service) {
+        Ok(plan) => {
+            let mut warnings = warnings(&plan, draft.mode);
+            warnings.extend(copied_labels(&plan, draft, &hashes));
+            (matches(&plan, draft), warnings)
+        }
+        Err(_) => Default::default(),
+    };
+    let columns = state.draft.columns.iter().enumerate().map(|(position, column)| DatasetColumn {
+        name: column.name.clone(),
+        r#type: column.data_type.clone(),
+        logical_hash: hashes.get(position).map(ToString::to_string).unwrap_or_default(),
+        from_spine: position < draft.spine.columns as usize,
+    });
+    let files = state.draft.files.iter().map(|file| DatasetFile {
+        hash: file.physical.to_string(),
+        bytes: file.bytes,
+        rows: file.rows,
+    });
+    let meta = app.node().meta().read();
+    let (views, inputs) = match meta.ledger().record(&state.record).ok().flatten() {
+        Some(Record::Dataset(record)) => {
+            let graph = meta.ledger().graph();
+            let views = record.views.iter().map(|view| match graph.node(*view) {
+                Some(node) => match (&node.name, node.version) {
+                    (Some(name), Some(version)) => format!("{name}@v{version}"),
+                    _ => node.title(),
+                },
+                None => view.to_string(),
+            });
+            (views.collect(), record.inputs.iter().map(ToString::to_string).collect())
+        }
+        _ => (Vec::new(), Vec::new()),
+    };
+    let (columns, files) = (columns.collect(), files.collect());
+    Dataset { views, inputs, columns, files, matches, warnings, ..summary(app, state) }
+}
+
+/// Converts the result of verifying a training set to a message.
+pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
+    let mut findings = Vec::new();
+    for column in found.columns.iter().filter(|column| !column.is_equal()) {
+        let problem = match column.recomputed {
+            Some(_) => "the join now returns values that differ from the recorded ones",
+            None => "the join no longer returns this column",
+        };
+        findings.push(Finding {
+            kind: "corrupt".to_owned(),
+            subject: format!("column {}", column.name),
+            problem: problem.to_owned(),
+            expected: Some(column.recorded.to_string()),
+            found: column.recomputed.map(|hash| hash.to_string()),
+            ..Finding::default()
+        });
+    }
+    for file in &found.files {
+        if let Some(fault) = &file.fault {
+            findings.push(Finding {
+                kind: "corrupt".to_owned(),
+                subject: format!("stored file {}", file.physical),
+                problem: fault.clone(),
+                ..Finding::default()
+            });
+        }
+    }
+    let bytes = found.dataset.draft.files.iter().map(|file| file.bytes).sum();
+    let corrected = found.corrected_since as u64;
+    let corrected = (corrected > 0).then(|| Check {
+        name: "later clock corrections, not applied".to_owned(),
+        count: corrected,
+        bytes: 0,
+    });
+    VerifyReport {
+        verified: found.verified,
+        checkpoint: Some(messages::checkpoint(found.ledger_size, found.ledger_root)),
+        checks: [
+            Check { name: "rows joined".to_owned(), count: found.dataset.draft.rows, bytes: 0 },
+            Check { name: "columns compared".to_owned(), count: found.columns.len() as u64, bytes: 0 },
+            Check { name: "stored files hashed".to_owned(), count: found.files.len() as u64, bytes },
+        ]
+        .into_iter()
+        .chain(corrected)
+        .collect(),
+        findings,
+        ..VerifyReport::default()
+    }
+}

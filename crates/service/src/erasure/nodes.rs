@@ -1,0 +1,70 @@
+//! Removing versions, entities and projects.
+
+use std::sync::Arc;
+
+use lineate_node::{Removable, RemovedNodes, api::OnProgress};
+use lineate_proto::v1::{Removal, RemoveEvent, RemoveRequest, remove_event::Event};
+use lineate_types::Name;
+
+use crate::{
+    App, Error, Result, blocking,
+    messages::{self, parse},
+    streams::{Events, work},
+};
+
+/// Removes versions, an entity or a project, or returns what would be removed.
+///
+/// # Errors
+/// They do not exist, or are in use.
+pub async fn remove(app: &App, request: RemoveRequest) -> Result<Removal> {
+    run(app, request, Arc::new(|_| ())).await
+}
+
+/// Like [`remove`], but streams progress first.
+///
+/// # Errors
+/// There are too many heavy requests. Other errors end the stream.
+pub fn remove_with_progress(app: &App, request: RemoveRequest) -> Result<Events<RemoveEvent>> {
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move { run(&worker, request, progress).await },
+        |progress| RemoveEvent { event: Some(Event::Progress(progress)) },
+        |report| RemoveEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<Removal> {
+    let RemoveRequest { node, plan, reason, position } = request;
+    let wanted = match node.split_once(':') {
+        Some(("project", name)) => {
+            let name = Name::new(name).map_err(|cause| Error::Invalid(format!("project {cause}")))?;
+            app.check_project(&name)?;
+            Removable::Project(name)
+        }
+        Some(("entity", name)) => {
+            let reference = parse::reference("entity", name)?;
+            if reference.name.version.is_some() {
+                let entity = reference.name.name;
+                return Err(Error::Invalid(format!("entities have no versions; write entity:{entity}")));
+            }
+            let project = app.node().meta().read().catalog().project(reference.project.as_ref())?;
+            app.check_project(&project)?;
+            Removable::Entity { project, name: reference.name.name }
+        }
+        _ => Removable::Node(app.own_node(&parse::node(&node)?)?),
+    };
+    let RemovedNodes { titles, record } = match plan {
+        true => {
+            let app = app.clone();
+            blocking(move || Ok(app.node().definitions().removable(&wanted)?)).await?
+        }
+        false => {
+            let requester = parse::requester(app.principal(), position)?;
+            app.node().definitions().remove(requester, &wanted, &reason, progress).await?
+        }
+    };
+    let record = record.map(|record| record.to_string()).unwrap_or_default();
+    let checkpoint = Some(messages::newest_checkpoint(app.node().meta().read().ledger()));
+    Ok(Removal { removed: titles, record, checkpoint })
+}

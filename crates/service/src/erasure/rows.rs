@@ -1,0 +1,157 @@
+//! Erasing the rows of entities.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
+use lineate_intake::convert_keys;
+use lineate_node::api::{EntityKeys as KeysByEntity, OnProgress, Progress};
+use lineate_proto::v1::{
+    EraseRowsEvent, EraseRowsRequest, RowErasure, erase_rows_event::Event,
+    erase_rows_request::EntityKey as Sent, row_erasure::Count,
+};
+use lineate_segment::schema::EntityKeys;
+use lineate_training::{ErasureReport, RowsOfKeys, erase_entities, plan_erasure};
+use lineate_types::{EntityKey, KeyType, Name};
+use tokio::time::sleep;
+
+use crate::{
+    App, Error, Result,
+    admin::members::{self, Reported},
+    messages::{self, parse},
+    streams::{Events, work},
+};
+
+/// How long the request waits until the rows are gone from the log and from every file of every node.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The polling interval.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Erases rows, or counts them.
+///
+/// # Errors
+/// An entity does not exist, a value is not a key of it, or the caller may not erase in its project.
+pub fn erase(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRowsEvent>> {
+    let EraseRowsRequest { entities, plan, position, order } = request;
+    let mut keys = KeysByEntity::new();
+    for sent in &entities {
+        let (entity, key) = entity_key(app, sent)?;
+        keys.entry(entity).or_default().insert(key);
+    }
+    if keys.is_empty() {
+        return Err(Error::Invalid("no entity was given; name at least one".into()));
+    }
+    if order.is_empty() && !plan {
+        return Err(Error::Invalid("the order or the reason for the erasure is missing".into()));
+    }
+    let requester = parse::requester(app.principal(), position)?;
+    let eraser = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let node = eraser.node();
+            if plan {
+                return Ok(message(&eraser, plan_erasure(node, keys, progress).await?, Vec::new()));
+            }
+            let erased = erase_entities(node, requester, keys, order, progress.clone()).await?;
+            let left = wait_until_forgotten(&eraser, &progress).await?;
+            Ok(message(&eraser, erased, left))
+        },
+        |progress| EraseRowsEvent { event: Some(Event::Progress(progress)) },
+        |report| EraseRowsEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Reads the key of an entity, with the project and the name of the entity.
+fn entity_key(app: &App, sent: &Sent) -> Result<((Name, Name), EntityKey)> {
+    let (project, name) = parse::unversioned("entity", &sent.entity)?;
+    let project = app.project(project)?;
+    let entity = {
+        let meta = app.node().meta().read();
+        meta.catalog().entity(&meta.catalog().project(project.as_ref())?, &name)?.clone()
+    };
+    if entity.keys.len() != sent.values.len() {
+        let names: Vec<&str> = entity.keys.iter().map(|key| key.name.as_str()).collect();
+        return Err(Error::Invalid(format!(
+            "entity {name} has the keys {}, but {} were given",
+            names.join(", "),
+            sent.values.len()
+        )));
+    }
+    let columns = entity.keys.iter().zip(&sent.values).map(|(key, value)| {
+        let value: ArrayRef = Arc::new(StringArray::from(vec![value.as_str()]));
+        (key.name.as_str(), value)
+    });
+    let row = RecordBatch::try_from_iter(columns).map_err(|cause| Error::Invalid(cause.to_string()))?;
+    let types: Vec<(Name, KeyType)> =
+        entity.keys.iter().map(|key| (key.name.clone(), key.key_type)).collect();
+    let converted = convert_keys(&row, &types, true)?;
+    let columns: Vec<(&ArrayRef, KeyType)> =
+        converted.columns().iter().zip(&types).map(|(column, (_, key_type))| (column, *key_type)).collect();
+    let key = EntityKeys::new(&columns)?.key(0)?;
+    let key = key.ok_or_else(|| Error::Invalid(format!("a key of entity {name} is empty")))?;
+    Ok(((entity.project, entity.name), key))
+}
+
+/// Waits until no node that can be reached has anything left of the last erasure. Returns where something may be left.
+async fn wait_until_forgotten(app: &App, progress: &OnProgress) -> Result<Vec<String>> {
+    let erased_at = app.node().meta().read().erased_at();
+    progress(Progress { phase: "removing old files", done: 0, total: None, unit: "", rows: 0 });
+    let since = Instant::now();
+    loop {
+        let reports = members::reports(app).await?;
+        let mut reached = reports.iter().flat_map(|node| &node.report);
+        if reached.all(|report| report.forgotten_index >= erased_at) || since.elapsed() > PURGE_TIMEOUT {
+            let late = reports.iter().filter_map(|node| unfinished(node, erased_at));
+            return Ok(late.chain(reports.iter().flat_map(quarantined)).collect());
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Why a node may still have what was erased.
+fn unfinished(reported: &Reported, erased_at: u64) -> Option<String> {
+    let place = place(reported);
+    match &reported.report {
+        Err(problem) => {
+            Some(format!("{place} cannot be reached ({problem}); it erases the rows when it is back"))
+        }
+        Ok(report) if report.forgotten_index < erased_at => {
+            Some(format!("{place} still has old files; it removes them as soon as nothing reads them"))
+        }
+        Ok(_) => None,
+    }
+}
+
+fn quarantined(reported: &Reported) -> Vec<String> {
+    let directories = reported.report.iter().flat_map(|report| &report.quarantined);
+    let left = |directory: &String| {
+        format!("{} has damaged files in `{directory}`, perhaps with these rows; remove it", place(reported))
+    };
+    directories.map(left).collect()
+}
+
+fn place(reported: &Reported) -> String {
+    if reported.node == 0 { "the store".to_owned() } else { format!("node {}", reported.node) }
+}
+
+fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
+    let ErasureReport { rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, .. } =
+        report;
+    left.extend(unsearched.into_iter().map(|record| {
+        format!("{record} is damaged, perhaps with a query that has such a key; repeat the command after it is repaired")
+    }));
+    left.extend(lost.into_iter().map(|segment| {
+        format!("{segment} is lost, perhaps with such rows; they are erased if it is copied from a backup")
+    }));
+    RowErasure {
+        views: views.into_iter().map(|found| Count { name: found.view, rows: found.rows }).collect(),
+        datasets: datasets.into_iter().map(|found| Count { name: found.dataset, rows: found.rows }).collect(),
+        models,
+        queries,
+        left,
+        checkpoint: Some(messages::newest_checkpoint(app.node().meta().read().ledger())),
+    }
+}

@@ -1,0 +1,209 @@
+//! The errors of operations, and of starting a server. `lineate-server` exports them as its own.
+
+use std::{io, net::SocketAddr, time::Duration};
+
+use lineate_node::Error as NodeError;
+use lineate_proto::{
+    MISSING_NODES, status,
+    v1::{ErrorDetail, error_detail::Remedy},
+};
+use lineate_state::Refusal;
+use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
+
+use crate::ListenAddress;
+
+/// A server cannot start, or a request cannot be answered.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Other machines could reach the address, and there is no TLS.
+    #[error(
+        "{0} is reachable from other machines, and without TLS anyone between could read and write; listen on 127.0.0.1, \
+         use TLS (--tls-cert and --tls-key), or say --insecure"
+    )]
+    Exposed(SocketAddr),
+    /// The server cannot listen on the address.
+    #[error("cannot listen on {address}")]
+    Listen {
+        /// The address.
+        address: ListenAddress,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+    /// The files for TLS cannot be used.
+    #[error(transparent)]
+    Tls(#[from] lineate_tls::Error),
+    /// The head of the ledger cannot be signed.
+    #[error(transparent)]
+    Evidence(#[from] lineate_evidence::Error),
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// A lookup has a column that its service does not need.
+    #[error("`{column}` is not a key of this service, which needs {needed}{hint}")]
+    NotAKey {
+        /// The column.
+        column: String,
+        /// "did you mean" with the nearest column that the service needs, or empty.
+        hint: String,
+        /// All columns that it needs.
+        needed: String,
+        /// One of them that the lookup lacks.
+        missing: Option<(ErrorCode, String)>,
+    },
+    /// There was no answer before the deadline of the request.
+    #[error("the request was not answered within {waited:?}; if it was a change, it may still take effect")]
+    TimedOut {
+        /// The time that the request had.
+        waited: Duration,
+    },
+    /// An answer was silent for too long.
+    #[error("the server had nothing to send for a day, and ended its answer; repeat the request")]
+    Silent,
+    /// The caller sent no credentials, or unknown ones.
+    #[error("{0}")]
+    Unauthenticated(String),
+    /// The caller lacks a role.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The request was checked against callers that are outdated, or may be. A retry is checked anew.
+    #[error("{0}")]
+    OutdatedCallers(String),
+    /// A limit was reached.
+    #[error("{0}")]
+    Busy(String),
+    /// The server is under sustained overload.
+    #[error("the server has more lookups than it can answer; retry in a moment, or ask another node")]
+    Overloaded,
+    /// The server is shutting down and rejects new requests.
+    #[error("the server is stopping; retry when it is back, or on another server")]
+    Stopping,
+    /// A message is invalid.
+    #[error(transparent)]
+    Message(#[from] lineate_proto::Error),
+    /// The node rejected the request or failed.
+    #[error(transparent)]
+    Node(#[from] lineate_node::Error),
+    /// A training set cannot be created, read or verified.
+    #[error(transparent)]
+    Training(#[from] lineate_training::Error),
+    /// Rows cannot be decoded or encoded.
+    #[error(transparent)]
+    Segment(#[from] lineate_segment::Error),
+    /// The ledger returned an error.
+    #[error(transparent)]
+    Ledger(#[from] lineate_ledger::Error),
+    /// The catalog returned an error.
+    #[error(transparent)]
+    State(#[from] lineate_state::Error),
+    /// The store failed and must not be used any more.
+    #[error("the store stopped: {0}")]
+    Stopped(String),
+}
+
+/// A result of this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+impl HasKind for Error {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Exposed(_) | Self::Invalid(_) | Self::NotAKey { .. } => ErrorKind::Invalid,
+            Self::Listen { source, .. } => match source.kind() {
+                io::ErrorKind::AddrInUse | io::ErrorKind::AlreadyExists => ErrorKind::AlreadyExists,
+                io::ErrorKind::InvalidInput => ErrorKind::Invalid,
+                io::ErrorKind::PermissionDenied => ErrorKind::PermissionDenied,
+                _ => ErrorKind::Unavailable,
+            },
+            Self::Tls(error) => error.kind(),
+            Self::Evidence(error) => error.kind(),
+            Self::Unauthenticated(_) => ErrorKind::Unauthenticated,
+            Self::Forbidden(_) => ErrorKind::PermissionDenied,
+            Self::Busy(_) => ErrorKind::ResourceExhausted,
+            Self::Overloaded
+            | Self::Stopping
+            | Self::Silent
+            | Self::TimedOut { .. }
+            | Self::OutdatedCallers(_) => ErrorKind::Unavailable,
+            Self::Message(error) => error.kind(),
+            Self::Node(error) => error.kind(),
+            Self::Training(error) => error.kind(),
+            Self::Segment(error) => error.kind(),
+            Self::Ledger(error) => error.kind(),
+            Self::State(error) => error.kind(),
+            Self::Stopped(_) => ErrorKind::Corrupt,
+        }
+    }
+
+    fn reason(&self) -> Option<ErrorReason<'_>> {
+        match self {
+            Self::NotAKey { missing: Some((code, column)), .. } => {
+                Some(ErrorReason { code: *code, column: Some(column) })
+            }
+            Self::NotAKey { column, missing: None, .. } => {
+                Some(ErrorReason { code: ErrorCode::UnknownColumn, column: Some(column) })
+            }
+            Self::TimedOut { .. } => Some(ErrorCode::TimedOut.into()),
+            Self::Node(error) => error.reason(),
+            Self::Training(error) => error.reason(),
+            Self::Segment(error) => error.reason(),
+            _ => None,
+        }
+    }
+}
+
+/// How long a client should wait before it repeats a lookup that was refused. By then, some of the others are answered.
+const OVERLOAD_PAUSE_US: u64 = 5_000;
+
+impl Error {
+    /// The error as clients get it.
+    pub(crate) fn detail(&self) -> ErrorDetail {
+        let retry_after_us = matches!(self, Self::Overloaded).then_some(OVERLOAD_PAUSE_US);
+        let mut detail = ErrorDetail { remedy: self.remedy().into(), retry_after_us, ..status::detail(self) };
+        if let Some(missing) = self.of_node().and_then(NodeError::missing_nodes) {
+            let nodes: Vec<String> = missing.iter().map(|peer| peer.node().to_string()).collect();
+            detail.details.insert(MISSING_NODES.to_owned(), nodes.join(", "));
+        }
+        detail
+    }
+
+    /// The error of the node, if it is one.
+    fn of_node(&self) -> Option<&NodeError> {
+        match self {
+            Self::Node(error) | Self::Training(lineate_training::Error::Node(error)) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// What the client must do before it retries the request.
+    fn remedy(&self) -> Remedy {
+        match self.of_node() {
+            Some(NodeError::NoUpload { .. }) => Remedy::Upload,
+            Some(NodeError::Refused(Refusal::SequenceGap { .. })) => Remedy::NewEpoch,
+            Some(NodeError::Refused(
+                Refusal::UnknownSession { .. } | Refusal::NotSessionOwner { .. } | Refusal::WrongEpoch { .. },
+            )) => Remedy::NewSession,
+            _ => Remedy::Unspecified,
+        }
+    }
+}
+
+impl From<Error> for tonic::Status {
+    fn from(error: Error) -> Self {
+        if error.kind() == ErrorKind::NotLeader {
+            // Every node answers, so clients need not know which one leads. They repeat the request.
+            let detail = status::detail(&error);
+            return status::from_detail(ErrorDetail {
+                kind: ErrorKind::Unavailable.as_str().to_owned(),
+                ..detail
+            });
+        }
+        match error.kind() {
+            ErrorKind::Internal | ErrorKind::Corrupt => {
+                tracing::error!(kind = %error.kind(), %error, "request failed");
+            }
+            kind => tracing::debug!(%kind, %error, "request rejected"),
+        }
+        status::from_detail(error.detail())
+    }
+}

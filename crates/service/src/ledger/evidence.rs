@@ -1,0 +1,283 @@
+//! Collects evidence for a node: its record and everything it was made from, what was said about them, their texts, and one proof for
+//! all of them. Everything is as of one signed checkpoint, so the same checkpoint makes the same files.
+
+use std::collections::BTreeSet;
+
+use lineate_evidence::{
+    Bundle, Item, SignedCheckpoint,
+    archive::{EVIDENCE, File},
+    proof_text,
+};
+use lineate_ledger::{
+    Commitment, Entry, Record, SealedText,
+    graph::{At, Direction, WalkOptions, WalkPage, Walker},
+    merkle::{NodeIndex, Nodes, TreeHash, prove_set},
+    record::{Kind, Role},
+    render::{self, RenderContext},
+};
+use lineate_proto::v1::{CollectRequest, EvidencePart, Progress, progress::Unit};
+use lineate_types::{Hash, limits};
+
+use crate::{
+    App, Error, Result, ledger, lineage,
+    messages::parse,
+    streams::{Events, read_ahead},
+};
+
+/// How many records are read between two progress reports.
+const RECORDS_PER_REPORT: usize = 256;
+
+/// Sends progress to the caller. Fails if the caller disconnected.
+type Report<'a> = dyn FnMut(Progress) -> Result<()> + 'a;
+
+/// Streams the files of an archive, with progress if the caller asks for it.
+///
+/// # Errors
+/// The node does not exist or is an agent, the head of the ledger cannot be signed, or there are too many heavy requests.
+pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<EvidencePart>> {
+    let CollectRequest { node, without_texts, with_progress } = request;
+    let wanted = app.own_node(&parse::node(&node)?)?;
+    let permit = app.heavy_permit()?;
+    // Found first, so that the checkpoint covers it.
+    let subject = ledger::entry(app, &wanted)?;
+    let signed = app.signed_checkpoint().await?;
+    let collection = Collection { app: app.clone(), subject, signed, without_texts };
+    Ok(read_ahead(app, permit, move |send| {
+        let mut report = |progress: Progress| -> Result<()> {
+            if with_progress {
+                send(EvidencePart { progress: Some(progress), ..EvidencePart::default() })?;
+            }
+            Ok(())
+        };
+        let files = collection.files(&mut report)?;
+        let total: usize = files.iter().map(|file| file.content.len()).sum();
+        let mut sent = 0;
+        for File { name, content } in files {
+            send(EvidencePart { file: name, ..EvidencePart::default() })?;
+            for piece in content.chunks(limits::CHUNK_BYTES) {
+                sent += piece.len();
+                let progress = with_progress.then(|| step("downloading", Unit::Bytes, sent, Some(total)));
+                send(EvidencePart { file: String::new(), data: piece.to_vec().into(), progress })?;
+            }
+        }
+        Ok(())
+    }))
+}
+
+/// What is collected.
+struct Collection {
+    app: App,
+    subject: Entry,
+    signed: SignedCheckpoint,
+    without_texts: bool,
+}
+
+/// The tree of the ledger, locked for one node at a time. A long proof would otherwise delay commands.
+struct Tree<'a>(&'a App);
+
+impl Nodes for Tree<'_> {
+    fn node(&self, index: NodeIndex) -> Option<TreeHash> {
+        self.0.node().meta().read().ledger().tree().node(index)
+    }
+}
+
+impl Collection {
+    fn files(&self, report: &mut Report<'_>) -> Result<Vec<File>> {
+        let Self { app, subject, signed, .. } = self;
+        let file = |name: &str, content: Vec<u8>| File { name: name.to_owned(), content };
+        let selected = self.select(report)?;
+        let indices: Vec<u64> = selected.iter().copied().collect();
+        let bundle = Bundle {
+            subject: subject.record,
+            checkpoint: signed.note.clone(),
+            items: self.items(&selected, report)?,
+            proof: prove_set(&Tree(app), &indices, signed.checkpoint.size)?.path,
+        };
+        let tree_size = signed.checkpoint.size;
+        let proof = app.node().meta().read().ledger().tree().prove_inclusion(subject.seq, tree_size)?;
+        let text = proof_text::inclusion(&subject.encode(), &proof, &signed.note);
+        let receipt = app.signer().receipt(signed, &proof, &subject.record.to_string())?;
+        let mut files = vec![
+            file(EVIDENCE, bundle.encode()),
+            file("checkpoint.txt", signed.note.clone().into()),
+            file("subject.tlog-proof", text.into()),
+        ];
+        files.extend(receipt.map(|receipt| file("subject.cose", receipt)));
+        files.extend(self.graphs(report)?);
+        Ok(files)
+    }
+
+    /// The sequence numbers of all records to include.
+    fn select(&self, report: &mut Report<'_>) -> Result<BTreeSet<u64>> {
+        let mut selected = self.ancestors(report)?;
+        let descriptions: Vec<u64> = selected.iter().flat_map(|seq| self.descriptions(*seq)).collect();
+        selected.extend(descriptions);
+        let size = self.signed.checkpoint.size;
+        let of_kind = |kind: Kind| -> Vec<u64> {
+            let meta = self.app.node().meta().read();
+            meta.ledger().entries_of(kind).map(|entry| entry.seq).filter(|seq| *seq < size).collect()
+        };
+        selected.extend([Kind::Genesis, Kind::SigningKey].into_iter().flat_map(of_kind));
+        let erasures = of_kind(Kind::Erasure);
+        if erasures.is_empty() {
+            return Ok(selected);
+        }
+        let mut commitments: BTreeSet<Commitment> = BTreeSet::new();
+        for seq in &selected {
+            commitments.extend(self.record(*seq)?.1.commitments());
+        }
+        for seq in erasures {
+            if let (_, Record::Erasure(erasure)) = self.record(seq)?
+                && !erasure.texts.is_disjoint(&commitments)
+            {
+                selected.insert(seq);
+            }
+        }
+        Ok(selected)
+    }
+
+    /// Reads an entry with its record. Locks the ledger only for this.
+    fn record(&self, seq: u64) -> Result<(Entry, Record)> {
+        let meta = self.app.node().meta().read();
+        let entry = meta.ledger().entry_at(seq);
+        let entry = entry.ok_or_else(|| Error::Stopped(format!("entry {seq} of the ledger is missing")))?;
+        Ok((entry, meta.ledger().record_of(&entry)?))
+    }
+
+    /// The subject, and everything that its id commits to.
+    fn ancestors(&self, report: &mut Report<'_>) -> Result<BTreeSet<u64>> {
+        let mut ancestors = BTreeSet::new();
+        for page in self.walk(WalkOptions { committed: true, ..WalkOptions::default() })? {
+            let records = page?.nodes.into_iter().filter(|found| found.node.kind.is_some());
+            ancestors.extend(records.map(|found| found.node.seq));
+            report(step("finding records", Unit::Entries, ancestors.len(), None))?;
+            if ancestors.len() > limits::EVIDENCE_RECORDS {
+                return Err(Error::Busy(format!(
+                    "it was made from more than {} records, which is the most that one archive can have",
+                    limits::EVIDENCE_RECORDS
+                )));
+            }
+        }
+        Ok(ancestors)
+    }
+
+    /// The pages of a walk from the subject, as of the checkpoint.
+    fn walk(&self, options: WalkOptions) -> Result<impl Iterator<Item = Result<WalkPage>>> {
+        let options = WalkOptions { at: At::Size(self.signed.checkpoint.size), ..options };
+        let app = &self.app;
+        let mut walker =
+            Walker::begin(app.node().meta().read().ledger().graph(), self.subject.record, &options)?;
+        let mut is_over = false;
+        Ok(std::iter::from_fn(move || {
+            if is_over {
+                return None;
+            }
+            let walked = lineage::in_slices(app, |graph, most| Ok(walker.advance(graph, most)));
+            let page = walked.map(|()| walker.page());
+            is_over = page.as_ref().map_or(true, WalkPage::is_complete);
+            Some(page)
+        }))
+    }
+
+    /// The records that say something about a record, such as approvals, metrics and aliases, and what these name.
+    fn descriptions(&self, seq: u64) -> Vec<u64> {
+        let meta = self.app.node().meta().read();
+        let ledger = meta.ledger();
+        let Some(described) = ledger.entry_at(seq) else { return Vec::new() };
+        let at = At::Size(self.signed.checkpoint.size);
+        let graph = ledger.graph();
+        let mut found = Vec::new();
+        for edge in graph.edges(described.record, Direction::Down, at) {
+            let Some(entry) = ledger.entry(&edge.target) else { continue };
+            let is_description = match (edge.role, entry.kind) {
+                (Role::About, Kind::Assertion | Kind::Erasure | Kind::Link | Kind::RunEvent) => true,
+                (Role::Used, Kind::Evaluation | Kind::Promotion) => described.kind == Kind::Model,
+                _ => false,
+            };
+            if is_description {
+                let named = graph.edges(edge.target, Direction::Up, at);
+                found.extend(named.filter_map(|named| ledger.entry(&named.target)).map(|named| named.seq));
+                found.push(entry.seq);
+            }
+        }
+        found
+    }
+
+    /// Reads the records with their texts.
+    fn items(&self, selected: &BTreeSet<u64>, report: &mut Report<'_>) -> Result<Vec<Item>> {
+        let (mut items, mut known, mut bytes) = (Vec::with_capacity(selected.len()), BTreeSet::new(), 0);
+        for seq in selected {
+            let (entry, record) = self.record(*seq)?;
+            let definition = self.app.node().meta().read().definition(&record);
+            // The proofs hold without what the caller may not read.
+            let is_readable = record.project().is_none_or(|project| self.app.check_project(project).is_ok());
+            let definition = definition.filter(|_| is_readable);
+            let texts = match is_readable && !self.without_texts {
+                true => self.texts(&record, &mut known)?,
+                false => Vec::new(),
+            };
+            let item = Item { entry: entry.encode(), record: record.encode(), texts, definition };
+            bytes += item.record.len() + item.texts.iter().map(|text| text.text().len()).sum::<usize>();
+            if bytes > limits::EVIDENCE_BYTES {
+                return Err(Error::Busy(format!(
+                    "the records and their texts take more than {} MiB, which is the most that one archive can have",
+                    limits::EVIDENCE_BYTES >> 20
+                )));
+            }
+            items.push(item);
+            if items.len().is_multiple_of(RECORDS_PER_REPORT) || items.len() == selected.len() {
+                report(step("reading records", Unit::Entries, items.len(), Some(selected.len())))?;
+            }
+        }
+        Ok(items)
+    }
+
+    /// The texts that a record is the first one to commit to. Erased ones are left out.
+    fn texts(&self, record: &Record, known: &mut BTreeSet<Commitment>) -> Result<Vec<SealedText>> {
+        let new = record.commitments().into_iter().filter(|commitment| known.insert(*commitment));
+        let texts =
+            new.map(|commitment| self.app.node().texts().sealed_text(commitment).map_err(Error::from));
+        texts.filter_map(Result::transpose).collect()
+    }
+
+    /// The graph in the formats of others, one file for each page of the walk. It also has links, which ids do not commit to, so it can be
+    /// larger than the evidence. If it does not fit into an archive, the last files say that there is more.
+    fn graphs(&self, report: &mut Report<'_>) -> Result<Vec<File>> {
+        let note = |id: Hash| if self.without_texts { None } else { lineage::note(&self.app, id) };
+        let checkpoint = &self.signed.checkpoint;
+        let context = RenderContext { note: &note, root: Some(checkpoint.root), ..RenderContext::nothing() };
+        let run_details = |run: Hash| lineage::run_details(&self.app, run, checkpoint.size);
+        let pages = self.walk(WalkOptions { agents: true, ..WalkOptions::default() })?;
+        let (mut files, mut bytes, mut nodes) = (Vec::new(), 0, 0);
+        for (number, page) in (1..).zip(pages) {
+            let page = page?;
+            nodes += page.nodes.len();
+            report(step("exporting the graph", Unit::Entries, nodes, None))?;
+            let part = if number == 1 { String::new() } else { format!("-{number}") };
+            for (format, document) in [
+                ("prov", render::prov_json(&page, context)),
+                ("openlineage", render::openlineage(&page, context, &run_details)),
+                ("cyclonedx", render::cyclonedx(&page, context)),
+            ] {
+                let content = format!("{document:#}\n").into_bytes();
+                bytes += content.len();
+                files.push(File { name: format!("{format}{part}.json"), content });
+            }
+            if bytes > limits::EVIDENCE_BYTES {
+                break;
+            }
+        }
+        Ok(files)
+    }
+}
+
+/// The progress of a phase.
+fn step(phase: &str, unit: Unit, done: usize, total: Option<usize>) -> Progress {
+    Progress {
+        phase: phase.to_owned(),
+        done: done as u64,
+        total: total.map(|total| total as u64),
+        unit: unit.into(),
+        ..Progress::default()
+    }
+}

@@ -1,0 +1,52 @@
+//! The operations of a store, each with its check of access. gRPC, Flight, RESP, pages and the routes of other tools call them.
+//!
+//! Every operation takes an [`App`], which is the store as one caller may use it. Requests and replies are the messages of
+//! `proto/lineate/v1`, rows are Arrow batches, and a stream that fails ends with a status of gRPC.
+//!
+//! - [`catalog`], [`writes`], [`lookup`], [`views`], [`datasets`], [`sql`]: definitions and features;
+//! - [`runs`], [`models`], [`lineage`], [`records`], [`ledger`], [`verify`], [`erasure`]: provenance;
+//! - [`admin`], [`upkeep`]: the server and its cluster.
+//!
+//! The other modules are what operations and protocols share: access, errors and their responses ([`http`]), the names of [`methods`],
+//! messages, streams and metrics.
+//!
+//! Invariants:
+//! - an app does not hand out its node, so no protocol takes the lock of the state;
+//! - every request has a caller, whose name is recorded with every change, and needs a role in its project ([`access`]);
+//! - one table maps errors to status codes (`lineate_proto::status`), and only internal errors are logged as errors.
+//!
+//! Deliberately absent: sockets and routers (see `lineate-server`), and the work itself (see `lineate-node`, `lineate-training`).
+
+pub mod access;
+pub mod admin;
+mod app;
+mod blocking;
+pub mod catalog;
+pub mod datasets;
+pub mod erasure;
+mod error;
+pub mod health;
+pub mod http;
+pub mod ledger;
+pub mod lineage;
+pub mod lookup;
+pub mod messages;
+pub mod methods;
+pub mod metrics;
+pub mod models;
+pub mod network;
+pub mod records;
+pub mod runs;
+pub mod settings;
+pub mod sql;
+pub mod streams;
+pub mod trace;
+pub mod upkeep;
+pub mod verify;
+pub mod views;
+pub mod writes;
+
+pub use app::{AccessWatch, App, Login, RunningQueries, WeakApp};
+pub use blocking::blocking;
+pub use error::{Error, Result};
+pub use settings::{Bounds, ListenAddress};

@@ -1,0 +1,244 @@
+//! The lineage graph: tracing it from a node, and the nodes as messages.
+
+pub mod diff;
+pub mod links;
+pub mod recall;
+pub mod show;
+
+use lineate_ledger::{
+    Commitment, Record,
+    graph::{self, At, Cursor, Graph, WalkOptions, WalkPage, Walker},
+    record::Kind,
+    render::{self, RenderContext, RunDetails},
+};
+use lineate_proto::v1::{Direction, Drawing, Edge, Node, TraceReply, TraceRequest, Unsealed};
+use lineate_state::meta::LedgerState;
+use lineate_types::{Hash, NodeRef, TimestampUs, limits};
+
+use crate::{
+    App, Error, Result,
+    messages::{self, parse},
+};
+
+/// How many edges a walk visits before it releases the ledger lock for a moment.
+const GRAPH_SLICE: usize = 1_024;
+
+/// Parses a node that the caller may ask for. Finds agents also by name, for which it reads from disk, so it must run on a blocking
+/// thread.
+///
+/// # Errors
+/// The text is not a node, there is no such agent, or the caller lacks the role in the project of the node.
+pub(crate) fn checked_node(app: &App, text: &str) -> Result<NodeRef> {
+    app.own_node(&named(app, text)?)
+}
+
+/// Parses a node, and finds agents by name.
+fn named(app: &App, text: &str) -> Result<NodeRef> {
+    let node = parse::node(text)?;
+    let NodeRef::Agent(principal) = &node else { return Ok(node) };
+    // Checked before the name is looked up. The error would tell whether this person is known.
+    app.check_everywhere()?;
+    match app.node().access().agent(principal)? {
+        Some(agent) => Ok(NodeRef::Id(agent)),
+        None => {
+            let hint = "; it caused no record, or its name was erased".to_owned();
+            Err(lineate_ledger::Error::UnknownNode { node, hint }.into())
+        }
+    }
+}
+
+/// Walks the graph from a node. What it leads to is shown also in other projects, or the answer would not be complete. A file leads to what
+/// was made of it in the projects of the caller.
+///
+/// # Errors
+/// The node does not exist, or the caller lacks the role in its project.
+pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
+    let cursor = (!request.cursor.is_empty()).then(|| Cursor::decode(&request.cursor)).transpose();
+    let cursor = cursor.map_err(|_| Error::Invalid("the cursor is not from an earlier trace".into()))?;
+    let node = match &cursor {
+        Some(cursor) => NodeRef::Id(cursor.start()),
+        None => named(app, &request.node)?,
+    };
+    // Also for a cursor: it can be made up, or come from another caller.
+    app.own_node(&node)?;
+    let limit = match request.limit {
+        0 => limits::TRACE_NODES,
+        limit => limit as usize,
+    };
+    // Read this before the ledger. Otherwise a run that is sealed in between would be missing in both.
+    let runs = app.node().records().unsealed_runs();
+    let mut walker = {
+        let meta = app.node().meta().read();
+        let graph = meta.ledger().graph();
+        let walker = if let Some(cursor) = &cursor {
+            Walker::resume(graph, cursor, limit)?
+        } else {
+            let at = At::from(parse::time(request.at_us));
+            let start = graph.start(&node, meta.catalog().default_project(), at)?;
+            let direction = match request.direction() {
+                Direction::Down => graph::Direction::Down,
+                Direction::Up | Direction::Unspecified => graph::Direction::Up,
+            };
+            let (depth, agents) = (request.depth, request.agents);
+            let trace = WalkOptions { direction, depth, at, limit, agents, committed: false };
+            Walker::begin(graph, start, &trace)?
+        };
+        walker.starting_at(graph, |start| app.may_see(start))?
+    };
+    in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?;
+    let walk = walker.page();
+    let unsealed = runs.beside(&walk)?;
+    let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
+    let note = |id: Hash| note(app, id);
+    let context = RenderContext { note: &note, unsealed: &unsealed, root: Some(root) };
+    let drawing = match request.drawing() {
+        Drawing::Unspecified => String::new(),
+        Drawing::Tree => {
+            let marked = |id: Hash| match was_removed(app, id, walk.size) {
+                true => Some("(removed)".to_owned()),
+                false => note(id),
+            };
+            render::tree(&walk, RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) })
+        }
+        Drawing::Json => pretty(&render::json(&walk, context)),
+        Drawing::Dot => render::dot(&walk, context),
+        Drawing::ProvJson => pretty(&render::prov_json(&walk, context)),
+        Drawing::Openlineage => {
+            pretty(&render::openlineage(&walk, context, &|run| run_details(app, run, walk.size)))
+        }
+        Drawing::Cyclonedx => pretty(&render::cyclonedx(&walk, context)),
+    };
+    let (nodes, edges) = match request.drawing() {
+        Drawing::Unspecified => (nodes(&walk, context), edges(&walk)),
+        _ => (Vec::new(), Vec::new()),
+    };
+    Ok(TraceReply {
+        start: walk.start.to_string(),
+        nodes,
+        edges,
+        drawing,
+        complete: walk.is_complete(),
+        depth_limited: walk.depth_limited,
+        cursor: walk.cursor.as_ref().map(Cursor::encode).unwrap_or_default().into(),
+        checkpoint: Some(messages::checkpoint(walk.size, root)),
+    })
+}
+
+/// When a record was removed, if it was.
+pub(crate) fn removed_at(ledger: &LedgerState, id: Hash) -> Option<TimestampUs> {
+    // Removals of projects are about the first record, which stays.
+    ledger.removed_at(&id).filter(|_| ledger.entry(&id).is_some_and(|entry| entry.seq > 0))
+}
+
+/// Whether a record had been removed when the ledger had this size.
+fn was_removed(app: &App, id: Hash, size: u64) -> bool {
+    let meta = app.node().meta().read();
+    let Some(removed) = removed_at(meta.ledger(), id) else { return false };
+    meta.ledger().entry_at(size.saturating_sub(1)).is_some_and(|last| removed <= last.commit_time)
+}
+
+/// The details of a run, or of the run that an event belongs to, when the ledger had this size. None if the record is neither, or if it
+/// is damaged, which `verify` reports.
+pub(crate) fn run_details(app: &App, id: Hash, size: u64) -> Option<RunDetails> {
+    let meta = app.node().meta().read();
+    let ledger = meta.ledger();
+    let (id, run) = match ledger.record(&id).ok()?? {
+        Record::RunEvent(event) => (event.run, ledger.record(&event.run).ok()??),
+        record => (id, record),
+    };
+    let Record::Run(run) = run else { return None };
+    let records = meta.run_and_events(ledger.last_of_run(&id)?);
+    let last = records.into_iter().find(|id| ledger.entry(id).is_some_and(|entry| entry.seq < size))?;
+    Some(RunDetails { uuid: run.run, job: run.job, state: meta.run_facts(last).ok()??.state })
+}
+
+/// Walks the graph in slices until `advance` returns true. `advance` gets the maximum number of edges to visit, so that
+/// commands wait for one slice at most.
+///
+/// # Errors
+/// Those of `advance`.
+pub(crate) fn in_slices(app: &App, mut advance: impl FnMut(&Graph, usize) -> Result<bool>) -> Result<()> {
+    while !advance(app.node().meta().read().ledger().graph(), GRAPH_SLICE)? {}
+    Ok(())
+}
+
+/// The erasable text that describes a node: the path of a source, the name of an agent, the text of an assertion. None if the caller may not
+/// read its project.
+pub fn note(app: &App, id: Hash) -> Option<String> {
+    let (sealed, is_erased) = {
+        let meta = app.node().meta().read();
+        let node = meta.ledger().graph().node(id);
+        let project = node.as_ref().and_then(|node| node.project.as_ref());
+        if project.is_some_and(|project| !app.may_use(project)) {
+            return None;
+        }
+        let sealed = match node.and_then(|node| node.kind) {
+            // Other records have no such text, and are not read.
+            Some(Kind::Source | Kind::Assertion) => match meta.ledger().record(&id).ok()?? {
+                Record::Source(source) => source.path,
+                Record::Assertion(assertion) => assertion.value?,
+                _ => return None,
+            },
+            Some(_) => return None,
+            // The id of an agent is the commitment to its name.
+            None => Commitment(id),
+        };
+        (sealed, meta.ledger().erased().contains(&sealed))
+    };
+    if is_erased {
+        return Some("(erased)".to_owned());
+    }
+    // A damaged text is omitted here; `verify` reports it.
+    app.node().texts().text(sealed)
+}
+
+fn nodes(walk: &WalkPage, context: RenderContext<'_>) -> Vec<Node> {
+    let unsealed = |id: &Hash| context.unsealed.get(id).map(unsealed);
+    walk.nodes
+        .iter()
+        .map(|found| Node {
+            depth: found.depth,
+            depth_limited: found.depth_limited,
+            unsealed: unsealed(&found.node.id),
+            ..message(&found.node, (context.note)(found.node.id))
+        })
+        .collect()
+}
+
+fn unsealed(rows: &render::Unsealed) -> Unsealed {
+    let render::Unsealed { rows, at_most, since } = *rows;
+    Unsealed { rows, at_most, since_us: since.0 }
+}
+
+fn edges(walk: &WalkPage) -> Vec<Edge> {
+    walk.edges
+        .iter()
+        .map(|edge| Edge {
+            from: edge.from.to_string(),
+            to: edge.to.to_string(),
+            role: edge.role.as_str().to_owned(),
+            link: edge.link.map(|link| link.record.to_string()).unwrap_or_default(),
+            certainty: edge.link.map(|link| link.certainty.to_string()).unwrap_or_default(),
+        })
+        .collect()
+}
+
+/// A node as a message.
+pub(crate) fn message(node: &graph::Node, note: Option<String>) -> Node {
+    Node {
+        id: node.id.to_string(),
+        kind: node.word().to_owned(),
+        title: node.title(),
+        rows: node.rows,
+        note,
+        commit_time_us: node.commit_time.0,
+        sequence: node.seq,
+        depth: 0,
+        depth_limited: false,
+        unsealed: None,
+    }
+}
+
+fn pretty(value: &serde_json::Value) -> String {
+    format!("{value:#}\n")
+}

@@ -1,0 +1,212 @@
+//! A lookup as a message, with its entities in Arrow or in columns of values.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray},
+    datatypes::{FieldRef, Schema},
+};
+use lineate_node::{EncodedFeatures, FoundRows, LookupKeys, LookupPlan};
+use lineate_proto::v1::{
+    EntityColumn, EntityColumns, GetFeaturesReply, GetFeaturesRequest, entity_column::Values,
+    get_features_reply::Nodes, get_features_request::Entities,
+};
+use lineate_segment::ipc::decode_ipc_stream;
+use lineate_types::{BucketRange, ErrorCode, KeyType, KeyValue, Name, PeerId};
+
+use super::{LIMITS, PastLookup, without_features};
+use crate::{
+    App, Error, Result,
+    messages::{self, parse},
+    trace,
+};
+
+/// With this key in the metadata of its schema, a batch of entities may only have the columns that the service needs.
+const STRICT: &str = "lineate.strict";
+
+/// Looks up the entities of a message.
+///
+/// # Errors
+/// There is no such service, a key is missing or wrong, or the caller lacks the role in its project.
+pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetFeaturesReply> {
+    let GetFeaturesRequest { service, entities, at_us, max_staleness_us, seen_us, known_schema, mode } =
+        request;
+    let reference = parse::reference("service", &service)?;
+    let freshness = parse::freshness(max_staleness_us, seen_us);
+    let time = super::time(app, parse::past_time(at_us, &mode)?, freshness).await?;
+    trace::about("service", &service);
+    let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
+    let of_past = PastLookup::new(app, &plan, &time);
+    let keys = match entities {
+        Some(Entities::ArrowIpc(bytes)) => {
+            let (schema, mut batches) = decode_ipc_stream(&bytes, LIMITS)?;
+            if schema.metadata().contains_key(STRICT) {
+                let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
+                let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
+                check_needed(&with_own_names(&plan, columns), &needed(&plan)?)?;
+            }
+            plan.keys_of(&batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))?
+        }
+        Some(Entities::Columns(columns)) => match keys_as_they_are(&plan, &columns)? {
+            Some(keys) => keys,
+            None => {
+                let columns = with_own_names(&plan, columns);
+                plan.keys_of(&from_columns(columns, &needed(&plan)?)?)?
+            }
+        },
+        None => return Err(Error::Invalid("no entities were given".into())),
+    };
+    let nodes = app.network().map(|_| nodes(app, &keys, max_staleness_us > 0));
+    let of_request = messages::notices(keys.notices().to_vec());
+    let planned = plan.clone();
+    let reply = move |rows: &FoundRows<'_>, features: EncodedFeatures| {
+        let schema: &[u8] = if known_schema == planned.schema_id() { &[] } else { planned.schema() };
+        let mut reply = of_past.add_to(without_features(&planned, rows, features.statuses));
+        reply.notices.extend(of_request);
+        GetFeaturesReply { features: features.batch.stream(schema), nodes, ..reply }
+    };
+    super::encoded(app, &plan, keys, time, reply).await
+}
+
+/// Which node of a cluster to ask next time. The node with the rows in memory only matters if the answer may be stale.
+fn nodes(app: &App, keys: &LookupKeys, may_be_old: bool) -> Nodes {
+    let node = app.node();
+    let holder = if may_be_old { node.lookups().other_holder(keys) } else { None };
+    Nodes {
+        answering: node.cluster().peer().node().into(),
+        leading: node.health().log().leader.map_or(0, |leader| PeerId(leader).node().into()),
+        holding: holder.map_or(0, |(peer, _)| peer.node().into()),
+        range: holder.map_or(0, |(_, BucketRange(range))| range.into()),
+    }
+}
+
+/// Encodes keys whose values have the types of their columns. Returns `None` if they must be converted, are wrong, or are not all that the
+/// service needs.
+fn keys_as_they_are(plan: &LookupPlan, columns: &EntityColumns) -> Result<Option<LookupKeys>> {
+    if !plan.request_columns().is_empty() {
+        return Ok(None);
+    }
+    let EntityColumns { columns } = columns;
+    let key_columns = plan.key_columns()?;
+    let mut values: Vec<&Values> = Vec::with_capacity(columns.len());
+    for (name, key_type) in key_columns {
+        let column = columns.iter().find(|column| column.name == name.as_str());
+        match (column.and_then(|column| column.values.as_ref()), key_type) {
+            (Some(texts @ Values::Texts(_)), KeyType::String) => values.push(texts),
+            (Some(integers @ Values::Integers(_)), KeyType::Int64) => values.push(integers),
+            (Some(blobs @ Values::Blobs(_)), KeyType::Bytes) => values.push(blobs),
+            _ => return Ok(None),
+        }
+    }
+    let length = |values: &Values| match values {
+        Values::Texts(texts) => texts.values.len(),
+        Values::Integers(integers) => integers.values.len(),
+        Values::Blobs(blobs) => blobs.values.len(),
+    };
+    let entities = values.first().copied().map_or(0, length);
+    if columns.len() != key_columns.len() || values.iter().copied().any(|values| length(values) != entities) {
+        return Ok(None);
+    }
+    let value = |column: usize, entity: usize| match values.get(column)? {
+        Values::Texts(texts) => texts.values.get(entity).map(|text| KeyValue::String(text)),
+        Values::Integers(integers) => integers.values.get(entity).map(|integer| KeyValue::Int64(*integer)),
+        Values::Blobs(blobs) => blobs.values.get(entity).map(|blob| KeyValue::Bytes(blob)),
+    };
+    Ok(Some(plan.encode_keys(entities, value)?))
+}
+
+/// Renames the keys that have the name that they have in the data.
+fn with_own_names(plan: &LookupPlan, mut sent: EntityColumns) -> EntityColumns {
+    let names: BTreeSet<String> = sent.columns.iter().map(|column| column.name.clone()).collect();
+    for column in &mut sent.columns {
+        if let Some(key) = plan.key_sent_as(&column.name, |name| names.contains(name)) {
+            column.name = key.to_string();
+        }
+    }
+    sent
+}
+
+/// The columns that a service needs, and what is wrong if one is missing.
+fn needed(plan: &LookupPlan) -> Result<Vec<(&Name, ErrorCode)>> {
+    let keys = plan.key_columns()?.iter().map(|(name, _)| (name, ErrorCode::MissingKey));
+    Ok(keys.chain(plan.columns_beside_keys().map(|name| (name, ErrorCode::MissingRequestData))).collect())
+}
+
+/// Refuses a column that is not [`needed`].
+fn check_needed(columns: &EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result<()> {
+    let is_needed = |column: &&EntityColumn| needed.iter().any(|(name, _)| name.as_str() == column.name);
+    match columns.columns.iter().find(|column| !is_needed(column)) {
+        Some(other) => Err(not_a_key(&other.name, columns, needed)),
+        None => Ok(()),
+    }
+}
+
+/// Converts columns of values to a batch. The node converts them to the types that are [`needed`].
+fn from_columns(columns: EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result<RecordBatch> {
+    check_needed(&columns, needed)?;
+    let mut named: Vec<(String, ArrayRef)> = Vec::with_capacity(columns.columns.len());
+    for EntityColumn { name, values } in columns.columns {
+        let array: ArrayRef = match values {
+            Some(Values::Texts(texts)) => Arc::new(StringArray::from_iter_values(texts.values)),
+            Some(Values::Integers(integers)) => Arc::new(Int64Array::from(integers.values)),
+            Some(Values::Blobs(blobs)) => Arc::new(BinaryArray::from_iter_values(blobs.values)),
+            None => return Err(Error::Invalid(format!("key `{name}` has no values"))),
+        };
+        named.push((name, array));
+    }
+    if named.is_empty() {
+        return Ok(RecordBatch::new_empty(Arc::new(Schema::empty())));
+    }
+    RecordBatch::try_from_iter(named)
+        .map_err(|_| Error::Invalid("every key needs one value per entity".into()))
+}
+
+fn not_a_key(column: &str, columns: &EntityColumns, needed: &[(&Name, ErrorCode)]) -> Error {
+    let names: Vec<&str> = needed.iter().map(|(name, _)| name.as_str()).collect();
+    let near = Name::nearest(column, names.iter().copied());
+    let is_missing = |name: &str| columns.columns.iter().all(|column| column.name != name);
+    let missing = needed.iter().find(|(name, _)| is_missing(name.as_str()));
+    Error::NotAKey {
+        column: column.to_owned(),
+        hint: near.map_or(String::new(), |near| format!("; did you mean `{near}`?")),
+        needed: names.join(", "),
+        missing: missing.map(|(name, code)| (*code, name.to_string())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lineate_node::api::Status as CellStatus;
+    use lineate_proto::v1::{FeatureStatus, entity_column::Texts};
+    use lineate_types::{ErrorReason, HasKind};
+
+    use super::*;
+
+    #[test]
+    fn statuses_have_the_numbers_of_the_messages() {
+        let statuses =
+            [FeatureStatus::Present, FeatureStatus::Null, FeatureStatus::Absent, FeatureStatus::Expired];
+        assert_eq!(CellStatus::ALL.map(|status| status as i32), statuses.map(|status| status as i32));
+    }
+
+    fn texts(name: &str, values: &[&str]) -> EntityColumn {
+        let values = values.iter().map(|value| (*value).to_owned()).collect();
+        EntityColumn { name: name.into(), values: Some(Values::Texts(Texts { values })) }
+    }
+
+    #[test]
+    fn a_wrong_key_is_answered_with_the_nearest() {
+        let origin = Name::new("origin").expect("a name");
+        let keys = [(&origin, ErrorCode::MissingKey)];
+        let error = from_columns(EntityColumns { columns: vec![texts("orgin", &["JFK"])] }, &keys);
+        let error = error.expect_err("unknown");
+        assert!(error.to_string().contains("did you mean `origin`?"), "{error}");
+        let missing = ErrorReason { code: ErrorCode::MissingKey, column: Some("origin") };
+        assert_eq!(error.reason(), Some(missing));
+        let another = EntityColumns { columns: vec![texts("origin", &["JFK"]), texts("dest", &["LGA"])] };
+        let unknown = ErrorReason { code: ErrorCode::UnknownColumn, column: Some("dest") };
+        assert_eq!(from_columns(another, &keys).expect_err("unknown").reason(), Some(unknown));
+        let uneven = EntityColumns { columns: vec![texts("origin", &["JFK"]), texts("origin", &[])] };
+        assert!(from_columns(uneven, &keys).is_err());
+    }
+}

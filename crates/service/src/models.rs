@@ -1,0 +1,218 @@
+//! The model registry.
+
+use std::collections::BTreeMap;
+
+use lineate_ledger::{
+    Commitment, Record,
+    document::{ArtifactFile, ArtifactManifest},
+    record::InputRole,
+};
+use lineate_node::{
+    OpenedText,
+    api::{ModelRequest, Promoted, PromotionRequest, Versioned},
+};
+use lineate_proto::v1::{
+    ListModelsRequest, Model, ModelFile, ModelListing, PromoteModelRequest, Promotion, RegisterModelRequest,
+};
+use lineate_state::meta::{ModelState, RunFacts};
+use lineate_types::{Hash, Name, Requester};
+
+use crate::{
+    App, Error, Result, blocking,
+    messages::parse::{self, upload_id},
+};
+
+/// The models of a project, or of all that the caller may see.
+///
+/// # Errors
+/// A model cannot be read.
+pub fn list(app: &App, request: &ListModelsRequest) -> Result<ModelListing> {
+    let ListModelsRequest { project, all_versions } = request;
+    let mut listed: BTreeMap<(Name, Name, u32), ModelState> = BTreeMap::new();
+    for state in app.node().meta().read().models() {
+        let is_wanted = project.is_empty() || state.draft.project.as_str() == project;
+        if is_wanted && app.may_use(&state.draft.project) {
+            // Versions are in ascending order, so the newest one remains.
+            let version = if *all_versions { state.version } else { 0 };
+            listed.insert((state.draft.project.clone(), state.draft.name.clone(), version), state.clone());
+        }
+    }
+    let models = listed.values().map(|state| message(app, state)).collect::<Result<Vec<_>>>()?;
+    Ok(ModelListing { models })
+}
+
+/// Registers the model that a message describes.
+///
+/// # Errors
+/// Those of [`record_version`], or the message is invalid.
+pub async fn register(app: &App, request: RegisterModelRequest) -> Result<Model> {
+    let requester = parse::requester(app.principal(), request.position)?;
+    let (mut project, name) = parse::unversioned("model", &request.name)?;
+    let mut datasets = Vec::with_capacity(request.datasets.len());
+    for text in &request.datasets {
+        let dataset = parse::reference("dataset", text)?;
+        if let Some(named) = dataset.project {
+            match &project {
+                Some(project) if *project != named => {
+                    return Err(Error::Invalid(format!(
+                        "the model belongs to project `{project}`, but its dataset `{text}` to another"
+                    )));
+                }
+                _ => project = Some(named),
+            }
+        }
+        datasets.push(dataset.name);
+    }
+    let artifact = request.files.into_iter().map(|file| Ok((file.path, upload_id(&file.upload_id)?)));
+    let artifact = artifact.collect::<Result<_>>()?;
+    let request = ModelRequest {
+        project: app.project(project)?,
+        name,
+        datasets,
+        artifact,
+        code: Some(request.code).filter(|code| !code.is_empty()),
+        parameters: request.parameters.into_iter().collect(),
+        metrics: request.metrics.into_iter().collect(),
+        run: app.checked_run(&request.run)?,
+        foreign: parse::foreign_metadata(request.foreign),
+    };
+    let Versioned { project, name, version, .. } = record_version(app, requester, request).await?;
+    let app = app.clone();
+    blocking(move || message(&app, &state(&app, &project, &name, version)?)).await
+}
+
+/// Promotes the version that a message names.
+///
+/// # Errors
+/// Those of [`record_promotion`], or the message is invalid.
+pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotion> {
+    let requester = parse::requester(app.principal(), request.position)?;
+    let reference = parse::reference("model", &request.model)?;
+    let alias = Name::new(request.alias).map_err(|cause| Error::Invalid(format!("alias {cause}")))?;
+    let request = PromotionRequest {
+        project: reference.project,
+        model: reference.name,
+        alias: alias.clone(),
+        foreign: parse::foreign_metadata(request.foreign),
+    };
+    let Promoted { model, version, record, previous } = record_promotion(app, requester, request).await?;
+    Ok(Promotion {
+        alias: alias.to_string(),
+        previous: previous.map(|version| format!("{model}@v{version}")).unwrap_or_default(),
+        model: format!("{model}@v{version}"),
+        model_record: record.to_string(),
+    })
+}
+
+/// Records a new version of a model.
+///
+/// # Errors
+/// A training set or a file does not exist, or the caller lacks the role in its project.
+pub async fn record_version(app: &App, requester: Requester, model: ModelRequest) -> Result<Versioned> {
+    let model = ModelRequest { project: app.for_writing()?.project(model.project)?, ..model };
+    Ok(app.node().records().register_model(requester, model).await?)
+}
+
+/// Moves an alias to a version of a model.
+///
+/// # Errors
+/// There is no such version, or the caller lacks the role in its project.
+pub async fn record_promotion(
+    app: &App,
+    requester: Requester,
+    promotion: PromotionRequest,
+) -> Result<Promoted> {
+    let promotion = PromotionRequest { project: app.for_writing()?.project(promotion.project)?, ..promotion };
+    Ok(app.node().records().promote(requester, promotion).await?)
+}
+
+/// The versions of the models of a project whose names are wanted, in order.
+///
+/// # Errors
+/// The caller lacks the role in the project.
+pub fn versions(app: &App, project: &Name, is_wanted: impl Fn(&Name) -> bool) -> Result<Vec<ModelState>> {
+    app.check_project(project)?;
+    let meta = app.node().meta().read();
+    let here = meta.models().filter(|state| state.draft.project == *project);
+    Ok(here.filter(|state| is_wanted(&state.draft.name)).cloned().collect())
+}
+
+/// The record that moved an alias of a model last, if there is one.
+///
+/// # Errors
+/// The record is lost or damaged.
+pub fn last_promotion(app: &App, model: &ModelState, alias: &Name) -> Result<Option<Record>> {
+    let meta = app.node().meta().read();
+    let last = meta.last_promotion(&model.draft.project, &model.draft.name, alias);
+    Ok(last.map(|last| meta.ledger().record(&last)).transpose()?.flatten())
+}
+
+fn state(app: &App, project: &Name, name: &Name, version: u32) -> Result<ModelState> {
+    let meta = app.node().meta().read();
+    let found = meta.model_versions(project, name).iter().find(|state| state.version == version).cloned();
+    found.ok_or_else(|| Error::Stopped(format!("model {name}@v{version} is missing after it was recorded")))
+}
+
+/// Converts a model to a message. Reads erasable texts from disk, so it must run on a blocking thread.
+fn message(app: &App, state: &ModelState) -> Result<Model> {
+    let draft = &state.draft;
+    let facts = run_of(app, state)?;
+    // An erased or damaged text does not hide the rest of the model.
+    let shown = |commitment: Commitment| app.node().texts().shown_text(commitment);
+    let parameters = facts.iter().flat_map(|facts| &facts.parameters);
+    let parameters = parameters.map(|(name, value)| (name.clone(), shown(*value)));
+    let (datasets, run) = {
+        let meta = app.node().meta().read();
+        let graph = meta.ledger().graph();
+        let title = |id: &Hash| graph.node(*id).map_or_else(|| id.to_string(), |node| node.title());
+        let inputs = facts.iter().flat_map(|facts| &facts.inputs);
+        let trained_on = inputs.filter(|input| input.role == InputRole::Training);
+        let datasets = trained_on.map(|input| {
+            let title = title(&input.record);
+            title.strip_prefix("dataset:").map_or(title.clone(), ToOwned::to_owned)
+        });
+        let run = match meta.ledger().record(&state.record)? {
+            Some(Record::Model(model)) => model.run.to_string(),
+            _ => String::new(),
+        };
+        (datasets.collect(), run)
+    };
+    Ok(Model {
+        project: draft.project.to_string(),
+        name: draft.name.to_string(),
+        version: state.version,
+        record: state.record.to_string(),
+        datasets,
+        run,
+        files: draft.artifact.as_ref().map(|artifact| files(app, artifact.manifest)).unwrap_or_default(),
+        code: facts.as_ref().and_then(|facts| facts.code).map(shown).unwrap_or_default(),
+        parameters: parameters.collect(),
+        metrics: draft.metrics.iter().cloned().collect(),
+        commit_time_us: app.time_us(state.created),
+        aliases: state.aliases.iter().map(ToString::to_string).collect(),
+    })
+}
+
+/// What is known of the run that made a model, at that time.
+fn run_of(app: &App, state: &ModelState) -> Result<Option<RunFacts>> {
+    let meta = app.node().meta().read();
+    match meta.ledger().record(&state.record)? {
+        Some(Record::Model(model)) => Ok(meta.run_facts(model.run)?),
+        _ => Ok(None),
+    }
+}
+
+/// The files of a model; empty if their list was erased or is damaged.
+fn files(app: &App, manifest: Hash) -> Vec<ModelFile> {
+    let Ok(OpenedText::Text(manifest)) = app.node().texts().open_text(Commitment(manifest)) else {
+        return Vec::new();
+    };
+    let manifest = ArtifactManifest::decode(&manifest);
+    let file = |file: ArtifactFile| ModelFile {
+        path: file.path,
+        bytes: file.bytes,
+        blake3: file.blake3.to_string(),
+        sha256: hex::encode(file.sha256),
+    };
+    manifest.map(|manifest| manifest.files.into_iter().map(file).collect()).unwrap_or_default()
+}

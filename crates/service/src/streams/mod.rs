@@ -1,0 +1,52 @@
+//! Requests and responses that are streams: progress, and rows in both directions.
+
+mod incoming;
+mod read_ahead;
+pub(crate) mod work;
+
+use std::pin::Pin;
+
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use futures::{Stream, StreamExt, stream};
+use lineate_node::Error as NodeError;
+use tokio::sync::OwnedSemaphorePermit;
+use tonic::Status;
+
+use crate::{App, Result};
+
+pub use incoming::{Incoming, IncomingBatch};
+pub(crate) use read_ahead::read_ahead;
+
+/// The response stream of a long-running request.
+pub type Events<Event> = Pin<Box<dyn Stream<Item = Result<Event, Status>> + Send>>;
+
+/// Rows on their way to a caller. An incomplete stream ends with an error.
+pub struct RowStream {
+    /// The columns of every batch.
+    pub schema: SchemaRef,
+    /// The rows.
+    pub batches: Events<RecordBatch>,
+}
+
+impl From<RecordBatch> for RowStream {
+    fn from(batch: RecordBatch) -> Self {
+        Self { schema: batch.schema(), batches: stream::iter([Ok(batch)]).boxed() }
+    }
+}
+
+/// Streams the batches that `read` hands over, as [`read_ahead`] does.
+pub(crate) fn read_rows(
+    app: &App,
+    permit: OwnedSemaphorePermit,
+    schema: SchemaRef,
+    read: impl FnOnce(&mut dyn FnMut(RecordBatch) -> Result<(), NodeError>) -> Result<()> + Send + 'static,
+) -> RowStream {
+    let reader = app.clone();
+    let batches = read_ahead(app, permit, move |send| {
+        read(&mut |batch: RecordBatch| {
+            reader.metrics().rows_read(batch.num_rows() as u64);
+            send(batch)
+        })
+    });
+    RowStream { schema, batches }
+}

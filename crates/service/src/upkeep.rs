@@ -1,0 +1,116 @@
+//! The background tasks of a server. Most of it is for a node of a cluster.
+
+use std::time::{Duration, Instant};
+
+use lineate_node::Error as NodeError;
+use lineate_training::{Error as TrainingError, finish_row_erasures};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{App, WeakApp, admin::comparison};
+
+/// How often to note how far the log is committed.
+const COMMIT_TIMES_PAUSE: Duration = Duration::from_secs(1);
+/// How often the leader checks whether an erasure of rows was interrupted.
+const ERASURES_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a failure, such as a full disk.
+const FAILED_ERASURE_PAUSE: Duration = Duration::from_secs(60);
+/// How often to check whether lost segments are back, for which an erasure waits.
+const LOST_SEGMENTS_PAUSE: Duration = Duration::from_secs(60);
+/// How often to check whether the store has a key that signs.
+const KEY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the leader compares the states of all nodes.
+const COMPARISON_PAUSE: Duration = Duration::from_secs(24 * 3600);
+/// How often to check whether a comparison is due. So a node that is restarted every day compares, too.
+const DUE_PAUSE: Duration = Duration::from_secs(600);
+
+/// Starts all tasks.
+pub fn start(app: &App) {
+    tokio::spawn(finish_erasures(app.downgrade(), app.stop().clone()));
+    if app.network().is_none() {
+        return;
+    }
+    tokio::spawn(note_commit_times(app.downgrade(), app.stop().clone()));
+    tokio::spawn(hand_over_when_full(app.downgrade(), app.stop().clone()));
+    tokio::spawn(compare_daily(app.downgrade(), app.stop().clone()));
+    if app.signer().wanted_key().is_some() {
+        tokio::spawn(record_first_key(app.downgrade(), app.stop().clone()));
+    }
+}
+
+/// Completes erasures of rows that another process or leader began.
+async fn finish_erasures(app: WeakApp, stop: CancellationToken) {
+    let mut pause = ERASURES_PAUSE;
+    while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        pause = ERASURES_PAUSE;
+        let Some(app) = app.upgrade() else { return };
+        let node = app.node();
+        if !node.health().log().leads || node.erasures().row_eraser().unfinished().is_empty() {
+            continue;
+        }
+        // If a request is doing it, this waits for the request.
+        match stop.run_until_cancelled(finish_row_erasures(node)).await {
+            None | Some(Ok(())) | Some(Err(TrainingError::Node(NodeError::Cancelled))) => {
+                // What is left waits for lost segments.
+                if !node.erasures().row_eraser().unfinished().is_empty() {
+                    pause = LOST_SEGMENTS_PAUSE;
+                }
+            }
+            Some(Err(error)) => {
+                tracing::warn!(%error, "failed to complete an erasure of rows, will retry");
+                pause = FAILED_ERASURE_PAUSE;
+            }
+        }
+    }
+}
+
+async fn note_commit_times(app: WeakApp, stop: CancellationToken) {
+    while stop.run_until_cancelled(sleep(COMMIT_TIMES_PAUSE)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        app.commit_times().note(app.node().health().log().commit, Instant::now());
+    }
+}
+
+/// Transfers leadership when this node has no space for new data.
+async fn hand_over_when_full(app: WeakApp, stop: CancellationToken) {
+    let mut pause = Duration::ZERO;
+    while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        let Some(network) = app.network() else { return };
+        let Some(next) = stop.run_until_cancelled(network.hand_over_if_full(app.node())).await else {
+            return;
+        };
+        pause = next;
+    }
+}
+
+/// Records the key that signs checkpoints once this node leads, so that followers can sign before the leader is asked to.
+async fn record_first_key(app: WeakApp, stop: CancellationToken) {
+    while stop.run_until_cancelled(sleep(KEY_PAUSE)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        if let Some(Err(error)) = stop.run_until_cancelled(app.choose_first_key()).await {
+            tracing::debug!(%error, "failed to record the key that signs, will retry");
+        }
+        if app.has_signing_key() {
+            return;
+        }
+    }
+}
+
+/// Compares the states of all nodes while this one leads.
+async fn compare_daily(app: WeakApp, stop: CancellationToken) {
+    let mut compared: Option<Instant> = None;
+    while stop.run_until_cancelled(sleep(DUE_PAUSE)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        let is_due = compared.is_none_or(|last| last.elapsed() >= COMPARISON_PAUSE);
+        if !is_due || !app.node().health().log().leads {
+            continue;
+        }
+        match stop.run_until_cancelled(comparison::compare(&app)).await {
+            Some(Err(error)) => {
+                tracing::warn!(%error, "failed to compare the states of the nodes, will retry")
+            }
+            _ => compared = Some(Instant::now()),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Loads files into a view, or rows of other views.
+
+use lineate_node::api::{Filled, FilledSource, LoadFile, LoadReport, LoadRequest, Reading};
+use lineate_proto::v1::{
+    self, FillEvent, FillReport, FillRequest, IngestEvent, IngestRequest, fill_event, fill_report,
+    ingest_event::Event, load_report::Source,
+};
+use lineate_types::{NameError, VersionedName};
+
+use crate::{
+    App, Error, Result,
+    messages::{
+        notices,
+        parse::{self, upload_id},
+    },
+    streams::{Events, work},
+    trace,
+};
+
+/// Loads files. Streams progress, then the report.
+pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> {
+    let IngestRequest { view, files, again, position, run, columns, strict } = request;
+    let requester = parse::requester(app.principal(), position)?;
+    let reference = parse::reference("view", &view)?;
+    trace::about("view", &view);
+    let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
+    let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(&run)?);
+    let reading = Reading { columns, is_strict: strict };
+    let request = LoadRequest { project, view, files, again, run, reading };
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let report = worker.node().writes().ingest(requester, request, progress).await?;
+            worker.metrics().rows_written(if report.repeated { 0 } else { report.rows });
+            Ok(message(&worker, report))
+        },
+        |progress| IngestEvent { event: Some(Event::Progress(progress)) },
+        |report| IngestEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Fills a view with rows of its earlier versions or of another view. Streams progress, then the report.
+pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
+    let FillRequest { view, from_version, from_view } = request;
+    let reference = parse::reference("view", &view)?;
+    trace::about("view", &view);
+    let (project, view) = (app.project(reference.project)?, reference.name);
+    let from = match from_view.as_str() {
+        "" => {
+            (from_version > 0).then(|| VersionedName { name: view.name.clone(), version: Some(from_version) })
+        }
+        other => Some(other.parse().map_err(|cause: NameError| Error::Invalid(format!("view {cause}")))?),
+    };
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let (node, principal) = (worker.node(), worker.principal());
+            let filled =
+                node.writes().fill(principal, project.as_ref(), &view, from.as_ref(), progress).await?;
+            worker.metrics().rows_written(filled.sources.iter().map(|source| source.rows).sum());
+            Ok(filled_message(&worker, filled))
+        },
+        |progress| FillEvent { event: Some(fill_event::Event::Progress(progress)) },
+        |report| FillEvent { event: Some(fill_event::Event::Report(report)) },
+    )
+}
+
+fn load_file(file: &v1::IngestFile) -> Result<LoadFile> {
+    let hash = match file.hash.as_str() {
+        "" => None,
+        text => Some(lineate_proto::hash("hash", text)?),
+    };
+    Ok(LoadFile { path: file.name.clone(), upload: upload_id(&file.upload_id)?, hash })
+}
+
+fn message(app: &App, report: LoadReport) -> v1::LoadReport {
+    v1::LoadReport {
+        view: report.view,
+        load_id: report.load.0,
+        already_loaded: report.already_loaded,
+        rows: report.rows,
+        tombstones: report.tombstones,
+        commit_time_us: app.time_us(report.commit_time),
+        sources: report
+            .files
+            .into_iter()
+            .map(|file| Source {
+                name: file.path,
+                hash: file.hash.to_string(),
+                rows: file.rows,
+                format: file.format.to_owned(),
+                skipped: file.skipped,
+                commit_time_us: app.time_us(file.commit_time),
+                record: file.record.to_string(),
+            })
+            .collect(),
+        segments: report.segments,
+        segment_bytes: report.segment_bytes,
+        record: report.record.to_string(),
+        notices: notices(report.notices),
+    }
+}
+
+fn filled_message(app: &App, filled: Filled) -> FillReport {
+    let source = |source: FilledSource| fill_report::Source {
+        from: source.from,
+        rows: source.rows,
+        left_out: source.left_out,
+        commit_time_us: source.commit_time.map(|time| app.time_us(time)),
+        record: source.record.map(|record| record.to_string()).unwrap_or_default(),
+    };
+    FillReport {
+        view: filled.view,
+        sources: filled.sources.into_iter().map(source).collect(),
+        notices: notices(filled.notices),
+    }
+}

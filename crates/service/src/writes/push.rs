@@ -1,0 +1,169 @@
+//! Streams rows into a view. Batches are written and answered in the order in which they arrive.
+
+use std::collections::BTreeSet;
+
+use futures::{Stream, StreamExt};
+use lineate_node::{
+    InputRows, Push, Pusher, Written,
+    api::{self, Notice},
+};
+use lineate_proto::v1::PushAck;
+use lineate_types::{HasKind, Name, SessionPosition, VersionedName, limits};
+
+use super::sessions::AckLayout;
+use crate::{
+    App, Error, Result,
+    messages::{self, parse},
+    streams::{Events, Incoming, IncomingBatch},
+};
+
+/// How many batches are prepared ahead of the one that is being written.
+const READY_AHEAD: usize = 2;
+/// How many batches of a session are in flight. Without a session it is one, since a batch after a rejected one would
+/// still be written.
+const IN_FLIGHT: usize = 8;
+
+/// A batch of a push, as a protocol has decoded it.
+pub struct DecodedBatch {
+    /// Its number in the push.
+    pub sequence: u64,
+    /// How it is acknowledged.
+    pub layout: AckLayout,
+    /// Its rows.
+    pub rows: InputRows,
+    /// How many rows the caller sent before it. Errors count from there.
+    pub rows_before: u64,
+    /// Its place in a session, if it has one.
+    pub position: Option<SessionPosition>,
+}
+
+/// Begins a push to the view that a request refers to. Columns are found as `reading` says.
+///
+/// # Errors
+/// The view does not exist, or the caller lacks the role in its project.
+pub fn open(app: &App, view: &str, reading: &api::Reading) -> Result<Pusher> {
+    let reference = parse::reference("view", view)?;
+    open_view(app, reference.project, &reference.name, reading)
+}
+
+/// Like [`open`], for a name that is parsed already.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_view(
+    app: &App,
+    project: Option<Name>,
+    view: &VersionedName,
+    reading: &api::Reading,
+) -> Result<Pusher> {
+    let project = app.for_writing()?.project(project)?;
+    Ok(app.node().writes().pusher_named(app.principal(), project.as_ref(), view, reading)?)
+}
+
+/// Writes batches in order, and acknowledges them in the same order. Ends with the first batch that is rejected. Each future decodes one
+/// batch. `is_session` says that all of them have a position.
+pub fn write_stream<Decoding>(
+    app: App,
+    pusher: Pusher,
+    batches: impl Stream<Item = Decoding> + Send + 'static,
+    is_session: bool,
+) -> Events<Vec<u8>>
+where
+    Decoding: Future<Output = Result<DecodedBatch>> + Send + 'static,
+{
+    let preparer = pusher.clone();
+    let preparing = batches.map(move |decoding| {
+        let preparer = preparer.clone();
+        async move {
+            let DecodedBatch { sequence, layout, rows, rows_before, position } = decoding.await?;
+            Ok(((sequence, layout), preparer.prepare(rows, rows_before, position).await?))
+        }
+    });
+    let in_flight = if is_session { IN_FLIGHT } else { 1 };
+    let mut sent = SentNotices::default();
+    let acks = in_order(preparing.buffered(READY_AHEAD), pusher, in_flight).map(move |written| {
+        let ((sequence, layout), Written { commit_time, rows, repeated, notices }) = written?;
+        app.metrics().rows_written(if repeated { 0 } else { rows });
+        let (commit_time_us, notices) =
+            (app.time_us(commit_time), messages::notices(sent.retain_unsent(notices)));
+        Ok(layout.encode(&PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }))
+    });
+    acks.boxed()
+}
+
+/// Writes one batch without a session, and returns its number of rows. `before` is the number of rows that the caller sent earlier.
+///
+/// # Errors
+/// A row does not fit.
+pub async fn write_batch(app: &App, pusher: &Pusher, rows: InputRows, before: u64) -> Result<u64> {
+    let push = pusher.prepare(rows, before, None).await?;
+    let written = pusher.write(push).await?.await?;
+    app.metrics().rows_written(written.rows);
+    Ok(written.rows)
+}
+
+/// Writes all rows of a stream, and returns their number.
+///
+/// # Errors
+/// A row does not fit. Rows before it stay, and the error says how many.
+pub async fn write_all(app: &App, pusher: &Pusher, incoming: &mut Incoming) -> Result<u64> {
+    let mut written = 0;
+    let writing = write(app, pusher, incoming, &mut written).await;
+    writing.map_err(|error| match written {
+        0 => error,
+        _ => {
+            let why = format!("{error}; {written} rows before that were written");
+            lineate_node::Error::Query { kind: error.kind(), why }.into()
+        }
+    })?;
+    Ok(written)
+}
+
+async fn write(app: &App, pusher: &Pusher, incoming: &mut Incoming, written: &mut u64) -> Result<()> {
+    while let Some(IncomingBatch { batch, .. }) = incoming.next().await? {
+        for first in (0..batch.num_rows()).step_by(limits::INTAKE_BATCH_ROWS) {
+            let rows = limits::INTAKE_BATCH_ROWS.min(batch.num_rows() - first);
+            *written +=
+                write_batch(app, pusher, InputRows::Arrow(batch.slice(first, rows)), *written).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes batches in order, several at a time, and returns their results in the same order. Ends with the first batch
+/// that is rejected; later ones are not sent. Each result has the label of its batch.
+fn in_order<Label: Send>(
+    ready: impl Stream<Item = Result<(Label, Push)>> + Send,
+    writer: Pusher,
+    in_flight: usize,
+) -> impl Stream<Item = Result<(Label, Written)>> + Send {
+    let queued = ready.then(move |ready| {
+        let writer = writer.clone();
+        async move {
+            let (label, push) = ready?;
+            let writing = writer.write(push).await?;
+            Ok::<_, Error>(async move { Ok((label, writing.await?)) })
+        }
+    });
+    let written = queued.map(|queued| async move { queued?.await }).buffered(in_flight);
+    written.scan(false, |has_failed, written| {
+        let is_over = std::mem::replace(has_failed, written.is_err());
+        std::future::ready((!is_over).then_some(written))
+    })
+}
+
+/// The notices that a stream has sent. Most batches have the same ones.
+#[derive(Default)]
+struct SentNotices(BTreeSet<Notice>);
+
+impl SentNotices {
+    /// Keeps those that were not sent before.
+    fn retain_unsent(&mut self, mut notices: Vec<Notice>) -> Vec<Notice> {
+        // Sending a notice twice is better than unbounded memory.
+        if self.0.len() > limits::NOTICES {
+            self.0.clear();
+        }
+        notices.retain(|notice| self.0.insert(notice.clone()));
+        notices
+    }
+}
