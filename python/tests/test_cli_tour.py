@@ -148,5 +148,6 @@ def test_the_readme_trains_a_model_and_traces_it_to_the_file(tour):
 
 def test_the_readme_is_short_and_begins_with_its_two_commands():
     demo, gate = (step.text.partition("#")[0].strip() for step in steps(README)[:2])
-    assert (demo, gate) == ("cargo run --release --locked -p lineate -- demo", "cargo xtask ci")
+    assert demo == "cargo run --locked --profile quick --no-default-features -p lineate -- demo"
+    assert gate == "cargo xtask ci"
     assert len(README.split()) <= 1000

@@ -26,8 +26,9 @@ mod session;
 mod signing;
 mod target;
 mod telemetry;
+mod this_build;
 
-use std::{env, process::ExitCode};
+use std::process::ExitCode;
 
 use clap::Parser;
 
@@ -35,8 +36,8 @@ fn main() -> ExitCode {
     allocator::keep_free_memory();
     // If this fails, fewer segments and connections are open at once.
     let _ = lineate_os::raise_descriptor_limit();
-    if env::args_os().nth(1).is_some_and(|first| first == lineate_query::EXECUTOR_COMMAND) {
-        return lineate_query::execute();
+    if let Some(code) = this_build::run_as_executor() {
+        return code;
     }
     let cli = match cli::Cli::try_parse() {
         Ok(cli) => cli,

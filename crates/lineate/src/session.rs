@@ -40,7 +40,7 @@ impl Session {
                 let environment = |name: &str| std::env::var(name).ok();
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
-                let sql = Some(lineate_query::PLUGIN);
+                let sql = crate::this_build::SQL;
                 let opening = Embedded::open(directory, create, &signing, sql, objects, progress::advance);
                 let embedded = Arc::new(opening.await?);
                 let pipes = embedded.clone();

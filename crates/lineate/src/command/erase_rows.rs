@@ -94,7 +94,7 @@ impl Report for Rows {
         let rows = number::counted(sum(views), "row");
         match self.is_planned {
             true => page.title(&format!("{rows} would be erased"), ""),
-            false => page.verdict(true, &format!("{rows} erased"), &number::duration(self.elapsed)),
+            false => page.verdict(true, &format!("{rows} erased"), &number::elapsed(self.elapsed)),
         }
         let mut table = Table::new([("ROWS", Side::Right), ("IN", Side::Left)]);
         let views = views.iter().map(|count| ("view", count));

@@ -106,7 +106,7 @@ impl Report for Filled {
             }
             rows => format!("{} into {view}", number::counted(rows, "row")),
         };
-        page.verdict(true, &title, &number::duration(self.elapsed));
+        page.verdict(true, &title, &number::elapsed(self.elapsed));
         page.gap();
         let mut table = Table::new([
             ("FROM", Side::Left),

@@ -114,7 +114,7 @@ impl Report for Loaded {
             return;
         }
         let rate = report.rows as f64 / self.elapsed.as_secs_f64().max(1e-6);
-        let beside = format!("{} · {} rows/s", number::duration(self.elapsed), number::count(rate as u64));
+        let beside = format!("{} · {} rows/s", number::elapsed(self.elapsed), number::count(rate as u64));
         page.verdict(true, &format!("{} into {}", number::counted(report.rows, "row"), report.view), &beside);
         let tombstones =
             if report.tombstones == 0 { String::new() } else { number::count(report.tombstones) };

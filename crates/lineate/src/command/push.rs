@@ -170,7 +170,7 @@ impl Report for Pushed {
     fn text(&self, page: &mut Page) {
         let summary = &self.summary;
         let rate = summary.rows as f64 / self.elapsed.as_secs_f64().max(1e-6);
-        let beside = format!("{} · {} rows/s", number::duration(self.elapsed), number::count(rate as u64));
+        let beside = format!("{} · {} rows/s", number::elapsed(self.elapsed), number::count(rate as u64));
         page.verdict(true, &format!("{} into {}", number::counted(summary.rows, "row"), self.view), &beside);
         let repeated =
             if summary.duplicates == 0 { String::new() } else { number::count(summary.duplicates) };

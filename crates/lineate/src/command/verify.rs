@@ -87,7 +87,7 @@ impl Report for Verdict {
         let report = &self.report;
         let verdict = if report.verified { "is verified" } else { "is not verified" };
         let title = format!("{} {verdict}", self.subject);
-        page.verdict(report.verified, &title, &number::duration(self.elapsed));
+        page.verdict(report.verified, &title, &number::elapsed(self.elapsed));
         let mut table = Table::new([("CHECKED", Side::Left), ("COUNT", Side::Right), ("READ", Side::Right)]);
         for check in &report.checks {
             let bytes = if check.bytes == 0 { String::new() } else { number::bytes(check.bytes) };

@@ -49,6 +49,15 @@ pub(crate) fn duration(duration: Duration) -> String {
     }
 }
 
+/// The time that a command took. A program that is not optimised says so, since it takes many times as long.
+pub(crate) fn elapsed(elapsed: Duration) -> String {
+    // The expected texts of unit tests hold in every profile.
+    match crate::this_build::IS_OPTIMISED || cfg!(test) {
+        true => duration(elapsed),
+        false => format!("{} (unoptimised build)", duration(elapsed)),
+    }
+}
+
 /// Microseconds since the epoch as RFC 3339.
 pub(crate) fn time(micros: i64) -> String {
     TimestampUs(micros).to_string()

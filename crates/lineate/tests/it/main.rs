@@ -36,3 +36,4 @@ mod tutorial;
 mod upgrade;
 mod values;
 mod verify;
+mod without_sql;

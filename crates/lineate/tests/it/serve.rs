@@ -24,6 +24,9 @@ fn pages_tell_health_figures_and_the_state() {
     assert!(metrics.contains("method=\"/lineate.v1.Datasets/List\",code=\"Ok\""), "{metrics}");
     assert!(metrics.contains("lineate_disk_available_bytes "), "{metrics}");
     assert!(metrics.contains("lineate_cache_hits_total 0"), "{metrics}");
+    for of_format_2 in ["lineate_groups 1", "lineate_groups_led 1"] {
+        assert!(metrics.lines().any(|line| line == of_format_2), "{metrics}");
+    }
     assert!(metrics.trim_end().ends_with("# EOF"), "{metrics}");
     let overview = get("/").body;
     assert!(overview.contains("<h1>Feature store</h1>"), "{overview}");
@@ -33,6 +36,19 @@ fn pages_tell_health_figures_and_the_state() {
     assert!(view.body.contains("<h2>Used by</h2>"), "{view:?}");
     assert_eq!(get("/node?name=view:wether").status, 404);
     assert_eq!(get("/nowhere").status, 404);
+}
+
+#[test]
+fn only_a_program_that_is_not_optimised_says_so_when_it_serves_or_reports_times() {
+    let is_optimised = env!("PROGRAM_OPT_LEVEL") != "0";
+    let place = Place::new();
+    place.json("apply weather.yaml");
+    let loaded = place.embedded(&["ingest", "weather", "history.csv"]).text();
+    assert_eq!(loaded.contains("(unoptimised build)"), !is_optimised, "{loaded}");
+    let mut serving = spawn_in(place.path(), &["serve", "--data-dir", "store", "--listen", "127.0.0.1:0"]);
+    serving.wait_until(|output| output.contains("to define features").then_some(())).expect("starts");
+    let printed = serving.stop().expect("ends in order");
+    assert_eq!(printed.contains("this build is not optimised"), !is_optimised, "{printed}");
 }
 
 #[test]

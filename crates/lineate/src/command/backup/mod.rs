@@ -301,7 +301,7 @@ impl Report for Made {
         if !missing.is_empty() {
             title.push_str(&format!(" lacks {}", number::counted(missing.len() as u64, "file")));
         }
-        page.verdict(missing.is_empty(), &title, &number::duration(self.elapsed));
+        page.verdict(missing.is_empty(), &title, &number::elapsed(self.elapsed));
         let copied = format!("{} of {}", number::bytes(*copied_bytes), number::bytes(manifest.bytes()));
         page.facts([
             ("restores to", format!("{} … {}", manifest.from, manifest.until)),

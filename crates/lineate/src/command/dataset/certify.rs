@@ -112,7 +112,7 @@ impl Report for Certified {
     fn text(&self, page: &mut Page) {
         let views = number::counted(self.views.len() as u64, "view");
         let title = format!("{} and {views} in {}", self.dataset, self.directory.display());
-        page.verdict(true, &title, &number::duration(self.elapsed));
+        page.verdict(true, &title, &number::elapsed(self.elapsed));
         page.note(&format!(
             "check it without the store: python {}",
             self.directory.join("leaks.py").display()

@@ -226,7 +226,7 @@ impl Report for Created {
                 number::counted(dataset.rows, "row"),
                 number::counted(dataset.columns.len() as u64, "column")
             ),
-            &format!("{} · {} rows/s", number::duration(self.elapsed), number::count(rate as u64)),
+            &format!("{} · {} rows/s", number::elapsed(self.elapsed), number::count(rate as u64)),
         );
         show::facts(page, dataset);
         page.gap();

@@ -135,7 +135,7 @@ impl Report for Pulled {
         page.verdict(
             true,
             &format!("{rows} of {} in {}", self.name, self.path.display()),
-            &format!("{} · {}", number::bytes(self.bytes), number::duration(self.elapsed)),
+            &format!("{} · {}", number::bytes(self.bytes), number::elapsed(self.elapsed)),
         );
     }
 

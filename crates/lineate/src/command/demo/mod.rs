@@ -189,7 +189,7 @@ async fn get(
     let answer = client.get_features("late_ride", entity::columns(&entities)?, at).await?;
     let elapsed = started.elapsed();
     stage.report("get", &Features { model: None, entities, at, answer })?;
-    stage.note(&format!("answered in {}", number::duration(elapsed)))
+    stage.note(&format!("answered in {}", number::elapsed(elapsed)))
 }
 
 /// Builds the training set in both modes and counts the rows that differ.

@@ -44,7 +44,7 @@ pub(super) async fn run(client: &Client, export: &Export, output: &mut Output) -
     let started = Instant::now();
     let updated = update(client, export).await?;
     let vacuumed = export.vacuum.map(|unused_for| vacuum(&export.directory, unused_for)).transpose()?;
-    let took = number::duration(started.elapsed());
+    let took = number::elapsed(started.elapsed());
     output.report(&Exported { export, updated, vacuumed, took })?;
     Ok(Outcome::Done)
 }

@@ -21,7 +21,7 @@ pub(super) async fn run(
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
     let table = client.link_delta_table(&request).await?;
-    output.report(&Linked { request, table, took: number::duration(started.elapsed()) })?;
+    output.report(&Linked { request, table, took: number::elapsed(started.elapsed()) })?;
     Ok(Outcome::Done)
 }
 

@@ -118,7 +118,7 @@ impl Report for Exported {
     fn text(&self, page: &mut Page) {
         let Saved { rows, bytes } = self.saved;
         let title = format!("{} of {} in {}", number::counted(rows, "row"), self.view, self.path.display());
-        page.verdict(true, &title, &format!("{} · {}", number::bytes(bytes), number::duration(self.elapsed)));
+        page.verdict(true, &title, &format!("{} · {}", number::bytes(bytes), number::elapsed(self.elapsed)));
     }
 
     fn json(&self) -> Value {

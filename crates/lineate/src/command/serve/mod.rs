@@ -21,7 +21,7 @@ use crate::{
     cli::Global,
     error::Error,
     output::{Output, Page, Report, failure, progress},
-    telemetry,
+    telemetry, this_build,
 };
 
 const EXAMPLES: &str = "\
@@ -176,10 +176,13 @@ impl Report for Serving {
             ("to define features", format!("lineate infer DATA.csv | lineate{server} apply -")),
             ("to look them up", redis.unwrap_or_default()),
         ]);
+        if let Some(shortcoming) = this_build::shortcoming() {
+            page.note(&shortcoming);
+        }
     }
 
     fn json(&self) -> Value {
         let resp = self.resp.as_ref().map(ToString::to_string);
-        json!({"address": self.address.to_string(), "resp": resp, "data_dir": self.directory})
+        json!({"address": self.address.to_string(), "resp": resp, "data_dir": self.directory, "optimised": this_build::IS_OPTIMISED})
     }
 }

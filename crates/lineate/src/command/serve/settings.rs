@@ -4,7 +4,7 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use lineate_server::{
     AllowedHost, Bounds, ClusterOptions, ListenAddress, Release, RemoteJoins, ServeOptions, SigningOptions,
-    TaskPlugin, TlsOptions,
+    TlsOptions,
 };
 use lineate_tls::Identity;
 use lineate_types::{DurationUs, limits};
@@ -115,8 +115,8 @@ pub(super) fn resolve(
             bounds: bounded(&bounds)?,
             cluster: clustered(arguments, cluster)?,
             signing: signing_options(arguments, signing, environment),
-            sql: Some(lineate_query::PLUGIN),
-            tasks: Some(TaskPlugin { run: lineate_query::tasks::run, serve: lineate_query::tasks::serve }),
+            sql: crate::this_build::SQL,
+            tasks: crate::this_build::TASKS,
             objects: objects::open(objects)?,
         },
         allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,

@@ -136,7 +136,7 @@ async fn answer(statement: &str, client: &Client, output: &mut Output) -> Result
     }
     let Printed { count, is_zero } = print(rows, output).await?;
     let mut page = Page::default();
-    page.note(&format!("{} · {}", number::counted(count, "row"), number::duration(started.elapsed())));
+    page.note(&format!("{} · {}", number::counted(count, "row"), number::elapsed(started.elapsed())));
     if count == 0 || (is_zero && hints::is_count(statement)) {
         for hint in hints::for_no_rows(statement, client).await {
             page.note(&hint);
