@@ -1,14 +1,21 @@
 //! The gate: its steps in order, and the table at its end.
 //!
-//! A new step is a row of [`STEPS`]. Cheap steps come first, so that most failures are told within seconds.
+//! A new step is a row of [`STEPS`]. Cheap steps come first, so that most failures are told within seconds. In the whole gate, the
+//! steps that only compile run in the background.
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    process::Command,
+    sync::{
+        atomic::{AtomicBool, Ordering},
+        mpsc::channel,
+    },
+    thread,
     time::{Duration, Instant},
 };
 
-use crate::{Error, layers, lint, packages, process, programs, python, skips, tidy, tree::Tree};
+use crate::{Error, background, layers, lint, packages, process, programs, python, skips, tidy, tree::Tree};
 
 /// What a step may use.
 #[derive(Debug)]
@@ -48,38 +55,58 @@ pub struct Step {
     pub name: &'static str,
     /// What it does, in a sentence.
     pub about: &'static str,
-    run: fn(&Context) -> Result<Outcome, Error>,
+    run: Work,
 }
+
+/// How a step runs.
+#[derive(Clone, Copy)]
+enum Work {
+    /// In its turn.
+    Here(fn(&Context) -> Result<Outcome, Error>),
+    /// As one command, which can run in the background.
+    Compile(fn(&Path) -> Command),
+    /// The same. In the background it has a target directory of its own, because tests run cargo too, and would wait for its lock.
+    Check(fn(&Path) -> Command),
+}
+
+/// The arguments of cargo in the first command of the README.
+const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
 
 /// The steps, in order.
 pub const STEPS: &[Step] = &[
-    Step { name: "fmt", about: "rustfmt finds nothing to change", run: fmt },
-    Step { name: "tidy", about: "the rules of xtask/src/tidy hold", run: tidy_step },
+    Step { name: "fmt", about: "rustfmt finds nothing to change", run: Work::Here(fmt) },
+    Step { name: "tidy", about: "the rules of xtask/src/tidy hold", run: Work::Here(tidy_step) },
     Step {
         name: "layers",
         about: "crates import only what the table in xtask/src/layers.rs allows",
-        run: layers_step,
+        run: Work::Here(layers_step),
     },
     Step {
         name: "deny",
         about: "licences, sources and advisories of dependencies (needs cargo-deny)",
-        run: deny,
+        run: Work::Here(deny),
     },
+    Step { name: "build", about: "the programs and all Rust tests compile", run: Work::Compile(build) },
+    Step { name: "clippy", about: "clippy has no warning, tests included", run: Work::Check(clippy) },
+    Step { name: "doc", about: "the documentation builds without a warning", run: Work::Check(doc) },
+    Step { name: "demo", about: "the first command of the README works", run: Work::Compile(demo) },
     Step {
         name: "packages",
         about: "installs the system packages that tests need, where it may",
-        run: packages_step,
+        run: Work::Here(packages_step),
     },
     Step {
         name: "lint",
         about: "ruff, mypy and Biome find nothing in new Python and JavaScript",
-        run: lint_step,
+        run: Work::Here(lint_step),
     },
-    Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
-    Step { name: "test", about: "all Rust tests", run: test },
-    Step { name: "doc", about: "the documentation builds without a warning", run: doc },
-    Step { name: "python", about: "the Python tests, in .venv (needs python3)", run: python_step },
-    Step { name: "bench", about: "every benchmark works, tried once and tiny", run: bench },
+    Step { name: "test", about: "all Rust tests", run: Work::Here(test) },
+    Step {
+        name: "python",
+        about: "the Python tests, in .venv (needs python3)",
+        run: Work::Here(python_step),
+    },
+    Step { name: "bench", about: "every benchmark works, tried once and tiny", run: Work::Here(bench) },
 ];
 
 /// The step of this name.
@@ -93,20 +120,75 @@ pub fn run(context: &Context, steps: &[&Step], keep_going: bool) -> bool {
     let listed = Tree::read(&context.root).map(|tree| skips::listed(&tree)).unwrap_or_default();
     let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
     let mut ended = Vec::new();
-    for step in steps {
-        println!("\n=== {}: {}", step.name, step.about);
-        let step_start = Instant::now();
-        let outcome = (step.run)(context).unwrap_or_else(|error| Outcome::Failed { reason: explain(&error) });
+    // Returns whether the gate goes on.
+    let mut finish = |name: &'static str, result: Result<Outcome, Error>, took: Duration| {
+        let outcome = result.unwrap_or_else(|error| Outcome::Failed { reason: explain(&error) });
         let outcome = judge(outcome, &listed, is_ci);
-        let took = step_start.elapsed();
-        println!("--- {}: {} in {}", step.name, outcome.word(), seconds(took));
-        let failed = matches!(outcome, Outcome::Failed { .. });
-        ended.push((step.name, outcome, took));
-        if failed && !keep_going {
-            break;
+        println!("--- {name}: {} in {}", outcome.word(), seconds(took));
+        let has_failed = matches!(outcome, Outcome::Failed { .. });
+        ended.push((name, outcome, took));
+        keep_going || !has_failed
+    };
+    let of_background = |step: background::Ended| {
+        println!("\n=== {}, in the background\n{}", step.name, step.output.trim_end());
+        (step.name, step.result.map(|()| found(0)), step.took)
+    };
+    let is_whole = steps.len() == STEPS.len();
+    let (stop, (sender, receiver)) = (&AtomicBool::new(false), channel());
+    thread::scope(|scope| {
+        let mut sender = Some(sender);
+        let mut goes_on = true;
+        for step in steps {
+            if is_whole && !matches!(step.run, Work::Here(_)) {
+                if let Some(sender) = sender.take() {
+                    let commands =
+                        steps.iter().filter_map(|step| step.in_background(&context.root)).collect();
+                    scope.spawn(move || background::run(commands, stop, &sender));
+                }
+                continue;
+            }
+            println!("\n=== {}: {}", step.name, step.about);
+            let started = Instant::now();
+            goes_on = finish(step.name, step.run_here(context), started.elapsed())
+                && receiver
+                    .try_iter()
+                    .map(of_background)
+                    .all(|(name, result, took)| finish(name, result, took));
+            if !goes_on {
+                break;
+            }
+        }
+        drop(sender);
+        if goes_on {
+            receiver.iter().map(of_background).all(|(name, result, took)| finish(name, result, took));
+        }
+        stop.store(true, Ordering::Relaxed);
+    });
+    summarize(steps, &ended, start.elapsed())
+}
+
+impl Step {
+    fn run_here(&self, context: &Context) -> Result<Outcome, Error> {
+        match self.run {
+            Work::Here(run) => run(context),
+            Work::Compile(command) | Work::Check(command) => {
+                let finished = process::show(command(&context.root).args(&context.arguments))?;
+                Ok(Outcome::Passed { skips: finished.skips })
+            }
         }
     }
-    summarize(steps, &ended, start.elapsed())
+
+    fn in_background(&self, root: &Path) -> Option<(&'static str, Command)> {
+        match self.run {
+            Work::Here(_) => None,
+            Work::Compile(command) => Some((self.name, command(root))),
+            Work::Check(command) => {
+                let mut command = command(root);
+                command.env("CARGO_TARGET_DIR", programs::target(root).join("checks"));
+                Some((self.name, command))
+            }
+        }
+    }
 }
 
 /// A skip with an unknown id, or without one, is a failure, and so is one that CI must not have.
@@ -132,7 +214,7 @@ fn summarize(steps: &[&Step], ended: &[(&str, Outcome, Duration)], took: Duratio
     for (name, outcome, took) in ended {
         println!("{name:<8} {:<8} {:>8.1}", outcome.word(), took.as_secs_f64());
     }
-    for step in steps.get(ended.len()..).unwrap_or_default() {
+    for step in steps.iter().filter(|step| ended.iter().all(|(name, ..)| *name != step.name)) {
         println!("{:<8} {:<8}", step.name, "not run");
     }
     for (name, outcome, _) in ended {
@@ -150,7 +232,7 @@ fn summarize(steps: &[&Step], ended: &[(&str, Outcome, Duration)], took: Duratio
     let (passed, skipped, failed) = (count("passed"), count("skipped"), count("failed"));
     let total = seconds(took);
     println!("\ngate: {passed} passed, {skipped} skipped, {failed} failed, of {} in {total}", steps.len());
-    failed == 0
+    failed == 0 && ended.len() == steps.len()
 }
 
 impl Outcome {
@@ -196,8 +278,32 @@ fn deny(context: &Context) -> Result<Outcome, Error> {
     cargo(context, &["deny", "--locked", "check"])
 }
 
-fn clippy(context: &Context) -> Result<Outcome, Error> {
-    cargo(context, &["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"])
+fn build(root: &Path) -> Command {
+    cargo_with(root, "test --locked --workspace --no-run")
+}
+
+fn clippy(root: &Path) -> Command {
+    cargo_with(root, "clippy --locked --workspace --all-targets -- -D warnings")
+}
+
+fn doc(root: &Path) -> Command {
+    let mut command = cargo_with(root, "doc --locked --workspace --no-deps");
+    command.env("RUSTDOCFLAGS", "-D warnings");
+    command
+}
+
+/// Only this step compiles the program without its default features.
+fn demo(root: &Path) -> Command {
+    let mut command = cargo_with(root, FIRST_COMMAND);
+    // The demo keeps its store.
+    command.env("TMPDIR", programs::target(root));
+    command
+}
+
+fn cargo_with(root: &Path, arguments: &str) -> Command {
+    let mut command = process::cargo(root);
+    command.args(arguments.split(' '));
+    command
 }
 
 fn packages_step(context: &Context) -> Result<Outcome, Error> {
@@ -245,13 +351,6 @@ fn test(context: &Context) -> Result<Outcome, Error> {
     }
     let mut finished = run(&["nextest", "run", "--no-fail-fast"])?;
     finished.skips.extend(run(&["test", "--doc"])?.skips);
-    Ok(Outcome::Passed { skips: finished.skips })
-}
-
-fn doc(context: &Context) -> Result<Outcome, Error> {
-    let mut command = process::cargo(&context.root);
-    command.args(["doc", "--locked", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings");
-    let finished = process::show(command.args(&context.arguments))?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
 
@@ -322,6 +421,12 @@ mod tests {
         );
         assert_eq!(in_ci("known"), "skipped");
         assert_eq!(word(Outcome::Passed { skips: vec![line("known"), line("unknown")] }), "failed");
+    }
+
+    #[test]
+    fn the_demo_is_the_first_command_of_the_readme() {
+        let first = include_str!("../../README.md").lines().find_map(|line| line.strip_prefix("$ cargo "));
+        assert_eq!(first.and_then(|line| line.split('#').next()).map(str::trim_end), Some(FIRST_COMMAND));
     }
 
     #[test]

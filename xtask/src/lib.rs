@@ -12,6 +12,7 @@
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 
+mod background;
 pub mod explore;
 pub mod gate;
 pub mod layers;

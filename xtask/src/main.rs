@@ -156,7 +156,8 @@ The tasks of this repository.
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
   cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`
 
-Steps, cheapest first; the gate stops at the first that fails unless told to keep going:
+Steps, cheapest first; the gate stops at the first that fails unless told to keep going. `ci` runs build, clippy,
+doc and demo at low priority beside the later ones:
 {steps}
 Rules of `tidy`:
 {rules}

@@ -114,7 +114,7 @@ fn copy(from: impl Read, mut to: impl Write) -> io::Result<Vec<String>> {
     Ok(skips)
 }
 
-fn command_line(command: &Command) -> String {
+pub(crate) fn command_line(command: &Command) -> String {
     let mut words = vec![command.get_program()];
     words.extend(command.get_args());
     let shown = |word: &OsStr| {

@@ -53,6 +53,7 @@ fn run(root: &Path, arguments: &[&str]) -> Result<PathBuf, Error> {
     Ok(target(root))
 }
 
-fn target(root: &Path) -> PathBuf {
+/// The target directory.
+pub(crate) fn target(root: &Path) -> PathBuf {
     env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |path| root.join(path))
 }
