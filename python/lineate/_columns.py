@@ -11,6 +11,7 @@ import datetime
 import decimal
 import functools
 import itertools
+import math
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -169,6 +170,15 @@ def unwrapped(column: pa.ChunkedArray) -> Any:
     return to_keep_or_json([cell and of_typed_json(cell) for cell in values.to_pylist()])
 
 
+def of_rows(column: Any) -> Any:
+    """Lets the server read a column of typed JSON as it reads the dictionaries of a push. Others stay as they are."""
+    if not (is_wrapped(column.type) and column.type[0].name == _JSON):
+        return column
+    if isinstance(column, pa.ChunkedArray):
+        return pa.chunked_array([of_rows(chunk) for chunk in column.chunks])
+    return pa.StructArray.from_arrays(column.flatten(), fields=[column.type[0].with_metadata({"lineate.rows": "1"})])
+
+
 def _wrapped(name: str, column: Any) -> Any:
     if isinstance(column, pa.ChunkedArray):
         return pa.chunked_array([_wrapped(name, chunk) for chunk in column.chunks], pa.struct({name: column.type}))
@@ -192,9 +202,10 @@ def _kept(values: Any, survey: _Survey, nan_is_null: bool) -> Any:
     try:
         return _array(values, survey, nan_is_null)
     except OverflowError:
-        if not all(value is None or type(value) is int for value in values):
+        known = [None if nan_is_null and isinstance(value, float) and math.isnan(value) else value for value in values]
+        if not all(value is None or type(value) is int for value in known):
             raise
-        return pa.array(values, pa.uint64())
+        return pa.array(known, pa.uint64())
 
 
 def _array(values: Any, survey: _Survey, nan_is_null: bool) -> Any:

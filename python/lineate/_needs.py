@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from . import _wire
@@ -50,14 +50,20 @@ def converted_labels(describe: Callable[[], Any], time: str | None) -> Callable[
     return lambda name: name in needed()
 
 
-def bytes_labels(describe: Callable[[], Any]) -> Callable[[str], bool]:
+def bytes_labels(describe: Callable[[], Any]) -> Callable[[str, Sequence[str]], bool]:
     """Returns whether the server converts a column of labels to bytes."""
 
-    def is_bytes(name: str) -> bool:
+    def is_bytes(name: str, names: Sequence[str]) -> bool:
         service = describe()
-        return any((column.name, column.type) == (name, "bytes") for column in (*service.keys, *service.request))
+        needed = [column.name for column in (*service.keys, *service.request) if column.type == "bytes"]
+        # A column that is missing is also found under a name that differs in case and punctuation.
+        return name in needed or any(_letters(one) == _letters(name) and one not in names for one in needed)
 
     return is_bytes
+
+
+def _letters(name: str) -> str:
+    return "".join(filter(str.isalnum, name)).lower()
 
 
 def _listed(columns: Iterable[Any]) -> str:

@@ -56,6 +56,8 @@ Data = RowsLike | Path | Sequence[Path]
 
 IsConverted = Callable[[str], bool]
 """Whether the server converts the column with this name to a type of its own. Other columns keep their types."""
+IsBytes = Callable[[str, Sequence[str]], bool]
+"""Whether the server converts the column with this name to bytes, given the names of all columns."""
 
 BATCH_ROWS = 65_536
 """Rows of one Arrow message."""
@@ -137,7 +139,7 @@ def source(data: Any, name: str | None) -> Source:
     return TableSource(name, rows_to_arrow(data))
 
 
-def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: Callable[[str], bool]) -> Source:
+def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: IsBytes) -> Source:
     """Labels as the content of an upload."""
     if is_row(data):
         data = [data]
@@ -156,10 +158,10 @@ def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: Cal
     return TableSource(name, table)
 
 
-def _with_base64(table: pa.Table, is_bytes: Callable[[str], bool]) -> pa.Table:
+def _with_base64(table: pa.Table, is_bytes: IsBytes) -> pa.Table:
     """Lets the server read text for bytes as base64, as it does in the dictionaries of a push."""
     for position, field in enumerate(table.schema):
-        if pa.types.is_string(field.type) and is_bytes(field.name):
+        if pa.types.is_string(field.type) and is_bytes(field.name, table.column_names):
             warn((), [f"column `{field.name}`: text is read as base64; to use the text itself, encode it as bytes"])
             table = table.set_column(position, field.name, _columns.as_in_lookups(table.column(position)))
     return table
@@ -221,7 +223,7 @@ def rows_table(rows: Sequence[Mapping[str, Any]], is_converted: IsConverted = _n
     def column(name: str) -> Any:
         to_convert = functools.partial(_columns.to_convert, nan_is_null=False, lists_as_json=True)
         make = to_convert if is_converted(name) else _columns.to_keep_or_json
-        return _named(name, rows, make, [row[name] for row in rows])
+        return _columns.of_rows(_named(name, rows, make, [row[name] for row in rows]))
 
     return pa.table({str(name): column(name) for name in names})
 

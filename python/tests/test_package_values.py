@@ -167,6 +167,39 @@ def test_text_for_bytes_is_base64_in_rows_of_labels(shared):
     assert list(found.to_pylist()[0].values()) == [b"found", b"\0\xff", "AP8="]
 
 
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+@pytest.mark.parametrize(
+    ("data_type", "sent", "meant"),
+    [
+        ("bytes", ["Z29sZA==", b"gold"], [b"gold", b"gold"]),
+        ("list<bytes>", [["Z29sZA=="], [b"gold"]], [[b"gold"], [b"gold"]]),
+        ("struct<b:bytes>", [{"b": "Z29sZA=="}], [{"b": b"gold"}]),
+    ],
+)
+def test_text_for_bytes_is_base64_in_rows_of_any_shape(shared, data_type, sent, meant):
+    asked = f"{define(shared, data_type)}_asked"
+    assert pushed(shared, "rows", data_type, sent) == meant
+    assert shared.training_set(timed("rows", y=sent), asked).to_arrow()["y"].to_pylist() == meant
+    same = shared.get(asked, [{"id": 0, "y": value} for value in sent]).to_dict()["same"]
+    assert same == (meant if data_type == "bytes" else [True] * len(sent))
+    with pytest.raises(lineate.InvalidError, match="expected bytes"):
+        shared.training_set(timed("frame", y=sent), asked)
+
+
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_text_for_a_key_of_bytes_is_base64_under_another_spelling(shared):
+    view = define(shared, "int64", key="bytes")
+    shared.push(view, timed("rows", id=[b"gold"], x=[7]))
+    renamed = shared.training_set([{"ID": "Z29sZA==", "event_timestamp": NOON}], view).to_arrow()
+    assert renamed["v__x"].to_pylist() == [7]
+
+
+def test_hashes_beyond_int64_can_be_missing_in_a_frame(shared):
+    labels = timed("frame", hash=[0, 0]).assign(hash=pd.Series([2**63 + 5, math.nan], dtype=object))
+    hashes = shared.training_set(labels, define(shared, "int64")).to_arrow()["hash"]
+    assert hashes == pa.chunked_array([[2**63 + 5, None]], pa.uint64())
+
+
 def test_periods_are_refused_as_features_and_keys(shared):
     view, months = define(shared, "int64"), pd.PeriodIndex(["2023-01"], freq="M")
     frame = pd.DataFrame({"id": [1], "event_timestamp": NOON, "x": months})

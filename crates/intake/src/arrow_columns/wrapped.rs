@@ -19,6 +19,8 @@ use crate::{
 
 /// Each value is typed JSON.
 const JSON: &str = "__lineate_json";
+/// In the metadata of that field: the values come from dictionaries, so they are read as in a typed line.
+const OF_ROWS: &str = "lineate.rows";
 /// Floats of Python, whose NaN is a missing value unless the column has floats.
 const FLOATS: &str = "__lineate_floats";
 /// A column that a lookup took.
@@ -33,7 +35,10 @@ pub(super) fn converted(
     let wrapper = array.as_struct_opt().filter(|wrapper| wrapper.null_count() == 0)?;
     let ([field], [values]) = (wrapper.fields().as_ref(), wrapper.columns()) else { return None };
     match field.name().as_str() {
-        JSON => Some(typed_json(values, wanted, options)),
+        JSON if field.metadata().contains_key(OF_ROWS) => {
+            Some(typed_json(values, wanted, Json::TypedLine, options))
+        }
+        JSON => Some(typed_json(values, wanted, Json::TypedColumn, options)),
         FLOATS if values.data_type().is_floating() => Some(floats(values, wanted, options)),
         LOOKUP => {
             // The lookup would have refused times without a zone unless they are UTC.
@@ -47,6 +52,7 @@ pub(super) fn converted(
 fn typed_json(
     values: &ArrayRef,
     wanted: &DataType,
+    json: Json,
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
     let texts = convert(values, &DataType::String, options)?;
@@ -54,7 +60,7 @@ fn typed_json(
     for (row, text) in texts.as_string::<i32>().iter().enumerate() {
         let raw: &RawValue = serde_json::from_str(text.unwrap_or("null"))
             .map_err(|cause| ConversionError::value(row, format!("expected JSON: {cause}")))?;
-        let pushed = builder.push_value(raw, Json::TypedColumn);
+        let pushed = builder.push_value(raw, json);
         pushed.map_err(|error| ConversionError::Value { index: row, path: error.path, why: error.why })?;
     }
     builder.finish().map_err(|cause| ConversionError::value(0, cause.to_string()))
