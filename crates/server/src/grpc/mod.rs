@@ -1,12 +1,13 @@
 //! The services of `proto/lineate/v1`. Each method calls one operation of `lineate-service`.
 
+mod encoded;
+mod lookup;
 pub(crate) mod macros;
 mod methods;
 mod push;
 mod upload;
 
-use axum::{body::Body, extract::Request, response::Response, routing::post};
-use futures::{FutureExt, future::BoxFuture};
+use axum::routing::post;
 use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
     catalog_server::CatalogServer, datasets_server::DatasetsServer, ledger_server::LedgerServer,
@@ -16,10 +17,10 @@ use lineate_proto::v1::{
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
 use tonic::service::Routes;
-use tower::Service as _;
 
 use crate::middleware::PerCaller;
 
+pub(crate) use lookup::look_up;
 pub(crate) use macros::grpc_service;
 
 /// Creates a new service for each request, with limits on the message size.
@@ -52,14 +53,4 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(AccessServer, app));
     // The generated service cannot send answers of two types.
     services.into_axum_router().route(PUSH, post(push::answer)).into()
-}
-
-/// Answers a lookup of a caller that was admitted, without the router.
-pub(crate) fn look_up(app: App, request: Request) -> BoxFuture<'static, Response> {
-    let mut online = OnlineServer::new(Service(app))
-        .max_decoding_message_size(limits::MESSAGE_BYTES)
-        .max_encoding_message_size(limits::MESSAGE_BYTES);
-    // Generated services are always ready.
-    let answering = online.call(request).map(|Ok(response)| response.map(Body::new));
-    answering.boxed()
 }

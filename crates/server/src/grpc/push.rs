@@ -2,7 +2,7 @@
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use axum::{Extension, body::Body, extract::Request, response::Response};
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use futures::StreamExt;
 use lineate_node::{InputRows, Pusher, api::Reading, spawn_computation};
 use lineate_proto::v1::{
@@ -21,13 +21,10 @@ use lineate_service::{
     },
 };
 use lineate_types::limits;
-use prost::Message;
-use tonic::{
-    Code, Status, Streaming,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
-    server::Grpc,
-};
+use tonic::{Code, Status, Streaming, server::Grpc};
 use tower::service_fn;
+
+use super::encoded::EncodedReplies;
 
 /// The view and the session of a push.
 struct Target {
@@ -37,16 +34,13 @@ struct Target {
     layout: AckLayout,
 }
 
-/// The codec of `Push`. Acknowledgements are encoded before, because their layout depends on the session.
-struct PushCodec;
-
 /// Answers the request of a push, which was admitted.
 pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> Response {
     let push = service_fn(move |request: tonic::Request<Streaming<PushRequest>>| {
         std::future::ready(Ok::<_, Status>(tonic::Response::new(acks(app.clone(), request.into_inner()))))
     });
     let most = Some(limits::MESSAGE_BYTES);
-    let mut grpc = Grpc::new(PushCodec).apply_max_message_size_config(most, most);
+    let mut grpc = Grpc::new(EncodedReplies::new()).apply_max_message_size_config(most, most);
     grpc.streaming(push, request).await.map(Body::new)
 }
 
@@ -131,40 +125,5 @@ fn cut_short(status: &Status) -> Error {
         // The caller lost its access.
         Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
         _ => Error::Invalid(format!("the push was interrupted: {}", status.message())),
-    }
-}
-
-impl Codec for PushCodec {
-    type Encode = Vec<u8>;
-    type Decode = PushRequest;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for PushCodec {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, ack: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&ack);
-        Ok(())
-    }
-}
-
-impl Decoder for PushCodec {
-    type Item = PushRequest;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<PushRequest>, Status> {
-        // gRPC prescribes this status for messages that cannot be parsed.
-        PushRequest::decode(buffer).map(Some).map_err(|cause| Status::internal(cause.to_string()))
     }
 }

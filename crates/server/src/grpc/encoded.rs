@@ -1,0 +1,57 @@
+//! The codec of methods whose replies are encoded before they reach tonic.
+//!
+//! The layout of an acknowledgement depends on its session. A reply to a lookup has an event time for each entity and view, and prost writes
+//! numbers byte by byte: in the buffer of tonic each byte is a function call, and in a `Vec` it is not.
+
+use std::marker::PhantomData;
+
+use bytes::BufMut;
+use prost::Message;
+use tonic::{
+    Status,
+    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+};
+
+/// Decodes requests of one type, and sends replies as they are.
+pub(super) struct EncodedReplies<Request>(PhantomData<Request>);
+
+impl<Request> EncodedReplies<Request> {
+    pub(super) fn new() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<Request: Message + Default + 'static> Codec for EncodedReplies<Request> {
+    type Encode = Vec<u8>;
+    type Decode = Request;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self::new()
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self::new()
+    }
+}
+
+impl<Request> Encoder for EncodedReplies<Request> {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, reply: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&reply);
+        Ok(())
+    }
+}
+
+impl<Request: Message + Default> Decoder for EncodedReplies<Request> {
+    type Item = Request;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Request>, Status> {
+        // gRPC prescribes this status for messages that cannot be parsed.
+        Request::decode(buffer).map(Some).map_err(|cause| Status::internal(cause.to_string()))
+    }
+}

@@ -1,0 +1,40 @@
+//! The method `GetFeatures` on the serving threads, without the router.
+
+use std::sync::Arc;
+
+use axum::{body::Body, extract::Request, response::Response};
+use futures::{FutureExt, future::BoxFuture};
+use lineate_proto::v1::GetFeaturesRequest;
+use lineate_service::{App, lookup};
+use lineate_types::limits;
+use prost::Message;
+use tonic::server::{Grpc, UnaryService};
+
+use super::{encoded::EncodedReplies, macros::ReplyFuture};
+
+/// The method for one caller.
+struct GetFeatures(Arc<App>);
+
+impl UnaryService<GetFeaturesRequest> for GetFeatures {
+    type Response = Vec<u8>;
+    type Future = ReplyFuture<'static, Vec<u8>>;
+
+    fn call(&mut self, request: tonic::Request<GetFeaturesRequest>) -> Self::Future {
+        let (app, request) = (Arc::clone(&self.0), request.into_inner());
+        let answering = async move {
+            let reply = lookup::get_features(&app, request).await?;
+            Ok(tonic::Response::new(reply.encode_to_vec()))
+        };
+        answering.boxed()
+    }
+}
+
+/// Answers a lookup of a caller that was admitted.
+pub(crate) fn look_up(app: App, request: Request) -> BoxFuture<'static, Response> {
+    let answering = async move {
+        let most = Some(limits::MESSAGE_BYTES);
+        let mut grpc = Grpc::new(EncodedReplies::new()).apply_max_message_size_config(most, most);
+        grpc.unary(GetFeatures(Arc::new(app)), request).await.map(Body::new)
+    };
+    answering.boxed()
+}
