@@ -24,14 +24,26 @@ const LAYERS: &[Layer] = &[
     Layer { name: "storage", may_import: &["types", "os"] },
     Layer { name: "ledger", may_import: &["types"] },
     Layer { name: "segment", may_import: &["types", "storage"] },
+    Layer { name: "aggregate", may_import: &["types", "segment"] },
     Layer { name: "intake", may_import: &["types", "os", "storage", "segment"] },
     Layer { name: "state", may_import: &["types", "storage", "ledger", "segment"] },
     Layer { name: "consensus", may_import: &["types", "storage"] },
     Layer {
         name: "replica",
-        may_import: &["types", "os", "storage", "ledger", "segment", "intake", "state", "consensus", "delta"],
+        may_import: &[
+            "types",
+            "os",
+            "storage",
+            "ledger",
+            "segment",
+            "aggregate",
+            "intake",
+            "state",
+            "consensus",
+            "delta",
+        ],
     },
-    Layer { name: "online", may_import: &["types", "segment", "intake", "state", "replica"] },
+    Layer { name: "online", may_import: &["types", "segment", "aggregate", "intake", "state", "replica"] },
     Layer {
         name: "node",
         may_import: &[

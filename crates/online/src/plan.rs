@@ -285,7 +285,7 @@ fn service_of(
             return Err(Error::Invalid(format!("feature `{feature}` is not in view `{view}`{hint}")));
         }
         let keys = view.keys.iter().map(|key| &key.name);
-        let keys = keys.map(|key| KeyMapping { key: key.clone(), column: key.clone() }).collect();
+        let keys = keys.map(|key| KeyMapping { key: key.clone(), column: key.clone(), from: None }).collect();
         Ok(ServiceFeature { view: view.id, alias: view.name.clone(), feature: feature.clone(), keys })
     };
     Ok(ServiceDefinition {

@@ -168,6 +168,8 @@ fn view() -> Result<ViewDefinition> {
         created_time: None,
         ttl: None,
         retention: None,
+        identity: None,
+        computation: None,
         naive_times_are_utc: false,
         sources: None,
         features: (0..5).map(feature).collect::<Result<_>>()?,

@@ -153,6 +153,8 @@ fn view() -> Result<ViewDefinition, Box<dyn Error>> {
         created_time: Some(Name::new("known")?),
         ttl: None,
         retention: None,
+        identity: None,
+        computation: None,
         naive_times_are_utc: false,
         sources: None,
         features: (0..4)

@@ -269,6 +269,8 @@ mod tests {
             created_time: None,
             ttl: None,
             retention: None,
+            identity: None,
+            computation: None,
             naive_times_are_utc: false,
             sources: None,
             features: vec![Feature::new(name("text"), "string".parse().expect("a type"))],

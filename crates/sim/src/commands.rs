@@ -149,6 +149,7 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         segments: vec![segment],
         run: None,
         filled_from: None,
+        copies: None,
     };
     Some(Work { command: Command::Load(load), files: vec![file] })
 }

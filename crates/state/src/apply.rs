@@ -1,6 +1,9 @@
 //! Applies commands. Nothing else changes the state.
 
-use std::ops::{DerefMut, Range};
+use std::{
+    collections::BTreeSet,
+    ops::{DerefMut, Range},
+};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use lineate_segment::{
@@ -8,14 +11,14 @@ use lineate_segment::{
     run::PreparedRows,
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, SessionPosition, ViewId};
+use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
 
 use crate::{
     Error, Position, Result, codec,
     command::{ChangeObjects, Command, Import, Load, Reply, Request, Write},
     meta::Meta,
     row_erasure::erase_rows,
-    rows::Rows,
+    rows::{Rows, copy_part},
     sessions::{Sessions, Verdict},
 };
 
@@ -170,7 +173,9 @@ fn imported(parts: &mut impl Parts, command: &Command) -> Option<Hash> {
 /// Checks that a command with rows that were not prepared as a [`PreparedWrite`] has no erased ones.
 fn check_erasures(parts: &mut impl Parts, command: &Command, known: u64) -> Result<()> {
     match command {
-        Command::Load(_) | Command::LoadAll(_) => parts.rows().erasures().check_begun(known),
+        Command::Load(_) | Command::LoadAll(_) | Command::CompleteCopy(_) => {
+            parts.rows().erasures().check_begun(known)
+        }
         // It has the rows of one moment. If some were erased since, the erasure does not find them in the training set.
         Command::CreateDataset(_) => parts.rows().erasures().check_changes(known),
         _ => Ok(()),
@@ -201,7 +206,8 @@ pub fn apply_write(parts: &mut impl Parts, at: Position, write: &PreparedWrite) 
     apply_once(parts, at, write.agent, write.position, |parts| {
         // Before the first row is linked: all parts are written, or none.
         parts.rows().check_write(write)?;
-        for part in &write.parts {
+        let copied = copied_parts(parts, write)?;
+        for part in write.parts.iter().chain(&copied) {
             let rows = part.rows.rows();
             for start in (0..rows).step_by(SLICE_ROWS) {
                 let slice = start..rows.min(start + SLICE_ROWS);
@@ -212,6 +218,24 @@ pub fn apply_write(parts: &mut impl Parts, at: Position, write: &PreparedWrite) 
         let rows = write.parts.first().map_or(0, |part| part.rows.rows() as u64);
         Ok(Reply::Written { commit_time: at.commit_time, rows })
     })
+}
+
+/// Returns the rows of a write for the copies of its events.
+fn copied_parts(parts: &mut impl Parts, write: &PreparedWrite) -> Result<Vec<PreparedPart>> {
+    let mut copied = Vec::new();
+    for part in &write.parts {
+        let copies = parts.rows().copies_for(part);
+        for copy in &copies {
+            copied.extend(copy_part(part, copy)?);
+        }
+    }
+    Ok(copied)
+}
+
+/// Returns the new copies among some views whose originals have rows.
+fn unfilled_copies(rows: &Rows, views: &[ViewDefinition]) -> BTreeSet<HistoryId> {
+    let new = views.iter().filter(|view| view.copy().is_some() && rows.newest_view(view.history).is_none());
+    new.filter(|copy| rows.history(copy.recorded_history()).is_some()).map(|copy| copy.history).collect()
 }
 
 /// Executes a command, and remembers the reply in its session. If the request was applied before, returns the first
@@ -262,7 +286,8 @@ fn execute(
     match command {
         Command::Define(define) => {
             let views = define.resolved.views.clone();
-            parts.meta().define(at, agent, define, batch)?;
+            let unfilled = unfilled_copies(&parts.rows(), &views);
+            parts.meta().define(at, agent, define, &unfilled, batch)?;
             let mut rows = parts.rows();
             views.into_iter().for_each(|view| rows.define(view));
             Ok(Reply::Done)
@@ -341,6 +366,13 @@ fn execute(
             Ok(Reply::Done)
         }
         Command::UseSigningKey(key) => parts.meta().use_signing_key(at, agent, key, batch),
+        Command::CompleteCopy(rows) => {
+            let copy = parts.meta().check_earlier_events(&rows)?;
+            // The rows come first, so that a copy that counts as complete is.
+            parts.rows().add_earlier(copy, rows.segments, batch);
+            parts.meta().end_copy(copy, batch);
+            Ok(Reply::Done)
+        }
         Command::RaiseLevel(raise) => parts.meta().raise_level(raise, batch),
         Command::EraseRows(step) => erase_rows(parts, at, agent, step, batch),
         Command::ChangeObjects(change) => {
@@ -367,10 +399,13 @@ fn load_all(
     loads: Vec<Load>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
-    let segments: Vec<_> = loads.iter().map(|load| load.segments.clone()).collect();
+    let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
     let loaded = parts.meta().load_files(at, agent, loads, batch)?;
-    for (loaded, segments) in loaded.iter().zip(segments) {
+    for (loaded, (segments, copies)) in loaded.iter().zip(segments) {
         parts.rows().load(at, loaded.history, loaded.load, segments, batch);
+        for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {
+            parts.rows().load(at, *history, loaded.load, copy.segments, batch);
+        }
     }
     let first = loaded.first().ok_or_else(|| Error::Invalid("the command has no load".into()))?;
     Ok(Reply::Loaded { load: first.load, commit_time: at.commit_time, record: first.record })

@@ -1,5 +1,6 @@
 //! The commands and replies of a store (`docs/formats/command.md`).
 
+mod copies;
 mod objects;
 mod reply;
 mod reports;
@@ -17,6 +18,7 @@ use minicbor::{
 
 use crate::{RunNumber, access::AccessChange, catalog::Resolved, level::RaiseLevel};
 
+pub use copies::CopiedRows;
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
@@ -201,6 +203,9 @@ pub enum Command {
     /// Removes an entity, and records it.
     #[n(32)]
     RemoveEntity(#[n(0)] RemoveEntity),
+    /// Adds the events that are older than their copy to it. From then on, services can read the copy. Since level 2.
+    #[n(33)]
+    CompleteCopy(#[n(0)] CopiedRows),
 }
 
 impl Command {
@@ -216,8 +221,9 @@ impl Command {
     /// Whether the command may use the reserved disk space, because it completes earlier work or frees space.
     pub const fn may_use_disk_reserve(&self) -> bool {
         use Command::{
-            ChangeAccess, ChangeObjects, Compact, CorrectClock, CreateGenesis, Erase, EraseRows, Freeze,
-            Load, LoadAll, OpenSession, PruneTexts, RegisterAgent, Remove, RemoveEntity, RemoveOldRows, Seal,
+            ChangeAccess, ChangeObjects, Compact, CompleteCopy, CorrectClock, CreateGenesis, Erase,
+            EraseRows, Freeze, Load, LoadAll, OpenSession, PruneTexts, RegisterAgent, Remove, RemoveEntity,
+            RemoveOldRows, Seal,
         };
         matches!(
             self,
@@ -226,6 +232,7 @@ impl Command {
                 | Load(_)
                 | LoadAll(_)
                 | Compact(_)
+                | CompleteCopy(_)
                 | Erase(_)
                 | EraseRows(_)
                 | Remove(_)
@@ -454,9 +461,17 @@ pub struct Load {
     /// The rows that it has if it has no files.
     #[n(6)]
     pub filled_from: Option<FilledFrom>,
+    /// The same rows for each copy of the events. `None` if there is no copy. Since level 2.
+    #[n(7)]
+    pub copies: Option<Vec<CopiedRows>>,
 }
 
 impl Load {
+    /// Its segments, and those of the copies.
+    pub fn all_segments(&self) -> impl Iterator<Item = &SegmentInfo> {
+        self.segments.iter().chain(self.copies.iter().flatten().flat_map(|copy| &copy.segments))
+    }
+
     fn commitments(&self) -> impl Iterator<Item = Hash> {
         self.sources.iter().flat_map(SourceDraft::commitments).chain([self.hashes])
     }

@@ -12,7 +12,7 @@ use lineate_types::Hash;
 
 use crate::{
     Result, codec,
-    command::{Command, FileDraft, RegisterModel, Request, RewrittenBlob, RowErasureStep, SpineDraft},
+    command::{Command, FileDraft, Load, RegisterModel, Request, RewrittenBlob, RowErasureStep, SpineDraft},
     meta::{DatasetState, LedgerFile, ModelState, layout as meta_keys},
     rows::{SealedRun, layout as row_keys},
     scan::scan_kind,
@@ -129,8 +129,9 @@ impl Command {
     pub fn new_segments(&self) -> Vec<&SegmentInfo> {
         match self.carried_out() {
             Self::Seal(seal) => vec![&seal.segment],
-            Self::Load(load) => load.segments.iter().collect(),
-            Self::LoadAll(loads) => loads.iter().flat_map(|load| &load.segments).collect(),
+            Self::Load(load) => load.all_segments().collect(),
+            Self::LoadAll(loads) => loads.iter().flat_map(Load::all_segments).collect(),
+            Self::CompleteCopy(rows) => rows.segments.iter().collect(),
             Self::Compact(compact) => vec![&compact.output],
             Self::RemoveOldRows(old) => old.outputs.iter().collect(),
             Self::EraseRows(RowErasureStep::History(step)) => step.outputs.iter().collect(),
@@ -178,6 +179,7 @@ impl Command {
                 | Self::Seal(_)
                 | Self::Load(_)
                 | Self::LoadAll(_)
+                | Self::CompleteCopy(_)
                 | Self::CreateDataset(_)
                 | Self::RegisterModel(_)
                 | Self::Promote(_)

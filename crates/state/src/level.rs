@@ -19,8 +19,10 @@ pub struct Level(pub u32);
 impl Level {
     /// The level of a new store.
     pub const FIRST: Self = Self(1);
+    /// The level with events, aggregates, derived views and keys from features.
+    pub const COMPUTED_FEATURES: Self = Self(2);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self(1);
+    pub const SUPPORTED: Self = Self::COMPUTED_FEATURES;
 }
 
 impl fmt::Display for Level {

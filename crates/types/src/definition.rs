@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, fmt};
 
 use minicbor::{Decode, Encode};
 
-use crate::{DataType, DurationUs, HistoryId, KeyType, KnownAfter, Name, ViewId};
+use crate::{
+    Aggregate, Aggregates, Computation, DataType, DurationUs, EventCopy, EventIdentity, HistoryId, KeyType,
+    KnownAfter, Name, ViewId,
+};
 
 /// One join key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -136,9 +139,84 @@ pub struct ViewDefinition {
     /// to the whole history.
     #[n(13)]
     pub retention: Option<DurationUs>,
+    /// Which rows are versions of the same event. `None` if the rows are not events, and cannot be aggregated.
+    #[n(14)]
+    pub identity: Option<EventIdentity>,
+    /// How the store computes the rows. `None` if callers write them.
+    #[n(15)]
+    pub computation: Option<Computation>,
 }
 
 impl ViewDefinition {
+    /// The names of the features that identify an event. `None` if the rows are not events, or if every row is one.
+    pub fn id_features(&self) -> Option<Vec<&Name>> {
+        let Some(EventIdentity::Columns(columns)) = &self.identity else { return None };
+        let feature = |column: &Name| self.features.iter().find(|feature| feature.column == *column);
+        Some(columns.iter().filter_map(feature).map(|feature| &feature.name).collect())
+    }
+
+    /// The identity, as written in a definition: `[payment_id]` or `row`.
+    pub fn written_identity(&self) -> Option<String> {
+        self.identity.as_ref()?;
+        Some(match self.id_features() {
+            Some(names) => {
+                format!("[{}]", names.into_iter().map(Name::as_str).collect::<Vec<_>>().join(", "))
+            }
+            None => "row".to_owned(),
+        })
+    }
+
+    /// Its aggregates, if it is a view of aggregates.
+    pub fn aggregates(&self) -> Option<&Aggregates> {
+        match &self.computation {
+            Some(Computation::Aggregates(aggregates)) => Some(aggregates),
+            _ => None,
+        }
+    }
+
+    /// How a feature is computed, if it is an aggregate.
+    pub fn aggregate(&self, feature: &str) -> Option<&Aggregate> {
+        self.aggregates()?.features.get(self.feature(feature)?.0)
+    }
+
+    /// The view versions that its rows are computed from.
+    pub fn inputs(&self) -> Vec<ViewId> {
+        self.aggregates().map(|aggregates| aggregates.events).into_iter().collect()
+    }
+
+    /// Its original, if it is a copy of events.
+    pub fn copy(&self) -> Option<&EventCopy> {
+        match &self.computation {
+            Some(Computation::Copy(copy)) => Some(copy),
+            _ => None,
+        }
+    }
+
+    /// The history whose rows are read for its features. For aggregates, this is that of the events or of their copy.
+    pub fn read_history(&self) -> HistoryId {
+        self.aggregates().map_or(self.history, |aggregates| aggregates.read_history)
+    }
+
+    /// The history whose loads and seals are the lineage of its features. For aggregates and copies, this is that of the events.
+    pub fn recorded_history(&self) -> HistoryId {
+        let of_events = self.aggregates().map(|aggregates| aggregates.events_history);
+        of_events.or(self.copy().map(|copy| copy.of)).unwrap_or(self.history)
+    }
+
+    /// How long a row can affect its features after its event time: the TTL, or the longest window. `None` means forever.
+    pub fn reach(&self) -> Option<DurationUs> {
+        self.aggregates().map(Aggregates::longest_window).or(self.ttl)
+    }
+
+    /// The stored name and the type of a key, a time or a feature.
+    pub fn stored_column(&self, name: &str) -> Option<(&Name, DataType)> {
+        let keys = self.keys.iter().map(|key| (&key.name, key.key_type.data_type()));
+        let times = [&self.event_time].into_iter().chain(&self.created_time);
+        let mut fixed = keys.chain(times.map(|time| (time, DataType::Timestamp)));
+        let feature = || self.feature(name).map(|(_, feature)| (&feature.column, feature.data_type.clone()));
+        fixed.find(|(column, _)| column.as_str() == name).or_else(feature)
+    }
+
     /// The default mode: `known` if rows have a created time, else `event`.
     pub fn default_mode(&self) -> MatchMode {
         match self.created_time {
@@ -189,9 +267,40 @@ pub struct KeyMapping {
     /// The view's key.
     #[n(0)]
     pub key: Name,
-    /// The column of the spine or request.
+    /// The column of the spine or request. If the key comes from a feature, this is the name of the key, and callers do not send it.
     #[n(1)]
     pub column: Name,
+    /// The feature whose value is the key, if callers do not send it.
+    #[n(2)]
+    pub from: Option<KeyFeature>,
+}
+
+/// A feature of another view of the same service, whose value is a key. The service need not return it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct KeyFeature {
+    /// The alias of the view in the service. Callers send all of its keys.
+    #[n(0)]
+    pub alias: Name,
+    /// The feature. It has the type of the key.
+    #[n(1)]
+    pub feature: Name,
+}
+
+impl KeyMapping {
+    /// The column that callers send for this key. `None` if the key comes from a feature.
+    pub fn sent_column(&self) -> Option<&Name> {
+        self.from.is_none().then_some(&self.column)
+    }
+}
+
+/// Where the key comes from, as it is written in a definition: `card_id`, or `cards.home_merchant`.
+impl fmt::Display for KeyMapping {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.from {
+            Some(KeyFeature { alias, feature }) => write!(f, "{alias}.{feature}"),
+            None => self.column.fmt(f),
+        }
+    }
 }
 
 /// One feature of a service. Its column is `alias__feature`.
@@ -271,6 +380,11 @@ pub struct ServiceDefinition {
 }
 
 impl ServiceDefinition {
+    /// Whether the key of a view comes from a feature of another one.
+    pub fn has_key_features(&self) -> bool {
+        self.features.iter().flat_map(|feature| &feature.keys).any(|key| key.from.is_some())
+    }
+
     /// What requests and labels must have besides the keys.
     pub fn request_columns(&self) -> &[RequestColumn] {
         self.on_demand.as_ref().map_or(&[], |on_demand| &on_demand.request)

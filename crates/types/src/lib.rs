@@ -12,6 +12,7 @@ compile_error!("lengths and places in files are 64 bits wide, and must fit in `u
 
 mod access_role;
 mod clock_corrections;
+mod computed;
 mod data_type;
 mod definition;
 mod error;
@@ -33,10 +34,14 @@ mod time;
 
 pub use access_role::AccessRole;
 pub use clock_corrections::{ClockCorrection, ClockCorrections};
+pub use computed::{
+    Aggregate, AggregateFunction, Aggregates, BucketValue, Computation, EventCopy, EventExpression,
+    EventIdentity,
+};
 pub use data_type::{DataType, Field, ParseTypeError};
 pub use definition::{
-    EntityDefinition, Feature, KeyColumn, KeyMapping, MatchMode, OnDemand, OnDemandFeature, RequestColumn,
-    ServiceDefinition, ServiceFeature, ViewDefinition,
+    EntityDefinition, Feature, KeyColumn, KeyFeature, KeyMapping, MatchMode, OnDemand, OnDemandFeature,
+    RequestColumn, ServiceDefinition, ServiceFeature, ViewDefinition,
 };
 pub use error::{ErrorCode, ErrorKind, ErrorReason, HasKind};
 pub use hash::{Hash, Hasher, ParseHashError};

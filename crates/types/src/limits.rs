@@ -13,6 +13,12 @@ pub const KEY_COLUMNS: usize = 16;
 pub const KEY_BYTES: usize = 4 * 1024;
 /// Features of one view.
 pub const FEATURES_PER_VIEW: usize = 4_096;
+/// Copies of the events of one view, each by the key of another entity.
+pub const EVENT_COPIES: usize = 4;
+/// Buckets of one aggregate (`for_each`).
+pub const AGGREGATE_BUCKETS: usize = 64;
+/// Values of one `last_k`.
+pub const LAST_VALUES: u32 = 256;
 /// Features of one service.
 pub const FEATURES_PER_SERVICE: usize = 16_384;
 /// On-demand features of one service, and columns of requests for them.

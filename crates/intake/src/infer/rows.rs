@@ -149,6 +149,8 @@ fn view(
         created_time: created_time.map(name).transpose()?,
         ttl: None,
         retention: None,
+        identity: None,
+        computation: None,
         naive_times_are_utc: true,
         sources: Some(used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<_>>()?),
         features: candidates.keys.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,

@@ -48,6 +48,8 @@ fn weather(features: &[(&str, &str)]) -> ViewDefinition {
         created_time: Some(name("known")),
         ttl: None,
         retention: None,
+        identity: None,
+        computation: None,
         naive_times_are_utc: false,
         sources: None,
         features: features

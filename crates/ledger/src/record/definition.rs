@@ -27,6 +27,9 @@ pub struct View {
     /// The record of the previous version, if there is one.
     #[n(5)]
     pub previous: Option<Hash>,
+    /// The records of the view versions that it is computed from, at least one. `None` if it is not computed.
+    #[n(6)]
+    pub inputs: Option<BTreeSet<Hash>>,
 }
 
 /// A version of a feature service.

@@ -104,7 +104,7 @@ pub struct Edge {
 /// Returns the kinds of records that `kind` may refer to in this role; `None` means any kind. Agents are not records.
 pub(crate) const fn allowed(kind: Kind, role: Role) -> Option<&'static [Kind]> {
     match (kind, role) {
-        (Kind::View, Role::WasRevisionOf) => Some(&[Kind::View]),
+        (Kind::View, Role::WasRevisionOf | Role::WasDerivedFrom) => Some(&[Kind::View]),
         (Kind::Service, Role::HadMember) => Some(&[Kind::View]),
         (Kind::Load | Kind::Seal, Role::SpecializationOf) => Some(&[Kind::View]),
         (Kind::Source | Kind::Load | Kind::Dataset | Kind::Model, Role::WasGeneratedBy) => {
@@ -139,8 +139,9 @@ pub(super) fn of(record: &Record) -> Vec<Edge> {
     match record {
         Record::Genesis(_) => {}
         Record::Source(Source { run, .. }) => run.iter().for_each(|run| add(Role::WasGeneratedBy, *run)),
-        Record::View(View { previous, .. }) => {
+        Record::View(View { previous, inputs, .. }) => {
             previous.iter().for_each(|previous| add(Role::WasRevisionOf, *previous));
+            inputs.iter().flatten().for_each(|input| add(Role::WasDerivedFrom, *input));
         }
         Record::Service(Service { views, .. }) => {
             views.iter().for_each(|view| add(Role::HadMember, *view));

@@ -67,11 +67,17 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
             "hashes": file.map(|file| text(&file.hashes)),
             "run": run.as_ref().map(node),
         }),
-        Record::View(View { definition_hash, entity, previous, .. }) => json!({
-            "entity": entity.as_str(),
-            "definition_hash": definition_hash.to_string(),
-            "previous": previous.as_ref().map(node),
-        }),
+        Record::View(View { definition_hash, entity, previous, inputs, .. }) => {
+            let mut fields = json!({
+                "entity": entity.as_str(),
+                "definition_hash": definition_hash.to_string(),
+                "previous": previous.as_ref().map(node),
+            });
+            if let Some((inputs, fields)) = inputs.as_ref().zip(fields.as_object_mut()) {
+                fields.insert("computed_from".to_owned(), inputs.iter().map(node).collect());
+            }
+            fields
+        }
         Record::Service(Service { definition_hash, views, .. }) => json!({
             "views": views.iter().map(node).collect::<Vec<_>>(),
             "definition_hash": definition_hash.to_string(),

@@ -76,7 +76,7 @@ fn source() -> impl Strategy<Value = Record> {
 fn view() -> impl Strategy<Value = Record> {
     (name(), name(), version(), hash(), name(), option::of(hash())).prop_map(
         |(project, name, version, definition_hash, entity, previous)| {
-            Record::View(View { project, name, version, definition_hash, entity, previous })
+            Record::View(View { project, name, version, definition_hash, entity, previous, inputs: None })
         },
     )
 }

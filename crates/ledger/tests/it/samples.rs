@@ -57,6 +57,7 @@ pub(crate) fn view(title: &str, version: u32, previous: Option<Hash>) -> Record 
         definition_hash: Hash::of(format!("{title}@v{version}").as_bytes()),
         entity: name("airport"),
         previous,
+        inputs: None,
     })
 }
 

@@ -113,7 +113,7 @@ pub(crate) async fn fill(
     };
     let filled_from = Some(FilledFrom { view, up_to });
     let (sources, run) = (Vec::new(), None);
-    let load = Load { view: to, sources, again: false, hashes, segments, run, filled_from };
+    let load = Load { view: to, sources, again: false, hashes, segments, run, filled_from, copies: None };
     match replica.commands.propose_with_texts(texts.with(&lease), None, Command::Load(load)).await?.reply {
         Reply::Loaded { commit_time, record, .. } => {
             Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))

@@ -284,7 +284,8 @@ impl Loading<'_> {
         let sources =
             sources.map(|(((source, path), hashes), rows)| source.draft(path, hashes, *rows)).collect();
         let run = self.run;
-        let load = Load { view: view.id, sources, again, hashes, segments, run, filled_from: None };
+        let load =
+            Load { view: view.id, sources, again, hashes, segments, run, filled_from: None, copies: None };
         Ok((load, rows.notices))
     }
 

@@ -200,6 +200,8 @@ mod tests {
             features: features.iter().map(feature).collect(),
             sources: None,
             retention: None,
+            identity: None,
+            computation: None,
         }
     }
 

@@ -16,6 +16,6 @@ pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows};
-pub use service_plan::{ServicePlan, ViewPlan};
+pub use service_plan::{KeyFromFeature, ServicePlan, ViewPlan};
 pub use snapshot::{HistoryRuns, Snapshot};
 pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};

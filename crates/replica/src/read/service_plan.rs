@@ -7,11 +7,13 @@ use std::{
 
 use arrow::{
     array::RecordBatch,
-    datatypes::{Field, Schema, SchemaRef},
+    datatypes::{Field, FieldRef, Schema, SchemaRef},
 };
 use lineate_segment::schema::{EntityKeys, arrow_field};
 use lineate_state::catalog::Catalog;
-use lineate_types::{DataType, EntityKey, KeyType, Name, ServiceDefinition, ViewDefinition};
+use lineate_types::{
+    DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, ServiceDefinition, ViewDefinition,
+};
 
 use super::{OnDemandInput, OnDemandPlan};
 use crate::{Error, Result, expressions::CompileExpression};
@@ -36,12 +38,25 @@ pub struct ViewPlan {
     pub alias: Name,
     /// The view version.
     pub view: Arc<ViewDefinition>,
-    /// For each key of the view, the column that contains it.
+    /// For each key of the view, the column that contains it, unless it is one of [`Self::key_features`].
     pub key_columns: Vec<Name>,
+    /// The keys that callers do not send.
+    pub key_features: Vec<KeyFromFeature>,
     /// The features, with their names and types in storage.
     pub features: SchemaRef,
     /// For each feature, its position in the output.
     pub columns: Vec<usize>,
+}
+
+/// A key of a view that is the value of a feature of another view.
+#[derive(Debug, Clone)]
+pub struct KeyFromFeature {
+    /// The position of the key among those of the view.
+    pub key: usize,
+    /// The position of the other view in [`ServicePlan::views`]. Callers send all of its keys.
+    pub view: usize,
+    /// The feature, with its name and type in storage. The service need not return it.
+    pub feature: FieldRef,
 }
 
 impl ServicePlan {
@@ -71,6 +86,7 @@ impl ServicePlan {
                     alias: wanted.alias.clone(),
                     view: Arc::new(view.clone()),
                     key_columns: wanted.keys.iter().map(|key| key.column.clone()).collect(),
+                    key_features: Vec::new(),
                     features: Arc::new(Schema::empty()),
                     columns: Vec::new(),
                 };
@@ -83,9 +99,13 @@ impl ServicePlan {
             plan.columns.push(column);
             fields.push(arrow_field(feature.column.as_str(), &feature.data_type, true));
         }
-        let views = views
-            .into_iter()
-            .map(|(plan, fields)| ViewPlan { features: Arc::new(Schema::new(fields)), ..plan });
+        let key_features = views.iter().map(|(plan, _)| key_features(service, plan, &views));
+        let key_features = key_features.collect::<Result<Vec<_>>>()?;
+        let views = views.into_iter().zip(key_features).map(|((plan, fields), key_features)| ViewPlan {
+            features: Arc::new(Schema::new(fields)),
+            key_features,
+            ..plan
+        });
         let on_demand = service.on_demand.as_ref();
         let on_demand =
             on_demand.map(|on_demand| OnDemandPlan::of(on_demand, &output, compile)).transpose()?;
@@ -129,7 +149,7 @@ impl ServicePlan {
             self.request_columns().iter().map(|(name, _)| name.as_str()).collect();
         let mut keys: BTreeMap<&str, BTreeSet<&Name>> = BTreeMap::new();
         for plan in &self.views {
-            for (column, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+            for (column, key) in plan.sent_keys() {
                 needed.insert(column.as_str());
                 // A key that the service reads from another column is known by that one alone.
                 if *column == key.name
@@ -145,14 +165,14 @@ impl ServicePlan {
             .collect()
     }
 
-    /// Returns each key column once, with the type that the views expect.
+    /// Returns each key column that callers send once, with the type that the views expect.
     ///
     /// # Errors
     /// Returns an error if two views expect different types for a column.
     pub fn key_columns(&self) -> Result<Vec<(Name, KeyType)>> {
         let mut columns: Vec<(Name, KeyType)> = Vec::new();
         for plan in &self.views {
-            for (name, key) in plan.key_columns.iter().zip(&plan.view.keys) {
+            for (name, key) in plan.sent_keys() {
                 match columns.iter().find(|(known, _)| known == name) {
                     None => columns.push((name.clone(), key.key_type)),
                     Some((_, known)) if *known == key.key_type => {}
@@ -169,7 +189,32 @@ impl ServicePlan {
     }
 }
 
+/// Resolves the keys of a view that come from features. `views` are all views of the service.
+fn key_features(
+    service: &ServiceDefinition,
+    plan: &ViewPlan,
+    views: &[(ViewPlan, Vec<Field>)],
+) -> Result<Vec<KeyFromFeature>> {
+    let of_view = service.features.iter().find(|feature| feature.alias == plan.alias);
+    let keys = of_view.into_iter().flat_map(|feature| feature.keys.iter().enumerate());
+    let resolve = |(key, from): (usize, &KeyFeature)| {
+        let (view, (source, _)) = views.iter().enumerate().find(|(_, (plan, _))| plan.alias == from.alias)?;
+        let (_, feature) = source.view.feature(from.feature.as_str())?;
+        let feature = Arc::new(arrow_field(feature.column.as_str(), &feature.data_type, true));
+        Some(KeyFromFeature { key, view, feature })
+    };
+    let resolved = keys.filter_map(|(key, mapping)| Some((key, mapping.from.as_ref()?))).map(resolve);
+    let lacks = || Error::Internal(format!("service `{service}` takes a key from a feature that it lacks"));
+    resolved.collect::<Option<_>>().ok_or_else(lacks)
+}
+
 impl ViewPlan {
+    /// The keys that callers send, each with its column.
+    pub fn sent_keys(&self) -> impl Iterator<Item = (&Name, &KeyColumn)> {
+        let keys = self.key_columns.iter().zip(&self.view.keys).enumerate();
+        keys.filter(|(key, _)| self.key_features.iter().all(|from| from.key != *key)).map(|(_, sent)| sent)
+    }
+
     /// Returns the key of each row, or `None` if a part of it is null. The batch must contain the key columns.
     ///
     /// # Errors

@@ -62,6 +62,8 @@ mod tests {
             created_time: None,
             ttl: None,
             retention: None,
+            identity: None,
+            computation: None,
             naive_times_are_utc: false,
             sources: None,
             features: Vec::new(),

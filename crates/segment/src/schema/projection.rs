@@ -56,6 +56,8 @@ mod tests {
             created_time: None,
             ttl: None,
             retention: None,
+            identity: None,
+            computation: None,
             naive_times_are_utc: false,
             sources: None,
             features: features

@@ -56,6 +56,8 @@ pub(crate) fn view(with_created_time: bool) -> ViewDefinition {
         created_time: with_created_time.then(|| name("known")),
         ttl: None,
         retention: None,
+        identity: None,
+        computation: None,
         naive_times_are_utc: false,
         sources: None,
         features: vec![feature("id"), feature("value")],

@@ -45,7 +45,7 @@ pub(super) fn changed(
     let mut seen = BTreeSet::new();
     differences.retain(|line| seen.insert(line.clone()));
     let views = old.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
-    let histories = views.map(|view| view.history).collect();
+    let histories = views.map(ViewDefinition::recorded_history).collect();
     (!differences.is_empty()).then(|| ChangedAnswers {
         from: old.to_string(),
         to: new.to_string(),
@@ -63,10 +63,15 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
     let (Some(old), Some(new)) = (catalog.view_by_id(was.view), catalog.view_by_id(is.view)) else {
         return lines;
     };
+    if old.aggregates().is_some() && new.aggregates().is_some() {
+        lines.extend(other_aggregate(catalog, was, old, new));
+        return lines;
+    }
     if old.history != new.history {
         let earlier =
             catalog.views().filter(|view| view.history == new.history && view.version < new.version);
         lines.push(match earlier.max_by_key(|view| view.version) {
+            _ if new.aggregates().is_some() => format!("{} has aggregates instead of rows", was.alias),
             Some(earlier) => format!("{} has the rows of {earlier} again", was.alias),
             None => format!("{} is null until {new} has rows", was.alias),
         });
@@ -82,6 +87,29 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
         lines.push(format!("{} has the values of another feature", column(was)));
     }
     lines
+}
+
+/// Why an aggregate would have other values in another version of its view.
+fn other_aggregate(
+    catalog: &Catalog,
+    feature: &ServiceFeature,
+    old: &ViewDefinition,
+    new: &ViewDefinition,
+) -> Option<String> {
+    let events = |view: &ViewDefinition| catalog.view_by_id(view.aggregates()?.events);
+    let (before, after) = events(old).zip(events(new))?;
+    let (alias, name) = (&feature.alias, feature.feature.as_str());
+    if before.history != after.history || old.entity != new.entity {
+        return Some(format!(
+            "{alias} aggregates {after} by {} instead of {before} by {}",
+            new.entity, old.entity
+        ));
+    }
+    if before.identity != after.identity {
+        return Some(format!("{alias} counts events with another identity"));
+    }
+    let (was, is) = old.aggregate(name).zip(new.aggregate(name))?;
+    (was != is).then(|| format!("{} is {is} instead of {was}", column(feature)))
 }
 
 fn valid(ttl: Option<DurationUs>) -> String {

@@ -84,6 +84,7 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         sources: old.sources.clone(),
         naive_times_are_utc: old.naive_times_are_utc,
         retention: old.retention,
+        identity: old.identity.clone(),
         ..new.clone()
     };
     old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
@@ -194,6 +195,8 @@ pub(super) fn fill_after_rename(
     };
     let may_be = |other: &&ViewDefinition| {
         (&other.project, &other.entity, &other.keys) == (&view.project, &view.entity, &view.keys)
+            && other.computation.is_none()
+            && view.identity.is_none()
             && file.views.iter().all(|defined| defined.name != other.name)
             && view.features.iter().all(|feature| has(other, feature))
     };
@@ -224,7 +227,7 @@ pub(super) fn moved_writes(
     for view in added {
         let wanted = VersionedName { name: view.name.clone(), version: None };
         let Ok(from) = before.view(&view.project, &wanted) else { continue };
-        if from.history == view.history {
+        if from.history == view.history || view.computation.is_some() {
             continue;
         }
         let receivers = after.receivers(&view.project, &wanted)?;

@@ -1,8 +1,10 @@
 //! The catalog: all entities, view versions and service versions of a store.
 
+mod aggregates;
 mod answers;
 pub mod authored;
 mod column_descriptions;
+mod copies;
 mod history;
 mod on_demand;
 mod plan;
@@ -15,7 +17,7 @@ use std::{
 };
 
 use lineate_types::{
-    EntityDefinition, HistoryId, Name, ServiceDefinition, VersionedName, ViewDefinition, ViewId,
+    EntityDefinition, HistoryId, Name, ServiceDefinition, TimestampUs, VersionedName, ViewDefinition, ViewId,
 };
 
 use crate::Error;
@@ -43,6 +45,10 @@ pub struct Catalog {
     removed_views: BTreeSet<ViewId>,
     /// Service versions that were removed, by project, name and version.
     removed_services: BTreeSet<(Name, Name, u32)>,
+    /// The versions of the copies of events. No name finds them.
+    copies: BTreeMap<ViewId, ViewDefinition>,
+    /// The copies that lack the events that were committed before a time.
+    incomplete_copies: BTreeMap<HistoryId, TimestampUs>,
 }
 
 /// A view version that gets the rows written to its view.
@@ -108,7 +114,7 @@ impl Catalog {
 
     /// The histories that a view version reads.
     pub fn histories(&self) -> BTreeSet<HistoryId> {
-        self.views().map(|view| view.history).collect()
+        self.views().flat_map(|view| [view.history, view.read_history()]).collect()
     }
 
     fn is_removed(&self, service: &ServiceDefinition) -> bool {
@@ -119,7 +125,7 @@ impl Catalog {
 
     /// The view version with this id.
     pub fn view_by_id(&self, id: ViewId) -> Option<&ViewDefinition> {
-        self.views.get(&id)
+        self.views.get(&id).or_else(|| self.copies.get(&id))
     }
 
     /// Returns an entity.
@@ -195,9 +201,10 @@ impl Catalog {
     /// other history that a service still reads gets them, too, as the newest version that a service reads.
     ///
     /// # Errors
-    /// The view does not exist. The error suggests the most similar name.
+    /// The store computes the view, or it does not exist. Then the error suggests the most similar name.
     pub fn receivers(&self, project: &Name, wanted: &VersionedName) -> Result<Vec<Receiver<'_>>, Error> {
         let named = self.view(project, wanted)?;
+        self.check_writable(named)?;
         let mut receivers = vec![Receiver { view: named, read_by: None }];
         if wanted.version.is_some() {
             return Ok(receivers);
@@ -206,13 +213,44 @@ impl Catalog {
             if receivers.iter().any(|receiver| receiver.view.history == view.history) {
                 continue;
             }
-            let reads =
-                |service: &&ServiceDefinition| service.features.iter().any(|feature| feature.view == view.id);
+            let is_view = |read: &ViewDefinition| {
+                read.id == view.id || read.aggregates().is_some_and(|aggregates| aggregates.events == view.id)
+            };
+            let reads = |service: &&ServiceDefinition| self.views_of(service).any(is_view);
             if let Some(service) = self.services().find(reads) {
                 receivers.push(Receiver { view, read_by: Some(service) });
             }
         }
         Ok(receivers)
+    }
+
+    /// Checks that callers can write rows to a view.
+    ///
+    /// # Errors
+    /// The store computes it.
+    pub fn check_writable(&self, view: &ViewDefinition) -> Result<(), Error> {
+        match view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events)) {
+            Some(events) => Err(Error::Invalid(format!(
+                "{view} has no rows of its own, but aggregates those of `{}`; write to that view",
+                events.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a view has rows that can be read without labels.
+    ///
+    /// # Errors
+    /// Its features are aggregates.
+    pub fn check_has_rows(&self, view: &ViewDefinition) -> Result<(), Error> {
+        match view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events)) {
+            Some(events) => Err(Error::Invalid(format!(
+                "{view} has no rows, since aggregates are computed for a key and a time; read them through a service \
+                 (`lineate get`, a training set, or `training_set` in SQL), or read the events in `{}`",
+                events.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// A view version, and the earlier ones whose rows it may lack: the newest version of each other history, newest first.
@@ -228,6 +266,13 @@ impl Catalog {
         from: Option<&VersionedName>,
     ) -> Result<(&ViewDefinition, Vec<&ViewDefinition>), Error> {
         let to = self.view(project, wanted)?;
+        self.check_writable(to)?;
+        if to.identity.is_some() {
+            return Err(Error::Invalid(format!(
+                "{to} has events, and `fill` tells rows apart by their keys and times alone; load the files again, or export \
+                 the rows (`lineate export`) and ingest them"
+            )));
+        }
         let Some(from) = from else {
             return match self.sources_of(to) {
                 sources if sources.is_empty() => Err(Error::Invalid(format!(
@@ -238,6 +283,7 @@ impl Catalog {
             };
         };
         let from = self.view(project, from)?;
+        self.check_has_rows(from)?;
         check_source(from, to)?;
         Ok((to, vec![from]))
     }
@@ -254,12 +300,15 @@ impl Catalog {
 
     /// The id for the next view version.
     pub fn next_view(&self) -> ViewId {
-        ViewId(self.views.keys().next_back().map_or(1, |id| id.0 + 1))
+        let last = self.views.keys().next_back().max(self.copies.keys().next_back());
+        ViewId(last.map_or(1, |id| id.0 + 1))
     }
 
     /// The id for the next history.
     pub fn next_history(&self) -> HistoryId {
-        HistoryId(self.views.values().map(|view| view.history.0 + 1).max().unwrap_or(1))
+        HistoryId(
+            self.every_view().chain(self.every_copy()).map(|view| view.history.0 + 1).max().unwrap_or(1),
+        )
     }
 
     /// Checks that a project exists.
@@ -342,6 +391,10 @@ impl Catalog {
     }
 
     pub(crate) fn insert_view(&mut self, view: ViewDefinition) {
+        if view.copy().is_some() {
+            self.copies.insert(view.id, view);
+            return;
+        }
         let versions = self.view_versions.entry((view.project.clone(), view.name.clone())).or_default();
         versions.push(view.id);
         self.views.insert(view.id, view);

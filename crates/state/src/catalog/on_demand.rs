@@ -54,7 +54,7 @@ pub(super) fn resolve(
     check_unique("request column", request.iter().map(|column| &column.name))?;
     let is_sent = |name: &Name| {
         let mut keys = stored.iter().flat_map(|feature| &feature.keys);
-        keys.any(|key| key.column == *name) || request.iter().any(|column| column.name == *name)
+        keys.any(|key| key.sent_column() == Some(name)) || request.iter().any(|column| column.name == *name)
     };
     if let Some(feature) = on_demand.iter().find(|feature| is_sent(&feature.name)) {
         let name = &feature.name;
@@ -99,7 +99,7 @@ fn request_column(
 /// The type of a key column of a service.
 fn key_type(catalog: &Catalog, stored: &[ServiceFeature], column: &Name) -> Option<KeyType> {
     stored.iter().find_map(|feature| {
-        let position = feature.keys.iter().position(|key| key.column == *column)?;
+        let position = feature.keys.iter().position(|key| key.sent_column() == Some(column))?;
         Some(catalog.view_by_id(feature.view)?.keys.get(position)?.key_type)
     })
 }

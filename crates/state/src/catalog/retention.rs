@@ -25,18 +25,21 @@ impl Catalog {
     /// How long the rows of a history are kept after their event time: as long as the newest version of the view says, and as long
     /// as a service can return them. `None` means forever.
     pub fn kept_for(&self, history: HistoryId) -> Option<DurationUs> {
+        // A copy of events keeps what its original keeps.
+        let copy = self.every_copy().find(|copy| copy.history == history);
+        let history = copy.map_or(history, ViewDefinition::recorded_history);
         let newest = self.views().filter(|view| view.history == history).max_by_key(|view| view.version)?;
         let mut kept_for = newest.retention?;
         for view in self.services().flat_map(|service| self.views_of(service)) {
-            if view.history == history {
-                kept_for = kept_for.max(view.ttl?);
+            if view.recorded_history() == history {
+                kept_for = kept_for.max(view.reach()?);
             }
         }
         Some(kept_for)
     }
 
     /// The view versions that a service reads; some of them more than once.
-    fn views_of(&self, service: &ServiceDefinition) -> impl Iterator<Item = &ViewDefinition> {
+    pub(super) fn views_of(&self, service: &ServiceDefinition) -> impl Iterator<Item = &ViewDefinition> {
         service.features.iter().filter_map(move |feature| self.view_by_id(feature.view))
     }
 }
@@ -57,11 +60,12 @@ pub(super) fn check(retention: Option<DurationUs>, ttl: Option<DurationUs>) -> R
 /// If rows are kept longer than a new version of a view says, says why.
 pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<String> {
     let retention = view.retention?;
-    let needs_longer =
-        |read: &&ViewDefinition| read.history == view.history && read.ttl.is_none_or(|ttl| ttl > retention);
+    let needs_longer = |read: &&ViewDefinition| {
+        read.recorded_history() == view.history && read.reach().is_none_or(|reach| reach > retention)
+    };
     catalog.services().find_map(|service| {
         let read = catalog.views_of(service).find(needs_longer)?;
-        let ttl = read.ttl.map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
+        let ttl = read.reach().map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
         Some(format!(
             "rows are kept {ttl} while service {service} reads {read}; `lineate remove service:{service}` ends that"
         ))
@@ -97,7 +101,7 @@ pub(super) fn add_changed_answers(
     let newest: BTreeMap<_, _> =
         before.services().map(|service| ((&service.project, &service.name), service)).collect();
     for service in newest.into_values() {
-        if before.views_of(service).all(|read| read.history != *history) {
+        if before.views_of(service).all(|read| read.recorded_history() != *history) {
             continue;
         }
         let from = service.to_string();

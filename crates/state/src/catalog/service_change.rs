@@ -50,6 +50,6 @@ fn by_alias(service: &ServiceDefinition) -> BTreeMap<&Name, &ServiceFeature> {
 }
 
 fn keys(feature: &ServiceFeature) -> String {
-    let keys = feature.keys.iter().map(|mapping| format!("{}: {}", mapping.key, mapping.column));
+    let keys = feature.keys.iter().map(|mapping| format!("{}: {mapping}", mapping.key));
     format!("{{{}}}", keys.collect::<Vec<_>>().join(", "))
 }

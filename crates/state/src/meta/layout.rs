@@ -46,6 +46,8 @@ pub(super) const ANNOUNCED_OBJECT: u8 = b'O';
 /// `T` number → a clock correction.
 pub(super) const CORRECTION: u8 = b'T';
 
+/// `C` history → a copy of events, and the commit time before which it lacks them.
+pub(super) const INCOMPLETE_COPY: u8 = b'C';
 /// `L` → the level of the store, and a release that supports it.
 pub(super) const LEVEL: u8 = b'L';
 /// `E` → the log index of the last erasure or removal.
@@ -65,6 +67,10 @@ pub(super) fn view(view: ViewId) -> Vec<u8> {
 
 pub(super) fn service(project: &Name, name: &Name, version: u32) -> Vec<u8> {
     text(SERVICE, &format!("{project}/{name}/{version:010}"))
+}
+
+pub(super) fn incomplete_copy(copy: HistoryId) -> Vec<u8> {
+    number(INCOMPLETE_COPY, &copy.0.to_be_bytes())
 }
 
 pub(super) fn load(load: LoadId) -> Vec<u8> {

@@ -41,7 +41,7 @@ use level::Levels;
 pub use lineage::imports::import_tag;
 pub use lineage::load::LoadState;
 pub use lineage::runs::RunFacts;
-pub use lineage::trained::{CONTRACT_VERSION, DatasetState, ModelState};
+pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, ModelState};
 pub use objects::{Objects, StoredObject};
 pub use removal::erase::Text;
 pub use texts::{SpillFile, SpillWriter, Texts};

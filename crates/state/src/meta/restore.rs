@@ -166,6 +166,11 @@ impl Meta {
             self.catalog.insert_view(codec::decode("view", value)?);
             Ok(())
         })?;
+        scan_kind(kv, tree, layout::INCOMPLETE_COPY, |_, value| {
+            let (copy, since) = codec::decode("incomplete copy", value)?;
+            self.catalog.begin_copy(copy, since);
+            Ok(())
+        })?;
         scan_kind(kv, tree, layout::SERVICE, |_, value| {
             self.catalog.insert_service(codec::decode("service", value)?);
             Ok(())

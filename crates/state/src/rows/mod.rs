@@ -4,6 +4,7 @@
 //! rows that were committed after their read time. The read time stays before the commit time of the command until all
 //! of its rows are added.
 
+mod copies;
 mod history;
 pub(crate) mod layout;
 mod row_erasures;
@@ -20,6 +21,8 @@ use lineate_segment::{run::OpenRun, schema::ViewSchema, segment::SegmentInfo};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
+pub(crate) use copies::copy_part;
+pub use copies::copy_rows;
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};
 pub(crate) use row_erasures::no_erasure;
 pub use row_erasures::{ErasedKey, ErasedRows, KeyTags, RowErasure, RowErasures};
@@ -36,6 +39,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct Rows {
     views: BTreeMap<ViewId, KnownView>,
+    /// The newest version of each copy of events. Derived from `views`.
+    copies: BTreeMap<HistoryId, KnownView>,
     histories: BTreeMap<HistoryId, History>,
     /// The files of all segments, with their history and their number in its manifest. Derived from `histories`.
     segment_files: BTreeSet<(Hash, HistoryId, u64)>,
@@ -114,8 +119,15 @@ impl Rows {
     }
 
     pub(crate) fn define(&mut self, view: ViewDefinition) {
-        let schema = ViewSchema::of(&view);
-        self.views.insert(view.id, KnownView { definition: Arc::new(view), schema });
+        // Aggregates have no rows, so nothing can be written to them.
+        if view.aggregates().is_some() {
+            return;
+        }
+        let known = KnownView { schema: ViewSchema::of(&view), definition: Arc::new(view) };
+        if known.definition.copy().is_some() {
+            self.copies.insert(known.definition.history, known.clone());
+        }
+        self.views.insert(known.definition.id, known);
     }
 
     /// Adds a slice of the rows of a write. The slices must be in order. After the last one, the run is frozen if it is full.
@@ -208,6 +220,13 @@ impl Rows {
         }
     }
 
+    /// Adds the segments with the earlier events of a copy.
+    pub(crate) fn add_earlier(&mut self, copy: HistoryId, segments: Vec<SegmentInfo>, batch: &mut KvBatch) {
+        for segment in segments {
+            self.add(copy, SealedRun { segment, load: None }, batch);
+        }
+    }
+
     pub(crate) fn compact(&mut self, compact: Compact, batch: &mut KvBatch) -> Result<()> {
         let Compact { history: id, inputs, output } = compact;
         let sealed = self.histories.get(&id).map(|history| &history.sealed);
@@ -292,6 +311,7 @@ impl Rows {
     /// Forgets the rows of histories that no view version reads any more. Nothing can be written to them from then on.
     pub(crate) fn remove(&mut self, histories: &BTreeSet<HistoryId>, batch: &mut KvBatch) {
         self.views.retain(|_, view| !histories.contains(&view.definition.history));
+        self.copies.retain(|copy, _| !histories.contains(copy));
         for id in histories {
             self.freeze_one(*id);
             let Some(history) = self.histories.get_mut(id) else { continue };

@@ -117,7 +117,8 @@ impl Rows {
     pub fn restore(kv: &dyn OrderedKv, tree: &str, catalog: &Catalog) -> Result<Self> {
         let mut rows = Self::default();
         let read = catalog.histories();
-        let views = catalog.every_view().filter(|view| read.contains(&view.history));
+        let views =
+            catalog.every_view().chain(catalog.every_copy()).filter(|view| read.contains(&view.history));
         views.for_each(|view| rows.define(view.clone()));
         scan_kind(kv, tree, layout::OPEN_RUN, |key, value| {
             let history = Numbers(key).history()?;

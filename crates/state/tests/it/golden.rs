@@ -89,6 +89,7 @@ fn commands() -> Vec<Command> {
             segments: vec![segment(2, 1, 5)],
             run: None,
             filled_from: None,
+            copies: None,
         }),
         Command::Compact(Compact { history: HistoryId(2), inputs: vec![1, 2], output: segment(2, 1, 5) }),
         Command::CreateDataset(CreateDataset {
@@ -183,6 +184,7 @@ fn commands() -> Vec<Command> {
             segments: vec![segment(2, 1, 5)],
             run: None,
             filled_from: Some(FilledFrom { view: ViewId(1), up_to: TimestampUs(4) }),
+            copies: None,
         }),
         Command::Remove(Remove {
             project: name("p"),
@@ -224,6 +226,7 @@ fn commands() -> Vec<Command> {
             segments: vec![segment(2, 1, 5)],
             run: None,
             filled_from: None,
+            copies: None,
         }]),
         Command::RaiseLevel(RaiseLevel {
             level: Level(2),

@@ -158,6 +158,7 @@ impl Meta {
         self.entities.extend(entities);
         for view in views.into_iter().map(ViewDefinition::from) {
             let record = record::View {
+                inputs: None,
                 project: view.project.clone(),
                 name: view.name.clone(),
                 version: view.version,

@@ -412,6 +412,8 @@ impl From<View> for ViewDefinition {
                 .collect(),
             sources: None,
             retention: None,
+            identity: None,
+            computation: None,
         }
     }
 }

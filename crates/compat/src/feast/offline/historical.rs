@@ -171,6 +171,7 @@ fn service_of(
             view: view.to_string(),
             features: Some(vec![feature]),
             exclude: Vec::new(),
+            key_features: BTreeMap::new(),
             alias: None,
             keys: BTreeMap::new(),
         });

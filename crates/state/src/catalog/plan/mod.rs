@@ -1,6 +1,7 @@
 //! Compares a definition file with the catalog. The resulting plan says what is new, changed or unchanged, what a
 //! change breaks, and which resolved definitions to add.
 
+mod aggregates;
 mod entity;
 mod service;
 mod view;
@@ -11,7 +12,7 @@ use std::{
     fmt,
 };
 
-use lineate_types::{EntityDefinition, Name, NodeKind, ServiceDefinition, ViewDefinition};
+use lineate_types::{EntityDefinition, Name, NodeKind, ServiceDefinition, VersionedName, ViewDefinition};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -23,14 +24,14 @@ use super::{
     on_demand::{self, CheckExpression},
     retention,
 };
-use crate::Error;
+use crate::{Error, level::Level};
 
 /// The effect of applying a definition file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     /// The catalog version for which this plan was made.
     pub catalog_version: u64,
-    /// One change per definition, in the order of the file.
+    /// One change per definition, in the order of the file, but computed views after the others.
     pub changes: Vec<Change>,
     /// The services that are defined already, and would answer differently as soon as this is applied.
     pub changed_answers: Vec<ChangedAnswers>,
@@ -50,12 +51,25 @@ pub struct Resolved {
     /// New entities.
     #[n(0)]
     pub entities: Vec<EntityDefinition>,
-    /// New view versions.
+    /// New view versions, and new versions of copies of events.
     #[n(1)]
     pub views: Vec<ViewDefinition>,
     /// New service versions.
     #[n(2)]
     pub services: Vec<ServiceDefinition>,
+}
+
+impl Resolved {
+    /// The level of the store that these definitions need.
+    pub fn level(&self) -> Level {
+        let is_computed = |view: &ViewDefinition| view.identity.is_some() || view.computation.is_some();
+        match self.views.iter().any(is_computed)
+            || self.services.iter().any(ServiceDefinition::has_key_features)
+        {
+            true => Level::COMPUTED_FEATURES,
+            false => Level::FIRST,
+        }
+    }
 }
 
 /// The change of one definition.
@@ -153,8 +167,15 @@ impl Catalog {
         for entity in &file.entities {
             planner.entity(entity)?;
         }
-        for view in &file.views {
-            planner.view(view).map_err(|error| error.within(&format!("view `{}`", view.name)))?;
+        // Computed views come last, so that a file can have them before their inputs.
+        let (written, computed): (Vec<_>, Vec<_>) =
+            file.views.iter().partition(|view| view.computation.is_none());
+        for view in written.into_iter().chain(computed) {
+            let planned = planner.check_kind(view).and_then(|()| match &view.computation {
+                None => planner.view(view),
+                Some(authored::Computation::Aggregates(aggregates)) => planner.aggregates(view, aggregates),
+            });
+            planned.map_err(|error| error.within(&format!("view `{}`", view.name)))?;
         }
         for service in &file.services {
             planner.service(service).map_err(|error| error.within(&format!("service `{}`", service.name)))?;
@@ -190,6 +211,26 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// Checks that a view does not become another kind of view, whose writers and readers would fail.
+    fn check_kind(&self, authored: &authored::View) -> Result<(), Error> {
+        let wanted = VersionedName { name: authored.name.clone(), version: None };
+        let Ok(present) = self.catalog.view(&self.project, &wanted) else { return Ok(()) };
+        let has_aggregates = matches!(authored.computation, Some(authored::Computation::Aggregates(_)));
+        let kind = match (present.aggregates().is_some(), has_aggregates) {
+            (true, false) => "aggregates, and cannot get rows",
+            (false, true) => "rows, and cannot get aggregates",
+            _ => return Ok(()),
+        };
+        Err(Error::Invalid(format!(
+            "{present} has {kind} instead; choose another name, or remove the view first"
+        )))
+    }
+
+    fn insert_view(&mut self, view: ViewDefinition) {
+        self.catalog.insert_view(view.clone());
+        self.resolved.views.push(view);
+    }
+
     fn push_change(
         &mut self,
         kind: ChangeKind,

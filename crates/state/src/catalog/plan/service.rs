@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    KeyMapping, KeyType, Name, NodeKind, ServiceDefinition, ServiceFeature, VersionedName, ViewDefinition,
-    limits,
+    KeyFeature, KeyMapping, KeyType, Name, NodeKind, ServiceDefinition, ServiceFeature, VersionedName,
+    ViewDefinition, limits,
 };
 
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys};
@@ -22,6 +22,7 @@ impl Planner<'_> {
         check_limit("features", features.len(), limits::FEATURES_PER_SERVICE)?;
         check_columns(&features)?;
         self.check_key_columns(&features)?;
+        self.check_key_features(&features)?;
         let on_demand = on_demand::resolve(&self.catalog, authored, &features, self.check)?;
         self.note(NodeKind::Service, &authored.name, &authored.owner, &authored.description, &authored.tags);
         let request = authored.request.iter().map(|column| (&column.name, column.description.as_deref()));
@@ -46,6 +47,7 @@ impl Planner<'_> {
             on_demand,
         };
         let mut details = vec![self.describe(&service)];
+        details.extend(key_features(&service));
         details.extend(on_demand::describe(&service));
         if let (ChangeKind::Changed, Some(present)) = (kind, &present) {
             details.extend(service_change::differences(&self.catalog, present, &service));
@@ -69,7 +71,7 @@ impl Planner<'_> {
             .parse()
             .map_err(|cause: lineate_types::NameError| Error::Invalid(cause.to_string()))?;
         let view = self.catalog.view(&self.project, &wanted)?;
-        for key in selection.keys.keys() {
+        for key in selection.keys.keys().chain(selection.key_features.keys()) {
             if !view.keys.iter().any(|column| column.name == *key) {
                 return Err(Error::Invalid(format!(
                     "`{key}` is not a key of view `{view}`; its keys are {}",
@@ -83,6 +85,7 @@ impl Planner<'_> {
             .map(|column| KeyMapping {
                 key: column.name.clone(),
                 column: selection.keys.get(&column.name).unwrap_or(&column.name).clone(),
+                from: selection.key_features.get(&column.name).cloned(),
             })
             .collect();
         let alias = selection.alias.as_ref().unwrap_or(&view.name);
@@ -116,7 +119,8 @@ impl Planner<'_> {
         let mut columns: BTreeMap<&Name, KeyType> = BTreeMap::new();
         for feature in features {
             let keys = self.catalog.view_by_id(feature.view).map_or(&[][..], |view| &view.keys);
-            for (mapping, key) in feature.keys.iter().zip(keys) {
+            for (mapping, key) in feature.keys.iter().zip(keys).filter(|(mapping, _)| mapping.from.is_none())
+            {
                 let known = *columns.entry(&mapping.column).or_insert(key.key_type);
                 if known != key.key_type {
                     return Err(Error::Invalid(format!(
@@ -127,6 +131,52 @@ impl Planner<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that each key that comes from a feature names one of its type, in a view whose keys callers send.
+    fn check_key_features(&self, features: &[ServiceFeature]) -> Result<(), Error> {
+        let aliases: BTreeMap<&Name, &ServiceFeature> =
+            features.iter().map(|feature| (&feature.alias, feature)).collect();
+        for feature in aliases.values() {
+            let keys = self.catalog.view_by_id(feature.view).map_or(&[][..], |view| &view.keys);
+            for (mapping, key) in feature.keys.iter().zip(keys) {
+                let Some(from) = &mapping.from else { continue };
+                let checked = self.check_key_feature(from, key.key_type, &aliases);
+                checked
+                    .map_err(|error| error.within(&format!("key `{}` of `{}`", key.name, feature.alias)))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_key_feature(
+        &self,
+        from: &KeyFeature,
+        key_type: KeyType,
+        aliases: &BTreeMap<&Name, &ServiceFeature>,
+    ) -> Result<(), Error> {
+        let KeyFeature { alias, feature } = from;
+        let Some(source) = aliases.get(alias) else {
+            let known: Vec<&str> = aliases.keys().map(|alias| alias.as_str()).collect();
+            return Err(Error::Invalid(format!(
+                "`{alias}` is not a view of this service, which has {}; add one of its features, such as `{alias}.{feature}`",
+                known.join(", ")
+            )));
+        };
+        if source.keys.iter().any(|key| key.from.is_some()) {
+            return Err(Error::Invalid(format!(
+                "a key of `{alias}` comes from a feature, too, and only one such step is allowed; let callers send one of the keys"
+            )));
+        }
+        let view = self.catalog.view_by_id(source.view).ok_or_else(|| Error::no_view(source.view))?;
+        let (_, found) = view.feature(feature.as_str()).ok_or_else(|| unknown_feature(view, feature))?;
+        match found.data_type == key_type.data_type() {
+            true => Ok(()),
+            false => Err(Error::Invalid(format!(
+                "it has type {key_type}, but `{alias}.{feature}` has {}; give both the same type",
+                found.data_type
+            ))),
+        }
     }
 
     fn describe(&self, service: &ServiceDefinition) -> String {
@@ -141,6 +191,14 @@ impl Planner<'_> {
             .collect();
         format!("{} of {}", count(&service.features), views.into_iter().collect::<Vec<_>>().join(", "))
     }
+}
+
+/// Describes the keys that come from features, a line each.
+fn key_features(service: &ServiceDefinition) -> BTreeSet<String> {
+    let keys =
+        service.features.iter().flat_map(|feature| feature.keys.iter().map(move |key| (&feature.alias, key)));
+    let keys = keys.filter(|(_, key)| key.from.is_some());
+    keys.map(|(alias, key)| format!("{alias} takes its key {} from {key}", key.key)).collect()
 }
 
 fn check_columns(features: &[ServiceFeature]) -> Result<(), Error> {

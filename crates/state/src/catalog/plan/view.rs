@@ -14,6 +14,7 @@ use super::{
 use crate::{
     Error,
     catalog::{
+        aggregates,
         authored::{self, CreatedTime},
         history, retention,
     },
@@ -24,6 +25,7 @@ impl Planner<'_> {
         let wanted = VersionedName { name: authored.name.clone(), version: None };
         let present = self.catalog.view(&self.project, &wanted).ok().cloned();
         let mut view = self.resolve_view(authored)?;
+        view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
         let features = authored.features.iter();
         let features = features.map(|feature| (&feature.name, feature.description.as_deref()));
@@ -36,6 +38,7 @@ impl Planner<'_> {
         };
         (view.id, view.version, view.history) = (present.id, present.version, present.history);
         history::keep_columns(&self.catalog, &present, authored, &mut view)?;
+        view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         let late_rename = history::late_rename(&self.catalog, &present, authored);
         let is_same = view == present;
         if is_same && late_rename.is_none() {
@@ -79,7 +82,9 @@ impl Planner<'_> {
             history::begin(&self.catalog, &mut view);
             let sources = self.catalog.sources_of(&view);
             let how = match never_filled(&sources, &view) {
-                _ if sources.is_empty() => "its rows must be ingested again".to_owned(),
+                _ if sources.is_empty() || view.identity.is_some() => {
+                    "its rows must be ingested again".to_owned()
+                }
                 Some((from, to)) => {
                     format!("{from} never becomes {to}, so its rows must be ingested again with the new type")
                 }
@@ -90,6 +95,8 @@ impl Planner<'_> {
             };
             breaks.insert(0, format!("{view} starts empty: {how}"));
         }
+        // The stored columns may have changed with the history.
+        view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.add_view(ChangeKind::Changed, view, details, breaks);
         Ok(())
     }
@@ -98,7 +105,10 @@ impl Planner<'_> {
         let entity = self.catalog.entity(&self.project, &authored.entity)?;
         let ttl = duration("ttl", authored.ttl.as_deref())?;
         let kept_for = duration("retention", authored.retention.as_deref())?;
-        retention::check(kept_for, ttl)?;
+        // Windows bound how long events count, so these need no TTL.
+        if authored.identity.is_none() || ttl.is_some() {
+            retention::check(kept_for, ttl)?;
+        }
         let mut features = Vec::with_capacity(authored.features.len());
         for feature in &authored.features {
             let data_type: DataType = feature
@@ -128,6 +138,8 @@ impl Planner<'_> {
             sources,
             features,
             retention: kept_for,
+            identity: None,
+            computation: None,
         })
     }
 
@@ -141,21 +153,22 @@ impl Planner<'_> {
         details.extend(view.ttl.and_then(surprising_ttl));
         details.extend(early_expiry(&view));
         self.push_change(kind, "view", view.to_string(), details, breaks);
-        self.catalog.insert_view(view.clone());
-        self.resolved.views.push(view);
+        self.insert_view(view.clone());
+        self.extend_copies(&view);
     }
 
     /// Lists the services that keep using this view version if a newer one is added.
-    fn users_of(&self, view: &ViewDefinition) -> Vec<String> {
+    pub(super) fn users_of(&self, view: &ViewDefinition) -> Vec<String> {
         let uses =
             |service: &&ServiceDefinition| service.features.iter().any(|feature| feature.view == view.id);
         let newest: BTreeMap<_, _> =
             self.before.services().map(|service| ((&service.project, &service.name), service)).collect();
-        newest
-            .into_values()
-            .filter(uses)
-            .map(|service| format!("service {service} stays on {view}"))
-            .collect()
+        let services =
+            newest.into_values().filter(uses).map(|service| format!("service {service} stays on {view}"));
+        let newest: BTreeMap<_, _> =
+            self.before.views().map(|view| ((&view.project, &view.name), view)).collect();
+        let computed = newest.into_values().filter(|other| other.inputs().contains(&view.id));
+        services.chain(computed.map(|other| format!("view {other} stays on {view}"))).collect()
     }
 }
 

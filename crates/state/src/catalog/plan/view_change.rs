@@ -19,6 +19,7 @@ pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Str
     let shown = |duration: Option<DurationUs>| or_none(duration.map(|duration| duration.to_string()));
     differs("ttl", shown(old.ttl), shown(new.ttl));
     differs("retention", shown(old.retention), shown(new.retention));
+    differs("identity", or_none(old.written_identity()), or_none(new.written_identity()));
     differs("naive_times are UTC", old.naive_times_are_utc.to_string(), new.naive_times_are_utc.to_string());
     // Of the columns that have another name in the data, only those that the other version lacks.
     let sources = |view: &ViewDefinition, other: &ViewDefinition| {

@@ -8,7 +8,9 @@ use lineate_ledger::{
     record::{self, Kind},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, Name, NodeKind, NodeRef, TimestampUs, VersionedName, ViewDefinition, ViewId};
+use lineate_types::{
+    Hash, HistoryId, Name, NodeKind, NodeRef, TimestampUs, VersionedName, ViewDefinition, ViewId,
+};
 use minicbor::{Decode, Encode};
 
 use super::definition_hash;
@@ -33,11 +35,13 @@ pub(in crate::meta) struct StoredCatalog {
 }
 
 impl Meta {
+    /// Adds definitions. `unfilled` are the new copies among them whose originals have rows.
     pub(crate) fn define(
         &mut self,
         at: Position,
         agent: Hash,
         define: Define,
+        unfilled: &BTreeSet<HistoryId>,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
         let Define { catalog_version, resolved, assertions } = define;
@@ -45,14 +49,19 @@ impl Meta {
             return Err(Refusal::CatalogChanged.into());
         }
         self.check_views(&resolved)?;
+        self.check_computed(&resolved, unfilled)?;
         let predicates = self.check_assertions(&resolved, &assertions)?;
         self.catalog.add(&resolved);
         self.put_catalog(batch);
         for entity in &resolved.entities {
             batch.put(layout::entity(&entity.project, &entity.name), codec::encode(entity));
         }
+        unfilled.iter().for_each(|copy| self.begin_copy(at, *copy, batch));
         for view in &resolved.views {
             batch.put(layout::view(view.id), codec::encode(view));
+            if view.copy().is_some() {
+                continue;
+            }
             let record = Record::View(record::View {
                 project: view.project.clone(),
                 name: view.name.clone(),
@@ -60,9 +69,11 @@ impl Meta {
                 definition_hash: definition_hash::of_view(&self.catalog, view),
                 entity: view.entity.clone(),
                 previous: self.previous_record(view)?,
+                inputs: self.input_records(view)?,
             });
             let id = self.ledger.append(&record, at.commit_time, batch)?;
             self.view_records.insert(view.id, id);
+            self.link_columns(at, agent, view, batch)?;
         }
         for service in &resolved.services {
             batch.put(
@@ -128,12 +139,12 @@ impl Meta {
         before.map(Some).ok_or_else(|| unrecorded(format!("view {}@v{version}", view.name)))
     }
 
-    /// Checks that the views of all services exist, or are added by the same command.
+    /// Checks that the views of all services and the inputs of all views exist, or are added by the same command.
     fn check_views(&self, resolved: &Resolved) -> Result<()> {
         let new: BTreeSet<ViewId> = resolved.views.iter().map(|view| view.id).collect();
         let is_there = |view: &ViewId| new.contains(view) || self.catalog.view_by_id(*view).is_some();
-        let mut named =
-            resolved.services.iter().flat_map(|service| &service.features).map(|feature| feature.view);
+        let read = resolved.services.iter().flat_map(|service| &service.features).map(|feature| feature.view);
+        let mut named = read.chain(resolved.views.iter().flat_map(ViewDefinition::inputs));
         named.find(|view| !is_there(view)).map_or(Ok(()), |view| Err(Error::no_view(view)))
     }
 

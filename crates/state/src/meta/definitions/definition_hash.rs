@@ -42,6 +42,22 @@ struct ViewForm<'a> {
     /// Absent in the form if there is none.
     #[n(12)]
     retention: Option<lineate_types::DurationUs>,
+    /// Absent in the form if there is none.
+    #[n(13)]
+    identity: Option<&'a lineate_types::EventIdentity>,
+    /// Absent in the form if there are none.
+    #[n(14)]
+    aggregates: Option<AggregatesForm<'a>>,
+}
+
+#[derive(Encode)]
+struct AggregatesForm<'a> {
+    #[n(0)]
+    events: &'a Name,
+    #[n(1)]
+    events_version: u32,
+    #[n(2)]
+    features: &'a [lineate_types::Aggregate],
 }
 
 #[derive(Encode)]
@@ -100,6 +116,16 @@ pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) ->
         history_since: of_history.map(|other| other.version).min().unwrap_or(view.version),
         sources: view.sources.as_ref(),
         retention: view.retention,
+        identity: view.identity.as_ref(),
+        aggregates: view.aggregates().map(|aggregates| {
+            let events = catalog.view_by_id(aggregates.events);
+            let events = events.expect("invariant: aggregates are defined after their events");
+            AggregatesForm {
+                events: &events.name,
+                events_version: events.version,
+                features: &aggregates.features,
+            }
+        }),
     };
     codec::encode_as(FORM_VERSION, &form)
 }
@@ -147,6 +173,8 @@ mod tests {
             created_time: None,
             ttl: None,
             retention: None,
+            identity: None,
+            computation: None,
             naive_times_are_utc: false,
             sources: None,
             features: vec![],

@@ -54,14 +54,17 @@ struct CheckedLoad {
     inputs: Vec<Record>,
     record: Record,
     state: LoadState,
+    copies: Vec<HistoryId>,
 }
 
 /// A recorded load.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Loaded {
     pub(crate) load: LoadId,
     pub(crate) history: HistoryId,
     pub(crate) record: Hash,
+    /// The history of each of [`Load::copies`].
+    pub(crate) copies: Vec<HistoryId>,
 }
 
 impl Meta {
@@ -85,9 +88,10 @@ impl Meta {
         let history = self
             .catalog
             .views()
-            .find(|view| view.id == load.view)
+            .find(|view| view.id == load.view && view.aggregates().is_none())
             .map(|view| view.history)
             .ok_or_else(|| Error::no_view(load.view))?;
+        let copies = self.check_copies(history, load.copies.as_deref().unwrap_or_default())?;
         let is_there = |source: &SourceDraft| self.load_of_file(history, &source.physical).is_some();
         if !load.again && load.sources.iter().any(is_there) {
             return Err(Refusal::FileAlreadyLoaded.into());
@@ -137,15 +141,15 @@ impl Meta {
             filled_from: load.filled_from,
         };
         let inputs = sources.into_iter().chain(inputs.collections).collect();
-        Ok(CheckedLoad { id, inputs, record, state })
+        Ok(CheckedLoad { id, inputs, record, state, copies })
     }
 
     fn record_load(&mut self, at: Position, load: CheckedLoad, batch: &mut KvBatch) -> Result<Loaded> {
-        let CheckedLoad { id, inputs, record, state } = load;
+        let CheckedLoad { id, inputs, record, state, copies } = load;
         for input in inputs.iter().chain([&record]) {
             self.ledger.append(input, at.commit_time, batch)?;
         }
-        let loaded = Loaded { load: id, history: state.history, record: state.record };
+        let loaded = Loaded { load: id, history: state.history, record: state.record, copies };
         batch.put(layout::load(id), codec::encode(&state));
         self.insert_load(id, state);
         Ok(loaded)
@@ -182,7 +186,7 @@ impl Meta {
         Ok((definition.project.clone(), self.recorded_view(view)?))
     }
 
-    /// Records a run before it is sealed.
+    /// Records a run before it is sealed, unless it is of a copy.
     pub(crate) fn record_seal(
         &mut self,
         at: Position,
@@ -191,6 +195,9 @@ impl Meta {
     ) -> Result<()> {
         let RunToSeal { run, summary, rows, hashes } = run_to_seal;
         let RunSummary { view, earlier_views, first_commit, last_commit, agents, .. } = summary;
+        if self.catalog.view_by_id(view).is_some_and(|view| view.copy().is_some()) {
+            return Ok(());
+        }
         let (project, view) = self.project_and_record(view)?;
         let earlier_views = earlier_views.iter().map(|view| Ok(self.project_and_record(*view)?.1));
         let record = Record::Seal(record::Seal {

@@ -20,6 +20,8 @@ use crate::{
 
 /// The version of the point-in-time contract that new training sets use.
 pub const CONTRACT_VERSION: u32 = 1;
+/// The version for training sets with aggregates or keys from features. It only adds their rules.
+pub const COMPUTED_CONTRACT_VERSION: u32 = 2;
 
 /// One version of a training set.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -105,7 +107,7 @@ impl Meta {
             version,
             record: id,
             created: at.commit_time,
-            contract_version: CONTRACT_VERSION,
+            contract_version: self.contract_version(&service),
             draft,
         };
         batch.put(layout::dataset(&id), codec::encode(&state));
@@ -132,8 +134,18 @@ impl Meta {
 
     /// Returns the distinct histories that a service reads.
     fn histories_of(&self, service: &ServiceDefinition) -> Result<BTreeSet<HistoryId>> {
-        let history = |view| Ok(self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?.history);
+        let history =
+            |view| Ok(self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?.recorded_history());
         views_of(service).into_iter().map(history).collect()
+    }
+
+    /// The least version of the contract that has the rules for a service.
+    fn contract_version(&self, service: &ServiceDefinition) -> u32 {
+        let mut views = views_of(service).into_iter().filter_map(|view| self.catalog.view_by_id(view));
+        match service.has_key_features() || views.any(|view| view.aggregates().is_some()) {
+            true => COMPUTED_CONTRACT_VERSION,
+            false => CONTRACT_VERSION,
+        }
     }
 
     fn dataset_record(
@@ -163,7 +175,7 @@ impl Meta {
             },
             mode: draft.mode,
             snapshot: draft.snapshot,
-            contract_version: CONTRACT_VERSION,
+            contract_version: self.contract_version(service),
             inputs,
             rows: draft.rows,
             columns: draft.columns.iter().map(column_record).collect(),

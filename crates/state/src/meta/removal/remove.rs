@@ -4,7 +4,7 @@
 //! removed, or the alias of a promotion. Entities and projects have no record, so it is about the first one of the ledger. What is in
 //! use is not removed, and the refusal says what uses it.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use lineate_ledger::{
     Record,
@@ -39,8 +39,9 @@ impl Meta {
         };
         let (removed, left): (Vec<&ViewDefinition>, Vec<&ViewDefinition>) =
             self.catalog.views().partition(is_removed);
-        let left: BTreeSet<HistoryId> = left.into_iter().map(|view| view.history).collect();
-        removed.into_iter().map(|view| view.history).filter(|history| !left.contains(history)).collect()
+        let histories = |view: &ViewDefinition| [view.history, view.read_history()];
+        let left: BTreeSet<HistoryId> = left.into_iter().flat_map(histories).collect();
+        removed.into_iter().flat_map(histories).filter(|history| !left.contains(history)).collect()
     }
 
     /// Checks that nothing uses some versions, except what is removed with them. Without any, checks that the project is
@@ -119,6 +120,7 @@ impl Meta {
             self.note_removal(record);
             self.forget(record, batch)?;
         }
+        unread.iter().for_each(|history| self.end_copy(*history, batch));
         if records.is_empty() {
             for entity in self.catalog.remove_project(&project) {
                 batch.delete(layout::entity(&project, &entity));
@@ -212,7 +214,9 @@ impl Meta {
     /// The project does not exist or is not empty.
     fn check_empty(&self, project: &Name) -> Result<()> {
         self.catalog.check_project(project)?;
-        let views = self.catalog.views().filter(|view| view.project == *project);
+        let mut views: Vec<_> = self.catalog.views().filter(|view| view.project == *project).collect();
+        // Computed views come before their inputs, which are older.
+        views.sort_by_key(|view| Reverse(view.computation.is_some().then_some(view.id)));
         let services = self.catalog.services().filter(|service| service.project == *project);
         let datasets = self.datasets().filter(|dataset| dataset.draft.project == *project);
         let models: Vec<&ModelState> =
@@ -221,7 +225,7 @@ impl Meta {
             .chain(models.iter().map(|model| format!("model:{}", model.draft.name)))
             .chain(datasets.map(|dataset| format!("dataset:{}", dataset.draft.name)))
             .chain(services.map(|service| format!("service:{}", service.name)))
-            .chain(views.map(|view| format!("view:{}", view.name)))
+            .chain(views.into_iter().map(|view| format!("view:{}", view.name)))
             .collect();
         // The versions of a view need not follow each other.
         let mut seen = BTreeSet::new();
@@ -263,7 +267,10 @@ impl Meta {
                 };
                 let services = self.catalog.services().filter(reads);
                 let services = services.filter(|service| stays(self.service_record(service)));
-                services.map(|service| format!("service:{service}")).collect()
+                let computed = self.catalog.views().filter(|other| other.inputs().contains(&view.id));
+                let computed = computed.filter(|other| stays(self.view_record(other.id)));
+                let computed = computed.map(|other| format!("view:{other}"));
+                services.map(|service| format!("service:{service}")).chain(computed).collect()
             }
             Record::Service(record::Service { project, name, version, .. }) => {
                 self.check_newest_service(project, name, *version, &stays)?;
@@ -307,11 +314,18 @@ impl Meta {
         Err(Error::Conflict(format!("{title} cannot be removed: it is used by {users}{in_order}")))
     }
 
-    /// Everything that must be removed before some versions can be, in this order: aliases, models, training sets, services.
+    /// Everything that must be removed before some versions can be, in this order: aliases, models, training sets, services, computed views.
     fn all_users(&self, removed: &BTreeSet<Hash>) -> Vec<String> {
         let is_removed = |record: Option<Hash>| record.is_some_and(|record| removed.contains(&record));
         let views = self.catalog.views().map(|view| view.id);
-        let views: BTreeSet<ViewId> = views.filter(|view| is_removed(self.view_record(*view))).collect();
+        let mut views: BTreeSet<ViewId> = views.filter(|view| is_removed(self.view_record(*view))).collect();
+        let mut titles_of_views = Vec::new();
+        // A view comes after its inputs, and is removed before them.
+        for view in self.catalog.views() {
+            if view.inputs().iter().any(|input| views.contains(input)) && views.insert(view.id) {
+                titles_of_views.insert(0, format!("view:{view}"));
+            }
+        }
         let (mut services, mut titles_of_services) = (BTreeSet::new(), Vec::new());
         for service in self.catalog.services() {
             let is_named = is_removed(self.service_record(service));
@@ -339,6 +353,7 @@ impl Meta {
             }
         }
         titles.extend(titles_of_models.into_iter().chain(titles_of_datasets).chain(titles_of_services));
+        titles.extend(titles_of_views);
         titles
     }
 

@@ -29,6 +29,10 @@ impl Meta {
         let now = self.clock_corrections().time_of(at.commit_time);
         let is_allowed =
             self.catalog.kept_for(*history).is_some_and(|kept_for| *before <= now.saturating_sub(kept_for));
+        // The removal from the original has a record.
+        if is_allowed && self.catalog.every_copy().any(|copy| copy.history == *history) {
+            return Ok(Reply::Done);
+        }
         let versions = self.catalog.views().filter(|view| view.history == *history);
         let newest = versions.max_by_key(|view| view.version).filter(|_| is_allowed);
         let Some(view) = newest else {

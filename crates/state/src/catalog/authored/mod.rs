@@ -1,12 +1,18 @@
 //! The content of a definition file, before names are resolved.
 
+mod aggregates;
+mod view_fields;
+
 use std::{collections::BTreeMap, fmt};
 
-use lineate_types::{KnownAfter, Name};
+use lineate_types::{KeyFeature, KnownAfter, Name};
 use serde::{
     Deserialize, Deserializer,
     de::{MapAccess, Visitor, value::MapAccessDeserializer},
 };
+
+pub use aggregates::{Aggregate, Aggregates, BucketValue, Fraction, Identity};
+use view_fields::ViewFields;
 
 /// One definition file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -116,7 +122,7 @@ impl TryFrom<String> for CreatedTime {
 
 /// A feature view.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "ViewFields")]
 pub struct View {
     /// The name.
     pub name: Name,
@@ -133,7 +139,6 @@ pub struct View {
     /// How timestamps without a time zone are read. `None` rejects them.
     pub naive_times: Option<NaiveTimes>,
     /// For keys and times: the name of the column in the data, if it is another one. Features have a `from` of their own.
-    #[serde(default)]
     pub from: BTreeMap<Name, String>,
     /// The features, in order.
     pub features: Vec<Feature>,
@@ -142,8 +147,19 @@ pub struct View {
     /// A description for people.
     pub description: Option<String>,
     /// Any other labels.
-    #[serde(default)]
     pub tags: BTreeMap<String, String>,
+    /// Which rows are versions of the same event, if the rows are events.
+    pub identity: Option<Identity>,
+    /// How the store computes the features. `None` if callers write rows.
+    pub computation: Option<Computation>,
+}
+
+/// How the store computes the features of a view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Computation {
+    /// Over windows of events. Of the other fields of the view, only the name, the entity and the annotations count.
+    Aggregates(Aggregates),
 }
 
 /// A feature service.
@@ -195,6 +211,8 @@ pub struct Selection {
     pub alias: Option<Name>,
     /// The column for each key of the view. Keys that are missing use the column with their own name.
     pub keys: BTreeMap<Name, Name>,
+    /// The keys whose values are features of another view of the service.
+    pub key_features: BTreeMap<Name, KeyFeature>,
 }
 
 #[derive(Deserialize)]
@@ -207,7 +225,7 @@ struct SelectionMap {
     #[serde(rename = "as")]
     alias: Option<Name>,
     #[serde(default)]
-    keys: BTreeMap<Name, Name>,
+    keys: BTreeMap<Name, String>,
 }
 
 impl<'de> Deserialize<'de> for Selection {
@@ -244,6 +262,7 @@ impl<'de> Visitor<'de> for SelectionVisitor {
             exclude: Vec::new(),
             alias: None,
             keys: BTreeMap::new(),
+            key_features: BTreeMap::new(),
         })
     }
 
@@ -255,6 +274,15 @@ impl<'de> Visitor<'de> for SelectionVisitor {
                 "`exclude` leaves features out of all of them; remove it, or remove `features`",
             ));
         }
-        Ok(Selection { view, features, exclude, alias, keys })
+        let name = |text: &str| Name::new(text).map_err(serde::de::Error::custom);
+        let (mut columns, mut key_features) = (BTreeMap::new(), BTreeMap::new());
+        for (key, source) in keys {
+            if let Some((alias, feature)) = source.split_once('.') {
+                key_features.insert(key, KeyFeature { alias: name(alias)?, feature: name(feature)? });
+            } else {
+                columns.insert(key, name(&source)?);
+            }
+        }
+        Ok(Selection { view, features, exclude, alias, keys: columns, key_features })
     }
 }

@@ -1,0 +1,1 @@
+//! Exact aggregates over windows of events.

@@ -1,0 +1,119 @@
+//! Events and their aggregates, as they are written.
+
+use std::{collections::BTreeMap, fmt};
+
+use lineate_types::Name;
+use serde::{
+    Deserialize, Deserializer,
+    de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
+};
+
+/// Which rows are versions of the same event.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Identity {
+    /// Those with the same key, event time and values of these features.
+    Features(Vec<Name>),
+    /// Every row is an event.
+    Row,
+}
+
+/// The aggregates of a view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Aggregates {
+    /// The view with the events. `@vN` selects a version other than the newest.
+    pub events: String,
+    /// The aggregates, in order.
+    pub aggregates: Vec<Aggregate>,
+}
+
+/// A function of events over some windows. Exactly one function must be given, with a column or an expression in SQL.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs)]
+pub struct Aggregate {
+    /// The start of the names of its features.
+    pub name: Name,
+    /// `*` counts events, whatever values they have.
+    pub count: Option<String>,
+    pub sum: Option<String>,
+    pub avg: Option<String>,
+    pub min: Option<String>,
+    pub max: Option<String>,
+    pub variance: Option<String>,
+    pub distinct: Option<String>,
+    pub percentile: Option<String>,
+    pub last_k: Option<String>,
+    /// For `percentile`: which one.
+    pub at: Option<Fraction>,
+    /// For `last_k`: how many values.
+    pub k: Option<u32>,
+    /// The windows, such as `1h`.
+    #[serde(default)]
+    pub over: Vec<String>,
+    /// A condition in SQL that events must meet.
+    #[serde(rename = "where")]
+    pub filter: Option<String>,
+    /// For some columns, the values that get features of their own.
+    #[serde(default)]
+    pub for_each: BTreeMap<Name, Vec<BucketValue>>,
+    /// A description for people.
+    pub description: Option<String>,
+}
+
+/// A number from 0 to 1, in millionths.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "f64")]
+pub struct Fraction(pub u32);
+
+/// A value in `for_each`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(untagged, expecting = "a value in `for_each` must be a text, an integer, `true` or `false`")]
+#[allow(missing_docs)]
+pub enum BucketValue {
+    Bool(bool),
+    Integer(i64),
+    Text(String),
+}
+
+impl TryFrom<f64> for Fraction {
+    type Error = String;
+
+    fn try_from(number: f64) -> Result<Self, String> {
+        let millionths = (number * 1e6).round();
+        match (0.0..=1.0).contains(&number) && millionths / 1e6 == number {
+            true => Ok(Self(millionths as u32)),
+            false => Err(format!(
+                "`at` is {number}, but must be from 0 to 1, with at most six decimals; the 95th percentile is `at: 0.95`"
+            )),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Identity {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(IdentityVisitor)
+    }
+}
+
+struct IdentityVisitor;
+
+impl<'de> Visitor<'de> for IdentityVisitor {
+    type Value = Identity;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of the features that identify an event, `[]` or `row`")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Identity, E> {
+        match text {
+            "row" => Ok(Identity::Row),
+            _ => Err(E::custom(format!(
+                "identity is a list of features, or `row`; write `identity: [{text}]`"
+            ))),
+        }
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, names: A) -> Result<Identity, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(names)).map(Identity::Features)
+    }
+}

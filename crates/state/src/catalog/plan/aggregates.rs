@@ -1,0 +1,258 @@
+//! Plans a view of aggregates, and the copies of events that such views read.
+
+use lineate_types::{
+    Aggregate, Aggregates, Computation, EntityDefinition, HistoryId, KeyColumn, NameError, NodeKind,
+    VersionedName, ViewDefinition, limits,
+};
+
+use super::{ChangeKind, Planner, check_limit, check_unique, count};
+use crate::{
+    Error,
+    catalog::{aggregates, authored},
+};
+
+impl Planner<'_> {
+    pub(super) fn aggregates(
+        &mut self,
+        authored: &authored::View,
+        of: &authored::Aggregates,
+    ) -> Result<(), Error> {
+        let entity = self.catalog.entity(&self.project, &authored.entity)?.clone();
+        let events = self.events(authored, of)?;
+        let (mut features, mut functions, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
+        for aggregate in &of.aggregates {
+            for (feature, function) in aggregates::features(aggregate, &events, self.check)? {
+                descriptions.push((feature.name.clone(), aggregate.description.as_deref()));
+                features.push(feature);
+                functions.push(function);
+            }
+            check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
+        }
+        if features.is_empty() {
+            return Err(Error::Invalid("it has no aggregates; it needs at least one".into()));
+        }
+        let fixed =
+            entity.keys.iter().map(|key| &key.name).chain([&events.event_time]).chain(&events.created_time);
+        check_unique("column", fixed.chain(features.iter().map(|feature| &feature.name)))?;
+        self.check_retention(&events, &functions)?;
+        self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
+        self.note_columns(
+            NodeKind::View,
+            &authored.name,
+            descriptions.iter().map(|(name, text)| (name, *text)),
+        );
+
+        let copies_before = self.resolved.views.len();
+        let read_history = self.history_by(&entity, &events)?;
+        let has_new_copy = self.resolved.views.len() > copies_before;
+        let aggregates = Aggregates {
+            events: events.id,
+            events_history: events.history,
+            read_history,
+            features: functions,
+        };
+        let mut sources = events.sources.clone().unwrap_or_default();
+        sources.retain(|column, _| entity.keys.iter().any(|key| key.name == *column));
+        let view = ViewDefinition {
+            id: self.catalog.next_view(),
+            history: self.catalog.next_history(),
+            name: authored.name.clone(),
+            version: self.catalog.versions_of_view(&self.project, &authored.name).len() as u32 + 1,
+            entity: entity.name,
+            keys: entity.keys,
+            ttl: None,
+            retention: None,
+            features,
+            sources: Some(sources).filter(|sources| !sources.is_empty()),
+            identity: None,
+            computation: Some(Computation::Aggregates(aggregates)),
+            ..events.clone()
+        };
+        self.add_aggregates(view, &events, has_new_copy);
+        Ok(())
+    }
+
+    /// Gives the copies of a history the columns that a new version of its view has added.
+    pub(super) fn extend_copies(&mut self, events: &ViewDefinition) {
+        let copies: Vec<ViewDefinition> =
+            self.catalog.copies_of(events.history).into_iter().cloned().collect();
+        for copy in copies {
+            let extended = self.catalog.new_copy(copy.history, events, &copy.entity, &copy.keys);
+            if extended.features.len() > copy.features.len() {
+                self.insert_view(extended);
+            }
+        }
+    }
+
+    fn add_aggregates(&mut self, view: ViewDefinition, events: &ViewDefinition, has_new_copy: bool) {
+        let wanted = VersionedName { name: view.name.clone(), version: None };
+        let (kind, mut details, breaks) = match self.catalog.view(&self.project, &wanted) {
+            Ok(present) => {
+                let (id, version, history) = (present.id, present.version, present.history);
+                if *present == (ViewDefinition { id, version, history, ..view.clone() }) {
+                    return self.push_change(
+                        ChangeKind::Unchanged,
+                        "view",
+                        present.to_string(),
+                        vec![],
+                        vec![],
+                    );
+                }
+                (ChangeKind::Changed, self.differences(present, &view), self.users_of(present))
+            }
+            Err(_) => {
+                let summary = format!(
+                    "{} of entity {}, from the events of {events}",
+                    count(&view.features),
+                    view.entity
+                );
+                (ChangeKind::New, vec![summary], Vec::new())
+            }
+        };
+        let windows = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
+        if let Some(window) =
+            windows.map(|aggregate| aggregate.window).find(|window| is_like_months(window.0))
+        {
+            details.push(format!("over {window}: `m` is minutes; write `31d` for a month"));
+        }
+        if has_new_copy {
+            details.push(format!(
+                "the store keeps a copy of {} by {}, and fills it with the earlier events",
+                events.name, view.entity
+            ));
+        }
+        if events.created_time.is_none() {
+            details.push(format!(
+                "warning: {events} has no `created_time`, so in training sets a late or corrected event also counts for labels \
+                 from before it was known; add one, or use `--mode served`"
+            ));
+        }
+        self.push_change(kind, "view", view.to_string(), details, breaks);
+        self.insert_view(view);
+    }
+
+    /// Returns the view version whose events are aggregated.
+    fn events(&self, authored: &authored::View, of: &authored::Aggregates) -> Result<ViewDefinition, Error> {
+        let wanted: VersionedName =
+            of.events.parse().map_err(|cause: NameError| Error::Invalid(format!("events: {cause}")))?;
+        let is_computed = |other: &authored::View| other.name == wanted.name && other.computation.is_some();
+        let not_events = || {
+            Error::Invalid(format!(
+                "events: `{}` is computed by the store, and cannot be aggregated; name a view with `identity`, or combine \
+                 aggregates in an on-demand feature",
+                wanted.name
+            ))
+        };
+        if wanted.name == authored.name || self.file.views.iter().any(is_computed) {
+            return Err(not_events());
+        }
+        let events = self.catalog.view(&self.project, &wanted)?;
+        match (&events.computation, &events.identity) {
+            (Some(_), _) => Err(not_events()),
+            (None, Some(_)) => Ok(events.clone()),
+            (None, None) => Err(Error::Invalid(format!(
+                "events: {events} does not say what an event is; add `identity: [payment_id]` with the features that identify \
+                 one, `identity: []` if the key and the time do, or `identity: row` if every row counts"
+            ))),
+        }
+    }
+
+    /// Checks that events are kept as long as they are in a window.
+    fn check_retention(&self, events: &ViewDefinition, aggregates: &[Aggregate]) -> Result<(), Error> {
+        let longest = aggregates.iter().map(|aggregate| aggregate.window).max();
+        match longest.zip(self.newest_of(events).retention) {
+            Some((window, retention)) if window > retention => Err(Error::Invalid(format!(
+                "a window of {window} needs events that `{}` removes after {retention}; shorten the window, or raise its `retention`",
+                events.name
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the history that has some events by the key of an entity. Adds a copy if there is none.
+    fn history_by(&mut self, entity: &EntityDefinition, events: &ViewDefinition) -> Result<HistoryId, Error> {
+        if entity.name == events.entity {
+            return Ok(events.history);
+        }
+        let keys = entity.keys.iter().map(|key| stored_key(entity, key, events));
+        let keys = keys.collect::<Result<Vec<KeyColumn>, Error>>()?;
+        let copies = self.catalog.copies_of(events.history);
+        if let Some(copy) = copies.iter().find(|copy| copy.entity == entity.name && copy.keys == keys) {
+            return Ok(copy.history);
+        }
+        if copies.len() >= limits::EVENT_COPIES {
+            let entities: Vec<&str> = copies.iter().map(|copy| copy.entity.as_str()).collect();
+            return Err(Error::Invalid(format!(
+                "`{}` is already aggregated by {} other entities ({}), which is the limit, since each needs a copy of the \
+                 events; remove the views of one, or write the events to a second view",
+                events.name,
+                entities.len(),
+                entities.join(", ")
+            )));
+        }
+        let history = self.catalog.next_history();
+        self.insert_view(self.catalog.new_copy(history, self.newest_of(events), &entity.name, &keys));
+        Ok(history)
+    }
+
+    /// The newest version with the history of a view. It has all of its columns.
+    fn newest_of<'v>(&'v self, view: &'v ViewDefinition) -> &'v ViewDefinition {
+        self.catalog.every_view().filter(|other| other.history == view.history).last().unwrap_or(view)
+    }
+
+    /// What differs between two versions, a line each.
+    fn differences(&self, old: &ViewDefinition, new: &ViewDefinition) -> Vec<String> {
+        let events = |view: &ViewDefinition| {
+            self.catalog.view_by_id(view.aggregates()?.events).map(ToString::to_string)
+        };
+        let mut lines = Vec::new();
+        if old.entity != new.entity {
+            lines.push(format!("entity: {} -> {}", old.entity, new.entity));
+        }
+        if let Some((was, is)) = events(old).zip(events(new)).filter(|(was, is)| was != is) {
+            lines.push(format!("events: {was} -> {is}"));
+        }
+        for name in new.features.iter().map(|feature| feature.name.as_str()) {
+            match (old.aggregate(name), new.aggregate(name)) {
+                (None, Some(is)) => lines.push(format!("+ {name} = {is}")),
+                (Some(was), Some(is)) if was != is => lines.push(format!("{name}: {was} -> {is}")),
+                _ => {}
+            }
+        }
+        let gone = old.features.iter().filter(|feature| new.feature(feature.name.as_str()).is_none());
+        lines.extend(gone.map(|feature| format!("- {}", feature.name)));
+        if lines.is_empty() {
+            lines.push("the order of its features".into());
+        }
+        lines
+    }
+}
+
+/// Whether a window is one of the numbers of minutes that people write for months: `1m`, `3m`, `6m` or `12m`.
+fn is_like_months(window_us: i64) -> bool {
+    const MINUTE_US: i64 = 60_000_000;
+    [1, 3, 6, 12].iter().any(|minutes| minutes * MINUTE_US == window_us)
+}
+
+/// Returns the column of the events that holds a key of another entity, under its stored name.
+fn stored_key(
+    entity: &EntityDefinition,
+    key: &KeyColumn,
+    events: &ViewDefinition,
+) -> Result<KeyColumn, Error> {
+    let (name, wanted) = (&key.name, key.key_type.data_type());
+    let is_time = *name == events.event_time || Some(name) == events.created_time.as_ref();
+    match events.stored_column(name.as_str()).filter(|_| !is_time) {
+        Some((column, found)) if found == wanted => {
+            Ok(KeyColumn { name: column.clone(), key_type: key.key_type })
+        }
+        Some((_, found)) => Err(Error::Invalid(format!(
+            "`{name}` has type {found} in {events}, but {wanted} as a key of entity `{}`; give both the same type",
+            entity.name
+        ))),
+        None => Err(Error::Invalid(format!(
+            "{events} has no feature `{name}`, which is a key of entity `{}`; add it, with type {wanted}",
+            entity.name
+        ))),
+    }
+}

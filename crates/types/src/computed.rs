@@ -1,0 +1,217 @@
+//! Definitions of views whose rows the store computes (`docs/design/windows.md`).
+
+use std::fmt;
+
+use minicbor::{Decode, Encode};
+
+use crate::{DataType, DurationUs, HistoryId, Name, ViewId};
+
+/// Which rows of a view are versions of the same event.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum EventIdentity {
+    /// Rows with the same key, event time and values of these features, which are given by their stored columns. A row with a null in
+    /// one of them is an event of its own.
+    #[n(0)]
+    Columns(#[n(0)] Vec<Name>),
+    /// Every row is an event.
+    #[n(1)]
+    Row,
+}
+
+/// How the store computes the rows of a view. Callers cannot write to such a view.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+#[non_exhaustive]
+pub enum Computation {
+    /// Aggregates over windows of events. They are computed when they are read, so the history of the view stays empty.
+    #[n(0)]
+    Aggregates(#[n(0)] Aggregates),
+    /// The events of another view, by the key of another entity. Such a view is hidden, and has no records.
+    #[n(1)]
+    Copy(#[n(0)] EventCopy),
+}
+
+/// The aggregates of a view.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Aggregates {
+    /// The view version with the events. Values and filters use the names of its columns.
+    #[n(0)]
+    pub events: ViewId,
+    /// Its history, whose loads and seals are the lineage of the aggregates.
+    #[n(1)]
+    pub events_history: HistoryId,
+    /// The history that is read: that of the events, or of their copy if the view has another entity.
+    #[n(2)]
+    pub read_history: HistoryId,
+    /// One for each feature of the view, in their order.
+    #[n(3)]
+    pub features: Vec<Aggregate>,
+}
+
+/// One feature: a function of the events in a window.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Aggregate {
+    /// The function.
+    #[n(0)]
+    pub function: AggregateFunction,
+    /// Its argument. Events for which it is null are skipped. `None` for `count: "*"`.
+    #[n(1)]
+    pub value: Option<EventExpression>,
+    /// Only events for which this is true count.
+    #[n(2)]
+    pub filter: Option<EventExpression>,
+    /// Only events with all of these values count (`for_each`).
+    #[n(3)]
+    pub bucket: Vec<BucketValue>,
+    /// At time T, events count whose time is at least T minus this, and before T.
+    #[n(4)]
+    pub window: DurationUs,
+}
+
+/// A function of the values in a window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum AggregateFunction {
+    /// The number of values.
+    #[n(0)]
+    Count,
+    /// The exact sum, rounded once. Null if its type cannot hold a sum of integers.
+    #[n(1)]
+    Sum,
+    /// The exact sum as the nearest `float64`, divided by the count.
+    #[n(2)]
+    Avg,
+    /// The least value. Floats have their total order.
+    #[n(3)]
+    Min,
+    /// The greatest value. Floats have their total order.
+    #[n(4)]
+    Max,
+    /// The population variance: the exact `n·Σx² − (Σx)²` as the nearest `float64`, divided by `n²`.
+    #[n(5)]
+    Variance,
+    /// The exact number of distinct values. Floats are compared by their bits.
+    #[n(6)]
+    Distinct,
+    /// The value with the rank `max(1, ⌈at·n⌉)`, among values that are rounded to eight significant bits.
+    #[n(7)]
+    Percentile {
+        /// `at`, in millionths.
+        #[n(0)]
+        millionths: u32,
+    },
+    /// A list of the values of the latest events by rank, the latest first.
+    #[n(8)]
+    LastK {
+        /// The maximum length of the list.
+        #[n(0)]
+        k: u32,
+    },
+}
+
+/// A column of events, or an expression in SQL over their columns.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct EventExpression {
+    /// As it was written.
+    #[n(0)]
+    pub text: String,
+    /// The type of its values.
+    #[n(1)]
+    pub data_type: DataType,
+    /// The columns that it uses, in the order of the view.
+    #[n(2)]
+    pub inputs: Vec<Name>,
+}
+
+/// A value that a column of an event must have.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct BucketValue {
+    /// The column. It has text, integers or booleans.
+    #[n(0)]
+    pub column: Name,
+    /// The value as text: the text itself, decimal digits, `true` or `false`.
+    #[n(1)]
+    pub value: String,
+}
+
+/// A version of a copy of events. Its columns have the stored names and the types that they have in the original; only the keys differ.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct EventCopy {
+    /// The history of the original.
+    #[n(0)]
+    pub of: HistoryId,
+}
+
+impl Aggregates {
+    /// The longest window.
+    pub fn longest_window(&self) -> DurationUs {
+        self.features.iter().map(|feature| feature.window).max().unwrap_or(DurationUs(0))
+    }
+}
+
+impl AggregateFunction {
+    /// The greatest precision of a decimal that can be summed or compared, because its digits fit into 64 bits.
+    pub const DECIMAL_DIGITS: u8 = 18;
+
+    /// Its name in definitions.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Count => "count",
+            Self::Sum => "sum",
+            Self::Avg => "avg",
+            Self::Min => "min",
+            Self::Max => "max",
+            Self::Variance => "variance",
+            Self::Distinct => "distinct",
+            Self::Percentile { .. } => "percentile",
+            Self::LastK { .. } => "last_k",
+        }
+    }
+
+    /// Returns the type of the result for values of a type. `None` if the function does not take them.
+    pub fn result_type(self, values: &DataType) -> Option<DataType> {
+        use DataType::{Date, Decimal, Float32, Float64, Int32, Int64, List, Map, Struct, Timestamp, Vector};
+        let is_number = matches!(values, Int32 | Int64 | Float32 | Float64);
+        let is_short_decimal =
+            matches!(values, Decimal { precision, .. } if *precision <= Self::DECIMAL_DIGITS);
+        let is_scalar = !matches!(values, List(_) | Map(_) | Struct(_) | Vector { .. });
+        match (self, values) {
+            (Self::Count, _) => Some(Int64),
+            (Self::Sum, Int32 | Int64) => Some(Int64),
+            (Self::Sum, Decimal { scale, .. }) => {
+                is_short_decimal.then_some(Decimal { precision: 38, scale: *scale })
+            }
+            (Self::Sum | Self::Avg | Self::Variance | Self::Percentile { .. }, _) => {
+                is_number.then_some(Float64)
+            }
+            (Self::Min | Self::Max, _) => {
+                (is_number || is_short_decimal || matches!(values, Timestamp | Date)).then(|| values.clone())
+            }
+            (Self::Distinct, _) => is_scalar.then_some(Int64),
+            (Self::LastK { .. }, _) => is_scalar.then(|| List(Box::new(values.clone()))),
+        }
+    }
+}
+
+impl EventExpression {
+    /// The column, if the expression is nothing else. Then no query engine is needed.
+    pub fn column(&self) -> Option<&Name> {
+        self.inputs.first().filter(|column| column.as_str() == self.text)
+    }
+}
+
+/// For people: `sum(amount) over 1h where amount > 0 for channel = web`.
+impl fmt::Display for Aggregate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let value = self.value.as_ref().map_or("*", |value| &value.text);
+        write!(f, "{}({value}", self.function.as_str())?;
+        match self.function {
+            AggregateFunction::Percentile { millionths } => write!(f, ", {}", f64::from(millionths) / 1e6)?,
+            AggregateFunction::LastK { k } => write!(f, ", {k}")?,
+            _ => {}
+        }
+        write!(f, ") over {}", self.window)?;
+        if let Some(filter) = &self.filter {
+            write!(f, " where {}", filter.text)?;
+        }
+        self.bucket.iter().try_for_each(|BucketValue { column, value }| write!(f, " for {column} = {value}"))
+    }
+}
