@@ -20,5 +20,7 @@ pub(crate) use fair_queue::FairQueue;
 pub(crate) use fill::{Versions, fill};
 pub(crate) use ingest::ingest;
 pub use push::{InputRows, Push, Pusher, Written};
+pub(crate) use range_writer::RangeWriter;
 pub use recent_notices::RecentNotices;
+pub(crate) use segment_pool::{SegmentPool, Target};
 pub use uploads::{Upload, UploadSink, Uploads};

@@ -25,7 +25,7 @@ use super::segment_pool::{POOL_BYTES, SegmentPool, Written};
 use crate::Result;
 
 /// Sorts the canonical rows of a load, and passes sorted parts to a pool.
-pub(super) struct RangeWriter<'a> {
+pub(crate) struct RangeWriter<'a> {
     pool: &'a SegmentPool,
     schema: &'a ViewSchema,
     bounds: WriterBounds,
@@ -52,15 +52,15 @@ struct Slice {
 
 /// The memory limits of a writer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct WriterBounds {
+pub(crate) struct WriterBounds {
     /// The maximum size of a load that becomes one segment.
-    pub(super) buffer_bytes: usize,
+    pub(crate) buffer_bytes: usize,
     /// The maximum size of the sorters that are being filled.
-    pub(super) sorter_bytes: usize,
+    pub(crate) sorter_bytes: usize,
     /// The maximum size of one sorter while its rows are sorted.
-    pub(super) segment_bytes: usize,
+    pub(crate) segment_bytes: usize,
     /// The maximum size of a slice, unless it is a single row.
-    pub(super) slice_bytes: usize,
+    pub(crate) slice_bytes: usize,
 }
 
 impl Default for WriterBounds {
@@ -77,12 +77,12 @@ impl Default for WriterBounds {
 
 impl<'a> RangeWriter<'a> {
     /// A writer with the default limits.
-    pub(super) fn new(pool: &'a SegmentPool, schema: &'a ViewSchema) -> Self {
+    pub(crate) fn new(pool: &'a SegmentPool, schema: &'a ViewSchema) -> Self {
         Self::with_bounds(pool, schema, WriterBounds::default())
     }
 
     /// A writer with other limits.
-    pub(super) fn with_bounds(pool: &'a SegmentPool, schema: &'a ViewSchema, bounds: WriterBounds) -> Self {
+    pub(crate) fn with_bounds(pool: &'a SegmentPool, schema: &'a ViewSchema, bounds: WriterBounds) -> Self {
         Self {
             pool,
             schema,
@@ -98,7 +98,7 @@ impl<'a> RangeWriter<'a> {
     ///
     /// # Errors
     /// Returns an error if a segment cannot be written.
-    pub(super) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
+    pub(crate) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
         let mut waiting = vec![batch.clone()];
         while let Some(rows) = waiting.pop() {
             let (count, bytes) = (rows.num_rows(), batch_bytes(&rows));
@@ -163,7 +163,7 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// The number of rows so far.
-    pub(super) fn rows(&self) -> u64 {
+    pub(crate) fn rows(&self) -> u64 {
         self.rows
     }
 
@@ -172,7 +172,7 @@ impl<'a> RangeWriter<'a> {
     ///
     /// # Errors
     /// Returns an error if a segment cannot be written.
-    pub(super) fn finish(mut self, on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
+    pub(crate) fn finish(mut self, on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
         if let Some(buffer) = self.buffer.take().filter(|buffer| !buffer.slices.is_empty()) {
             let mut sorter = RunSorter::new(self.schema.clone());
             for slice in &buffer.slices {

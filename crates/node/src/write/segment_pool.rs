@@ -25,17 +25,17 @@ use lineate_types::{HistoryId, TimestampUs, limits};
 use crate::{Error, Result};
 
 /// The memory of all queued and active sorters.
-pub(super) const POOL_BYTES: usize = limits::SORT_BYTES / 8 * 3;
+pub(crate) const POOL_BYTES: usize = limits::SORT_BYTES / 8 * 3;
 
 /// Where to write segments, and for which view.
-pub(super) struct Target<'a> {
-    pub(super) blobs: &'a dyn BlobStore,
-    pub(super) history: HistoryId,
-    pub(super) schema: ViewSchema,
+pub(crate) struct Target<'a> {
+    pub(crate) blobs: &'a dyn BlobStore,
+    pub(crate) history: HistoryId,
+    pub(crate) schema: ViewSchema,
 }
 
 /// The queue of the pool.
-pub(super) struct SegmentPool {
+pub(crate) struct SegmentPool {
     /// The maximum number of threads that sort and write at a time.
     sorting_threads: usize,
     state: Mutex<State>,
@@ -69,9 +69,9 @@ struct Job {
 
 /// The progress of the pool: finished segments, and all segments queued so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Written {
-    pub(super) segments: usize,
-    pub(super) of: usize,
+pub(crate) struct Written {
+    pub(crate) segments: usize,
+    pub(crate) of: usize,
 }
 
 impl SegmentPool {
@@ -80,7 +80,7 @@ impl SegmentPool {
     ///
     /// # Errors
     /// Returns the error of `work`.
-    pub(super) fn run<T>(
+    pub(crate) fn run<T>(
         target: &Target<'_>,
         threads: usize,
         work: impl FnOnce(&Self) -> Result<T>,
@@ -98,7 +98,7 @@ impl SegmentPool {
     }
 
     /// The usual number of threads that sort and write at a time.
-    pub(super) fn threads() -> usize {
+    pub(crate) fn threads() -> usize {
         thread::available_parallelism().map_or(1, usize::from).min(limits::LOAD_THREADS)
     }
 
@@ -106,7 +106,7 @@ impl SegmentPool {
     ///
     /// # Errors
     /// Returns an error if a segment could not be written.
-    pub(super) fn write(&self, sorter: RunSorter) -> Result<()> {
+    pub(crate) fn write(&self, sorter: RunSorter) -> Result<()> {
         let bytes = sorter.sorting_bytes();
         let mut state = self.lock();
         while state.failure.is_none() && state.bytes > 0 && state.bytes + bytes > POOL_BYTES {
@@ -126,7 +126,7 @@ impl SegmentPool {
     ///
     /// # Errors
     /// Returns an error if a segment could not be written, or the error of `on_segment`.
-    pub(super) fn wait_for_all(&self, mut on_segment: impl FnMut(Written) -> Result<()>) -> Result<()> {
+    pub(crate) fn wait_for_all(&self, mut on_segment: impl FnMut(Written) -> Result<()>) -> Result<()> {
         let mut told = None;
         let mut state = self.lock();
         loop {
@@ -148,7 +148,7 @@ impl SegmentPool {
 
     /// The number of rows that are never returned, because a later one of the load has the same key and times. If the rows of a range of
     /// buckets did not fit into one segment, some of them may not be counted.
-    pub(super) fn replaced(&self) -> u64 {
+    pub(crate) fn replaced(&self) -> u64 {
         self.lock().replaced
     }
 
