@@ -1,1 +1,18 @@
-//! Exact aggregates over windows of events.
+//! Exact aggregates over windows of events (`docs/design/windows.md`).
+//!
+//! Invariant: a result depends only on which events count, and not on the order in which they were added, subtracted or merged. So
+//! training sets and lookups agree in every bit.
+//!
+//! Deliberately absent: reading rows and evaluating expressions (see `lineate-replica`), clocks and randomness.
+
+mod error;
+mod exact;
+mod percentile;
+mod results;
+mod value_bytes;
+mod windows;
+mod words;
+
+pub use error::{Error, Result};
+pub use results::Scalar;
+pub use windows::{Input, Windows};

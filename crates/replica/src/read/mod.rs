@@ -1,15 +1,18 @@
 //! Read access for training sets, lookups and queries: resolved services, snapshots of the history, and rows of views.
 
+mod events;
 mod history;
 mod history_reads;
 mod on_demand;
 mod recorded_rows;
 mod removed_rows;
 mod row_counts;
+mod row_expression;
 mod service_plan;
 mod snapshot;
 mod view_rows;
 
+pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};

@@ -2,20 +2,17 @@
 //!
 //! Invariant: a value depends only on the inputs of its row, not on the rows that are computed together with it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array},
-    compute::concat,
+    array::ArrayRef,
     datatypes::{Field, FieldRef, Schema, SchemaRef},
 };
 use lineate_segment::schema::arrow_field;
-use lineate_types::{DataType, ErrorKind, HasKind, Name, OnDemand, OnDemandFeature};
+use lineate_types::{DataType, Name, OnDemand, OnDemandFeature};
 
-use crate::{
-    Error, Result,
-    expressions::{CompileExpression, Expression, WITHOUT_SQL},
-};
+use super::row_expression::{ExpressionSource, ROWS_AT_ONCE, RowExpression};
+use crate::{Error, Result, expressions::CompileExpression};
 
 /// The on-demand features of a service version.
 #[derive(Debug)]
@@ -36,15 +33,8 @@ pub struct OnDemandColumn {
     /// What it is computed from.
     pub inputs: Vec<OnDemandInput>,
     field: FieldRef,
-    text: String,
-    /// The inputs as columns.
-    schema: SchemaRef,
-    compile: Option<CompileExpression>,
-    compiled: OnceLock<Compiled>,
+    expression: RowExpression,
 }
-
-/// An expression, or why it cannot be compiled.
-type Compiled = std::result::Result<Arc<dyn Expression>, (ErrorKind, String)>;
 
 /// A column that an expression uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +47,7 @@ pub enum OnDemandInput {
 
 impl OnDemandPlan {
     /// Rows that are computed at a time. Their intermediate results fit into the CPU cache.
-    pub const ROWS_AT_ONCE: usize = 8_192;
+    pub const ROWS_AT_ONCE: usize = ROWS_AT_ONCE;
 
     /// Resolves the features, given the columns of the stored ones. Without `compile` they cannot be computed.
     ///
@@ -90,7 +80,7 @@ impl OnDemandPlan {
     /// Whether all expressions are compiled, which takes longer than most lookups.
     #[inline]
     pub fn is_compiled(&self) -> bool {
-        self.columns.iter().all(|column| column.compiled.get().is_some())
+        self.columns.iter().all(|column| column.expression.is_compiled())
     }
 
     /// Whether a stored feature, given by its position in the output, is an input.
@@ -146,14 +136,15 @@ impl OnDemandColumn {
                 }
             }
         }
-        Ok(Self {
-            inputs,
-            field: Arc::new(arrow_field(feature.name.as_str(), &feature.data_type, true)),
+        let field = Arc::new(arrow_field(feature.name.as_str(), &feature.data_type, true));
+        let source = ExpressionSource {
+            name: feature.name.to_string(),
+            role: "an on-demand feature".to_owned(),
             text: feature.expression.clone(),
-            schema: Arc::new(Schema::new(fields)),
-            compile,
-            compiled: OnceLock::new(),
-        })
+            inputs: Arc::new(Schema::new(fields)),
+            data_type: field.data_type().clone(),
+        };
+        Ok(Self { inputs, field, expression: RowExpression::new(source, compile) })
     }
 
     /// Computes the values of some rows, given the columns of [`Self::inputs`]. If the expression fails for a row, such as after a
@@ -162,62 +153,7 @@ impl OnDemandColumn {
     /// # Errors
     /// Returns an error if this program cannot compile the expression, or if an input has another type.
     pub fn compute(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
-        let inputs = RecordBatch::try_new_with_options(self.schema.clone(), inputs, &options)?;
-        let expression = self.expression()?;
-        let most = OnDemandPlan::ROWS_AT_ONCE;
-        if rows <= most {
-            return self.values(expression, &inputs);
-        }
-        let parts = (0..rows).step_by(most);
-        let parts = parts.map(|start| self.values(expression, &inputs.slice(start, most.min(rows - start))));
-        let parts = parts.collect::<Result<Vec<ArrayRef>>>()?;
-        Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
-    }
-
-    /// The compiled expression. Compiling takes longer than most lookups, so it is done once, and not before a value is needed. Others that
-    /// need one meanwhile wait.
-    fn expression(&self) -> Result<&dyn Expression> {
-        let compile = || self.compile().map_err(|error| (error.kind(), error.to_string()));
-        match self.compiled.get_or_init(compile) {
-            Ok(expression) => Ok(expression.as_ref()),
-            Err((kind, why)) => Err(Error::Query { kind: *kind, why: why.clone() }),
-        }
-    }
-
-    fn compile(&self) -> Result<Arc<dyn Expression>> {
-        let name = self.field.name();
-        let compile = self.compile.ok_or_else(|| {
-            Error::Invalid(format!(
-                "`{name}` is an on-demand feature, which this program cannot compute: {WITHOUT_SQL}"
-            ))
-        })?;
-        let compiled = compile(&self.text, &self.schema)?;
-        if compiled.inputs.len() != self.inputs.len() {
-            return Err(Error::Internal(format!(
-                "`{name}` does not use the columns that its definition names"
-            )));
-        }
-        Ok(compiled.expression)
-    }
-
-    fn values(&self, expression: &dyn Expression, rows: &RecordBatch) -> Result<ArrayRef> {
-        let count = rows.num_rows();
-        match expression.evaluate(rows) {
-            Ok(values) if values.len() == count && values.data_type() == self.field.data_type() => Ok(values),
-            Ok(values) => Err(Error::Internal(format!(
-                "`{}` has {} values of type {} for {count} rows",
-                self.field.name(),
-                values.len(),
-                values.data_type()
-            ))),
-            Err(_) if count <= 1 => Ok(new_null_array(self.field.data_type(), count)),
-            Err(_) => {
-                let (first, second) = (rows.slice(0, count / 2), rows.slice(count / 2, count - count / 2));
-                let (first, second) = (self.values(expression, &first)?, self.values(expression, &second)?);
-                Ok(concat(&[first.as_ref(), second.as_ref()])?)
-            }
-        }
+        self.expression.compute(inputs, rows)
     }
 }
 
@@ -231,10 +167,10 @@ mod tests {
         thread,
     };
 
-    use arrow::array::Int64Array;
+    use arrow::array::{Int64Array, RecordBatch};
 
     use super::*;
-    use crate::expressions::CompiledExpression;
+    use crate::expressions::{CompiledExpression, Expression};
 
     const THREADS: usize = 8;
     static COMPILED: AtomicUsize = AtomicUsize::new(0);

@@ -15,7 +15,7 @@ use lineate_types::{
     DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, ServiceDefinition, ViewDefinition,
 };
 
-use super::{OnDemandInput, OnDemandPlan};
+use super::{EventPlan, OnDemandInput, OnDemandPlan};
 use crate::{Error, Result, expressions::CompileExpression};
 
 /// A resolved service version.
@@ -46,6 +46,8 @@ pub struct ViewPlan {
     pub features: SchemaRef,
     /// For each feature, its position in the output.
     pub columns: Vec<usize>,
+    /// How the features follow from events, in their order, if the view has aggregates.
+    pub events: Option<Arc<EventPlan>>,
 }
 
 /// A key of a view that is the value of a feature of another view.
@@ -89,6 +91,7 @@ impl ServicePlan {
                     key_features: Vec::new(),
                     features: Arc::new(Schema::empty()),
                     columns: Vec::new(),
+                    events: None,
                 };
                 views.push((plan, Vec::new()));
                 views.len() - 1
@@ -101,18 +104,18 @@ impl ServicePlan {
         }
         let key_features = views.iter().map(|(plan, _)| key_features(service, plan, &views));
         let key_features = key_features.collect::<Result<Vec<_>>>()?;
-        let views = views.into_iter().zip(key_features).map(|((plan, fields), key_features)| ViewPlan {
-            features: Arc::new(Schema::new(fields)),
-            key_features,
-            ..plan
+        let views = views.into_iter().zip(key_features).map(|((plan, fields), key_features)| {
+            let events = event_plan(catalog, service, &plan, compile)?;
+            Ok(ViewPlan { features: Arc::new(Schema::new(fields)), key_features, events, ..plan })
         });
+        let views = views.collect::<Result<Vec<ViewPlan>>>()?;
         let on_demand = service.on_demand.as_ref();
         let on_demand =
             on_demand.map(|on_demand| OnDemandPlan::of(on_demand, &output, compile)).transpose()?;
         output.extend(on_demand.iter().flat_map(OnDemandPlan::fields).map(|field| field.as_ref().clone()));
         Ok(Self {
             service: service.clone(),
-            views: views.collect(),
+            views,
             output: Arc::new(Schema::new(output)),
             on_demand: on_demand.map(Arc::new),
         })
@@ -187,6 +190,21 @@ impl ServicePlan {
         }
         Ok(columns)
     }
+}
+
+/// Resolves the features of a view that the service returns, if they are aggregates.
+fn event_plan(
+    catalog: &Catalog,
+    service: &ServiceDefinition,
+    plan: &ViewPlan,
+    compile: Option<CompileExpression>,
+) -> Result<Option<Arc<EventPlan>>> {
+    if plan.view.aggregates().is_none() {
+        return Ok(None);
+    }
+    let wanted = service.features.iter().filter(|wanted| wanted.alias == plan.alias);
+    let features = wanted.filter_map(|wanted| Some(plan.view.feature(wanted.feature.as_str())?.0));
+    Ok(Some(Arc::new(EventPlan::of(catalog, &plan.view, &features.collect::<Vec<_>>(), compile)?)))
 }
 
 /// Resolves the keys of a view that come from features. `views` are all views of the service.

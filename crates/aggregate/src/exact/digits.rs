@@ -1,0 +1,133 @@
+//! A fixed-point number that is wide enough for any sum of floats, and of products of two.
+
+use super::rounding::nearest;
+
+/// The bits of a digit. It is stored in 64, so that carries can wait.
+const BITS: i32 = 32;
+const MASK: i64 = (1 << BITS) - 1;
+/// The exponent of the lowest digit. The square of the least float is 2^-2148.
+const LOWEST: i32 = -2240;
+/// The square of a sum of 2^63 floats is below 2^2174.
+const DIGITS: usize = 142;
+/// An addition changes a digit by less than 2^33. So two numbers that are below this limit can be merged without an overflow.
+const ADDITIONS_BEFORE_CARRY: u32 = 1 << 28;
+
+/// The sum of `digits[n] * 2^(LOWEST + BITS * n)`.
+#[derive(Debug, Clone)]
+pub(super) struct Digits {
+    digits: [i64; DIGITS],
+    /// Since the last carry.
+    additions: u32,
+}
+
+impl Default for Digits {
+    fn default() -> Self {
+        Self { digits: [0; DIGITS], additions: 0 }
+    }
+}
+
+impl Digits {
+    /// Adds `size * 2^exponent`, or subtracts it if `sign` is -1.
+    pub(super) fn add(&mut self, sign: i64, size: u128, exponent: i32) {
+        let (first, shift) = ((exponent - LOWEST) / BITS, (exponent - LOWEST) % BITS);
+        let (mut rest, mut carried) = (size, 0);
+        for digit in self.digits.iter_mut().skip(first as usize) {
+            if rest == 0 && carried == 0 {
+                break;
+            }
+            let part = (rest as i64 & MASK) << shift;
+            *digit += sign * ((part & MASK) + carried);
+            (rest, carried) = (rest >> BITS, part >> BITS);
+        }
+        self.count(1);
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.digits.iter_mut().zip(&other.digits).for_each(|(digit, more)| *digit += more);
+        self.count(other.additions + 1);
+    }
+
+    /// Returns the nearest float. Zero is positive.
+    pub(super) fn rounded(mut self) -> f64 {
+        let was_negative = self.remove_sign();
+        let used = self.digits.iter().rposition(|digit| *digit != 0).map_or(0, |highest| highest + 1);
+        let (used, _) = self.digits.split_at(used);
+        let (low, high) = used.split_at(used.len().saturating_sub(4));
+        let high = high.iter().rev().fold(0, |high, digit| high << BITS | *digit as u128);
+        let has_more = low.iter().any(|digit| *digit != 0);
+        let size = nearest(high | u128::from(has_more), exponent_of(low.len()));
+        if was_negative { -size } else { size }
+    }
+
+    /// Returns `count * squares - sum * sum`.
+    pub(super) fn spread(count: u64, mut sum: Self, mut squares: Self) -> Self {
+        let mut spread = Self::default();
+        sum.remove_sign();
+        squares.carry();
+        for (digit, exponent) in squares.parts() {
+            spread.add(1, digit * u128::from(count), exponent);
+        }
+        let parts: Vec<(u128, i32)> = sum.parts().collect();
+        for (digit, exponent) in &parts {
+            parts.iter().for_each(|(other, more)| spread.add(-1, digit * other, exponent + more));
+        }
+        spread
+    }
+
+    /// The digits that are not zero, with their exponents. None may be negative.
+    fn parts(&self) -> impl Iterator<Item = (u128, i32)> {
+        let used = self.digits.iter().enumerate().filter(|(_, digit)| **digit != 0);
+        used.map(|(position, digit)| (*digit as u128, exponent_of(position)))
+    }
+
+    /// Makes this its absolute value, with all carries done. Returns whether it was negative.
+    fn remove_sign(&mut self) -> bool {
+        self.carry();
+        let is_negative = self.digits.last().is_some_and(|highest| *highest < 0);
+        if is_negative {
+            self.digits.iter_mut().for_each(|digit| *digit = -*digit);
+            self.carry();
+        }
+        is_negative
+    }
+
+    fn count(&mut self, additions: u32) {
+        self.additions += additions;
+        if self.additions >= ADDITIONS_BEFORE_CARRY {
+            self.carry();
+        }
+    }
+
+    /// Reduces each digit to its bits, except the highest, which has the sign.
+    fn carry(&mut self) {
+        let [lower @ .., highest] = &mut self.digits;
+        let mut carried = 0;
+        for digit in lower {
+            let sum = *digit + carried;
+            (*digit, carried) = (sum & MASK, sum >> BITS);
+        }
+        *highest += carried;
+        self.additions = 0;
+    }
+}
+
+fn exponent_of(position: usize) -> i32 {
+    LOWEST + BITS * position as i32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digits_do_not_overflow_after_trillions_of_additions() {
+        for sign in [1, -1] {
+            let mut digits = Digits::default();
+            digits.add(sign, (1 << 53) - 1, 31);
+            for _ in 0..60 {
+                digits.merge(&digits.clone());
+            }
+            assert_eq!(digits.rounded(), sign as f64 * ((1_u64 << 53) - 1) as f64 * (1_u128 << 91) as f64);
+        }
+    }
+}

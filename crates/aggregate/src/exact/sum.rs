@@ -1,0 +1,141 @@
+//! The exact sum of integers or floats.
+
+use lineate_types::DataType;
+
+use super::{rounding::nearest, scaled::Scaled};
+use crate::Scalar;
+
+/// A value that can be summed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Number {
+    /// `whole * 2^exponent`.
+    Finite {
+        whole: i64,
+        exponent: i32,
+    },
+    Infinity,
+    NegativeInfinity,
+    Nan,
+}
+
+/// The exact sum of some numbers. It does not count them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Sum {
+    pub(super) finite: Scaled<i128>,
+    /// How many values are positive and negative infinity. A NaN counts as both, which has the same effect on the sum.
+    infinities: Option<Box<[i64; 2]>>,
+}
+
+impl Number {
+    /// An integer, or the digits of a decimal.
+    #[inline]
+    pub(crate) fn of_integer(whole: i64) -> Self {
+        Self::Finite { whole, exponent: 0 }
+    }
+
+    #[inline]
+    pub(crate) fn of_float(value: f64) -> Self {
+        let bits = value.to_bits();
+        let (biased, fraction) = ((bits >> 52 & 0x7ff) as i32, (bits & ((1 << 52) - 1)) as i64);
+        match biased {
+            0x7ff if fraction != 0 => Self::Nan,
+            0x7ff if value > 0.0 => Self::Infinity,
+            0x7ff => Self::NegativeInfinity,
+            _ => {
+                let size = fraction | i64::from(biased != 0) << 52;
+                let whole = if value.is_sign_negative() { -size } else { size };
+                Self::Finite { whole, exponent: biased.max(1) - 1075 }
+            }
+        }
+    }
+}
+
+impl Sum {
+    #[inline]
+    pub(crate) fn add(&mut self, number: Number) {
+        self.change(number, false);
+    }
+
+    /// Removes a number that was added.
+    #[inline]
+    pub(crate) fn subtract(&mut self, number: Number) {
+        self.change(number, true);
+    }
+
+    /// Adds all numbers of another sum.
+    #[inline]
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.finite.merge(&other.finite);
+        if let Some(more) = &other.infinities {
+            self.count_infinities(**more);
+        }
+    }
+
+    /// The result of `sum`, given the type of the result.
+    #[inline]
+    pub(crate) fn total(&self, result: &DataType) -> Scalar {
+        // Integers have the exponent 0, and it takes 2^64 of them to overflow.
+        match result {
+            DataType::Int64 => i64::try_from(self.finite.whole).map_or(Scalar::Null, Scalar::Integer),
+            DataType::Decimal { .. } => Scalar::Decimal(self.finite.whole),
+            _ => Scalar::Float64(self.rounded()),
+        }
+    }
+
+    /// The result of `avg`, if this is the sum of `count` numbers.
+    #[inline]
+    pub(crate) fn average(&self, count: u64) -> Scalar {
+        if count == 0 {
+            return Scalar::Null;
+        }
+        let sum = self.rounded();
+        // Arithmetic need not keep the bits of a NaN.
+        Scalar::Float64(if sum.is_nan() { sum } else { sum / count as f64 })
+    }
+
+    /// Whether no number is infinite or NaN.
+    pub(super) fn is_finite(&self) -> bool {
+        self.infinities.as_deref().is_none_or(|counts| *counts == [0, 0])
+    }
+
+    /// Returns the nearest float. Zero is positive.
+    #[inline]
+    fn rounded(&self) -> f64 {
+        match self.infinities.as_deref() {
+            None | Some([0, 0]) => {}
+            Some([_, 0]) => return f64::INFINITY,
+            Some([0, _]) => return f64::NEG_INFINITY,
+            Some(_) => return f64::NAN,
+        }
+        let Scaled { whole, exponent, overflow: None } = self.finite else {
+            return self.finite.digits().rounded();
+        };
+        let size = nearest(whole.unsigned_abs(), exponent);
+        if whole < 0 { -size } else { size }
+    }
+
+    #[inline(always)]
+    fn change(&mut self, number: Number, subtracts: bool) {
+        let sign = if subtracts { -1 } else { 1 };
+        let (whole, exponent) = match number {
+            Number::Finite { whole, exponent } => (i128::from(whole) * i128::from(sign), exponent),
+            Number::Infinity => return self.count_infinities([sign, 0]),
+            Number::NegativeInfinity => return self.count_infinities([0, sign]),
+            Number::Nan => return self.count_infinities([sign, sign]),
+        };
+        let by = exponent - self.finite.exponent;
+        if (0..64).contains(&by)
+            && let Some(sum) = self.finite.whole.checked_add(whole << by)
+        {
+            self.finite.whole = sum;
+        } else {
+            self.finite.add(whole, exponent);
+        }
+    }
+
+    #[cold]
+    fn count_infinities(&mut self, more: [i64; 2]) {
+        let counts = self.infinities.get_or_insert_default();
+        counts.iter_mut().zip(more).for_each(|(count, more)| *count += more);
+    }
+}

@@ -1,0 +1,114 @@
+//! An expression in SQL that is compiled when its first value is needed. On-demand features and aggregates use it.
+//!
+//! Invariant: a value depends only on the inputs of its row, not on the rows that are computed together with it.
+
+use std::sync::{Arc, OnceLock};
+
+use arrow::{
+    array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array},
+    compute::concat,
+    datatypes::{DataType as ArrowType, SchemaRef},
+};
+use lineate_types::{ErrorKind, HasKind};
+
+use crate::{
+    Error, Result,
+    expressions::{CompileExpression, Expression, WITHOUT_SQL},
+};
+
+/// Rows that are computed at a time. Their intermediate results fit into the CPU cache.
+pub(super) const ROWS_AT_ONCE: usize = 8_192;
+
+/// An expression over some columns.
+#[derive(Debug)]
+pub(super) struct RowExpression {
+    source: ExpressionSource,
+    compile: Option<CompileExpression>,
+    compiled: OnceLock<Compiled>,
+}
+
+/// What a definition says about an expression.
+#[derive(Debug)]
+pub(super) struct ExpressionSource {
+    /// What errors call it.
+    pub(super) name: String,
+    /// What errors say that it is: "an on-demand feature".
+    pub(super) role: String,
+    pub(super) text: String,
+    /// The columns that it uses.
+    pub(super) inputs: SchemaRef,
+    pub(super) data_type: ArrowType,
+}
+
+/// An expression, or why it cannot be compiled.
+type Compiled = std::result::Result<Arc<dyn Expression>, (ErrorKind, String)>;
+
+impl RowExpression {
+    /// Without `compile`, it cannot be computed.
+    pub(super) fn new(source: ExpressionSource, compile: Option<CompileExpression>) -> Self {
+        Self { source, compile, compiled: OnceLock::new() }
+    }
+
+    #[inline]
+    pub(super) fn is_compiled(&self) -> bool {
+        self.compiled.get().is_some()
+    }
+
+    /// Computes the values of some rows, given the columns of the inputs. If the expression fails for a row, the value is null.
+    pub(super) fn compute(&self, inputs: Vec<ArrayRef>, rows: usize) -> Result<ArrayRef> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        let inputs = RecordBatch::try_new_with_options(self.source.inputs.clone(), inputs, &options)?;
+        let expression = self.expression()?;
+        let most = ROWS_AT_ONCE;
+        if rows <= most {
+            return self.values(expression, &inputs);
+        }
+        let parts = (0..rows).step_by(most);
+        let parts = parts.map(|start| self.values(expression, &inputs.slice(start, most.min(rows - start))));
+        let parts = parts.collect::<Result<Vec<ArrayRef>>>()?;
+        Ok(concat(&parts.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>())?)
+    }
+
+    /// The compiled expression. Compiling takes longer than most lookups, so it is done once, and not before a value is needed. Others that
+    /// need one meanwhile wait.
+    fn expression(&self) -> Result<&dyn Expression> {
+        let compile = || self.compile().map_err(|error| (error.kind(), error.to_string()));
+        match self.compiled.get_or_init(compile) {
+            Ok(expression) => Ok(expression.as_ref()),
+            Err((kind, why)) => Err(Error::Query { kind: *kind, why: why.clone() }),
+        }
+    }
+
+    fn compile(&self) -> Result<Arc<dyn Expression>> {
+        let ExpressionSource { name, role, text, inputs, .. } = &self.source;
+        let compile = self.compile.ok_or_else(|| {
+            Error::Invalid(format!("`{name}` is {role}, which this program cannot compute: {WITHOUT_SQL}"))
+        })?;
+        let compiled = compile(text, inputs)?;
+        if compiled.inputs.len() != inputs.fields().len() {
+            return Err(Error::Internal(format!(
+                "`{name}` does not use the columns that its definition names"
+            )));
+        }
+        Ok(compiled.expression)
+    }
+
+    fn values(&self, expression: &dyn Expression, rows: &RecordBatch) -> Result<ArrayRef> {
+        let count = rows.num_rows();
+        match expression.evaluate(rows) {
+            Ok(values) if values.len() == count && values.data_type() == &self.source.data_type => Ok(values),
+            Ok(values) => Err(Error::Internal(format!(
+                "`{}` has {} values of type {} for {count} rows",
+                self.source.name,
+                values.len(),
+                values.data_type()
+            ))),
+            Err(_) if count <= 1 => Ok(new_null_array(&self.source.data_type, count)),
+            Err(_) => {
+                let (first, second) = (rows.slice(0, count / 2), rows.slice(count / 2, count - count / 2));
+                let (first, second) = (self.values(expression, &first)?, self.values(expression, &second)?);
+                Ok(concat(&[first.as_ref(), second.as_ref()])?)
+            }
+        }
+    }
+}
