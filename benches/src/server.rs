@@ -64,13 +64,23 @@ impl Server {
         settings: &[(&str, &str)],
     ) -> Result<Self> {
         let directory = tempfile::tempdir_in(scratch).map_err(Error::file(scratch))?;
+        let server = Self::open(program, directory, settings).await?;
+        define(&server.client, definitions).await?;
+        Ok(server)
+    }
+
+    /// Stops it, and starts a new process with the same data.
+    pub(crate) async fn restart(self, program: &Path, settings: &[(&str, &str)]) -> Result<Self> {
+        Self::open(program, self.stop()?, settings).await
+    }
+
+    async fn open(program: &Path, directory: TempDir, settings: &[(&str, &str)]) -> Result<Self> {
         let (store, log) = (directory.path().join(STORE), directory.path().join("lineate.log"));
         let mut node = Node::new(program, &store, &log);
         node.command.env("LINEATE_RESP", "127.0.0.1:0").envs(settings.iter().copied());
         let mut serving = node.start()?;
         let resp = serving.resp_address()?;
         let client = Client::connect(&serving.address).await?;
-        define(&client, definitions).await?;
         Ok(Self { serving, resp, client, directory })
     }
 

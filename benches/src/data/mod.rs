@@ -2,6 +2,7 @@
 //! size, and the tables of TPC-H.
 
 pub mod cells;
+pub(crate) mod events;
 pub mod file;
 pub mod flights;
 mod generate;

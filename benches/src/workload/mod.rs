@@ -17,6 +17,7 @@ mod training;
 mod training_beside_pushes;
 mod training_growth;
 mod training_on_clusters;
+mod windows;
 
 use std::{
     collections::BTreeMap,
@@ -108,6 +109,12 @@ pub enum Workload {
     Recall,
     /// W1 on clusters of one, three and five nodes.
     Clusters,
+    /// A training set of aggregates over 10 million events, beside Polars and DuckDB.
+    Windows,
+    /// The same with 100 million events.
+    WindowsGrowth,
+    /// Lookups of aggregates, the memory of their events, and pushes of events.
+    WindowsOnline,
     /// W1 with two texts as keys.
     W7,
     /// A training set of 100,000 labels and 20 histories of 2 million rows.
@@ -136,7 +143,7 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 16] = [
+    pub const SMOKE: [Self; 18] = [
         Self::Wide,
         Self::Lookup,
         Self::Replication,
@@ -153,6 +160,8 @@ impl Workload {
         Self::Push,
         Self::Outages,
         Self::Endure,
+        Self::Windows,
+        Self::WindowsOnline,
     ];
 
     /// Its name on the command line.
@@ -188,6 +197,9 @@ impl Workload {
             Self::Certificate => python_package::run(bench, "certificate"),
             Self::Recall => python_package::run(bench, "recall"),
             Self::Clusters => training_on_clusters::run(bench).await,
+            Self::Windows => windows::run(bench).await,
+            Self::WindowsGrowth => windows::run_growth(bench).await,
+            Self::WindowsOnline => windows::run_online(bench).await,
             Self::W7 => training::run_histories(bench, "W7", &Histories::W7, 5.0).await,
             Self::W2 => training::run_histories(bench, "W2", &Histories::W2, 10.0).await,
             Self::Tpch => tpch::run(bench).await,

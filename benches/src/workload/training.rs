@@ -169,7 +169,7 @@ async fn make(server: &Server, job: &Job) -> Result<Made> {
 
 /// Removes the output of a run, so that the next run writes a new file. To replace a file takes longer: its pages are freed first, and
 /// ext4 begins to write the new ones to the disk when the file is closed.
-fn remove_output(path: &Path) -> Result<()> {
+pub(super) fn remove_output(path: &Path) -> Result<()> {
     fs::remove_file(path).map_err(Error::file(path))
 }
 
@@ -199,7 +199,7 @@ pub(super) fn reference(dataset: &Dataset) -> String {
 }
 
 /// Writes the set to one Parquet file.
-async fn download(server: &Server, reference: &str, path: &Path) -> Result<()> {
+pub(super) async fn download(server: &Server, reference: &str, path: &Path) -> Result<()> {
     let mut output = File::create(path).map_err(Error::file(path))?;
     let mut file = server.client().download_dataset(reference).await?;
     while let Some(bytes) = file.next().await? {
