@@ -9,6 +9,7 @@ mod error;
 mod exact;
 mod percentile;
 mod results;
+pub mod tree;
 mod value_bytes;
 mod windows;
 mod words;

@@ -1,0 +1,114 @@
+//! Converts columns to the words that trees store.
+
+use arrow::{
+    array::{Array, ArrayRef},
+    datatypes::DataType as ArrowType,
+};
+
+use super::{
+    row::{Overflow, Row, RowMut},
+    shape::{InputShape, Shape},
+};
+use crate::{Error, Result, value_bytes::ValueBytes, words::words_of};
+
+/// The ids and values of some rows. Making it takes no lock, so offers only have to copy.
+#[derive(Debug)]
+pub struct EventBatch {
+    width: usize,
+    words: Vec<u64>,
+    overflow: Option<Box<Overflow>>,
+}
+
+impl EventBatch {
+    /// Converts `rows` rows. `inputs` has a column for each of [`Windows::inputs`](crate::Windows::inputs), and `ids` one for each
+    /// column of the identity.
+    ///
+    /// # Errors
+    /// The columns do not fit the shape, or have another length.
+    pub fn new(shape: &Shape, rows: usize, inputs: &[ArrayRef], ids: &[ArrayRef]) -> Result<Self> {
+        let layout = &shape.layout;
+        let has_columns = inputs.len() == shape.inputs.len() && ids.len() == layout.id.len();
+        if !has_columns || inputs.iter().chain(ids).any(|column| column.len() != rows) {
+            let (inputs, ids) = (shape.inputs.len(), layout.id.len());
+            return Err(Error::Mismatch(format!("events need {inputs} inputs and {ids} ids of {rows} rows")));
+        }
+        let mut batch = Self { width: layout.width, words: vec![0; rows * layout.width], overflow: None };
+        if layout.has_identity {
+            batch.set_ids(shape, ids)?;
+        }
+        for (input, column) in shape.inputs.iter().zip(inputs) {
+            if column.logical_null_count() < rows {
+                batch.set_values(shape, input, column)?;
+            }
+        }
+        Ok(batch)
+    }
+
+    pub(super) fn row(&self, row: usize) -> Option<Row<'_>> {
+        let words = self.words.get(row.checked_mul(self.width)?..)?.get(..self.width)?;
+        Some(Row { words, overflow: self.overflow.as_deref() })
+    }
+
+    fn set_ids(&mut self, shape: &Shape, ids: &[ArrayRef]) -> Result<()> {
+        if ids.iter().any(|column| column.logical_null_count() == column.len()) {
+            return Ok(());
+        }
+        for (position, column) in shape.layout.id.clone().zip(ids) {
+            if matches!(column.data_type(), ArrowType::Int32 | ArrowType::Int64) {
+                self.set_words(position, column)?;
+            } else {
+                let values = ValueBytes::of(column)?;
+                self.for_each_valid(column, |index, mut row| {
+                    *row.word(position) = shape.hash(0, values.get(index))
+                });
+            }
+        }
+        for (index, words) in self.words.chunks_exact_mut(self.width).enumerate() {
+            if ids.iter().all(|column| column.is_valid(index)) {
+                RowMut { words, overflow: &mut self.overflow }.set_has_id();
+            }
+        }
+        Ok(())
+    }
+
+    fn set_values(&mut self, shape: &Shape, input: &InputShape, column: &dyn Array) -> Result<()> {
+        self.for_each_valid(column, |_, mut row| row.set_has(input.position));
+        if let Some((position, _)) = input.cells.word {
+            self.set_words(position, column)?;
+        }
+        if let Some(position) = input.cells.fingerprint {
+            let values = ValueBytes::of(column)?;
+            self.for_each_valid(column, |index, mut row| {
+                *row.word(position) = shape.hash(0, values.get(index));
+                *row.word(position + 1) = shape.hash(1, values.get(index));
+            });
+        }
+        if let Some(position) = input.cells.varying {
+            let values = ValueBytes::of(column)?;
+            self.for_each_valid(column, |index, mut row| {
+                // An input with the same value may have set it.
+                if *row.word(position) == 0 {
+                    row.set_varying(position, values.get(index));
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn set_words(&mut self, position: usize, column: &dyn Array) -> Result<()> {
+        let words = words_of(column)?;
+        self.for_each_valid(column, |index, mut row| {
+            *row.word(position) = *words.get(index).expect("invariant: there is a word for each row") as u64;
+        });
+        Ok(())
+    }
+
+    fn for_each_valid(&mut self, column: &dyn Array, mut visit: impl FnMut(usize, RowMut<'_>)) {
+        let nulls = column.nulls();
+        for (index, words) in self.words.chunks_exact_mut(self.width).enumerate() {
+            if nulls.is_none_or(|nulls| nulls.is_valid(index)) {
+                visit(index, RowMut { words, overflow: &mut self.overflow });
+            }
+        }
+    }
+}

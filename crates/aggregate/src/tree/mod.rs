@@ -1,0 +1,153 @@
+//! The events of one key in memory, for lookups.
+//!
+//! Rows are in a B-tree, ordered by event time, id and rank. Each version counts during a *span* of lookup times. Each node summarizes
+//! the *final* versions below it, which nothing replaces, and knows when it is *settled*: the last time at which a span below it begins
+//! or ends. A lookup uses a summary if it is settled, and descends otherwise. This one rule covers corrections, rows in the future and
+//! read points that lag.
+//!
+//! Invariants:
+//! - among the versions of an event, one of higher rank begins to count later, and ends the span of the one before it. Versions that could
+//!   never count are not kept. So the rows do not depend on the order of offers;
+//! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time.
+//!
+//! Ids that are not integers are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
+//! values that are not numbers or times by a keyed hash of 128 bits. The keys are random, but results do not depend on them.
+
+mod batch;
+mod distinct;
+mod histogram;
+mod latest;
+mod leaf;
+mod lookup;
+mod memory;
+mod multiset;
+mod node;
+mod root;
+mod row;
+mod shape;
+mod summary;
+
+use std::cmp::Ordering;
+
+use lineate_segment::Rank;
+use lineate_types::TimestampUs;
+
+use self::{
+    leaf::{Leaf, Version},
+    lookup::Lookup,
+    root::Root,
+    row::{FOREVER, Row, Span},
+};
+use crate::Result;
+
+pub use batch::EventBatch;
+pub use lookup::Value;
+pub use shape::Shape;
+
+/// The events of one key. An empty tree allocates nothing.
+#[derive(Debug)]
+pub struct EventTree {
+    root: Root,
+    /// Events before this time have expired.
+    oldest: TimestampUs,
+}
+
+/// A row of an [`EventBatch`].
+#[derive(Debug, Clone, Copy)]
+pub struct EventRow {
+    /// Its position in the batch.
+    pub row: usize,
+    /// Its rank.
+    pub rank: Rank,
+    /// When it becomes visible to lookups.
+    pub visible_at: TimestampUs,
+    /// Whether it is a tombstone.
+    pub deleted: bool,
+}
+
+impl Default for EventTree {
+    fn default() -> Self {
+        Self { root: Root::Small(Leaf::default()), oldest: TimestampUs::MIN }
+    }
+}
+
+impl EventTree {
+    /// Adds a row. Rows can come in any order, and more than once.
+    ///
+    /// Returns false if nothing changed: the row is known, has expired, cannot affect any lookup, or is not in the batch.
+    pub fn offer(&mut self, shape: &Shape, batch: &EventBatch, event: EventRow) -> bool {
+        let EventRow { rank, deleted, .. } = event;
+        let Some(row) = batch.row(event.row) else { return false };
+        let from = event.visible_at.0.max(rank.event_time.0.saturating_add(1));
+        let has_values = || !deleted && shape.inputs.iter().any(|input| row.has(input.position));
+        if rank.event_time < self.oldest
+            || from == FOREVER
+            || (row.id(&shape.layout).is_none() && !has_values())
+        {
+            return false;
+        }
+        let mut version = Version { row, rank, span: Span { from, until: FOREVER }, deleted };
+        let end = self.root.end_before(&shape.layout, rank.event_time.0);
+        let Some(index) = end.or_else(|| self.fit_in(shape, &mut version)) else { return false };
+        self.root.insert(shape, index, &version);
+        true
+    }
+
+    /// Calls `out` once for each aggregate, in no particular order, with its position among those of [`Windows`](crate::Windows) and its
+    /// result at `at`. That is exact unless a window begins before the bound of [`Self::expire`].
+    ///
+    /// # Errors
+    /// A list is too large for Arrow.
+    pub fn read(&self, shape: &Shape, at: TimestampUs, mut out: impl FnMut(usize, Value)) -> Result<()> {
+        let (layout, root) = (&shape.layout, &self.root);
+        shape.inputs.iter().try_for_each(|input| Lookup { layout, input, root, time: at }.answer(&mut out))
+    }
+
+    /// Drops the events whose time is before `before`, and ignores such events from now on. Some may stay while their leaf also has
+    /// newer events.
+    pub fn expire(&mut self, shape: &Shape, before: TimestampUs) {
+        self.oldest = self.oldest.max(before);
+        self.root.expire(shape, before.0);
+    }
+
+    /// The memory outside of `Self`, as the allocator rounds it. The time that this takes does not depend on the number of events.
+    pub fn bytes(&self) -> usize {
+        self.root.bytes()
+    }
+
+    /// Whether there are no rows.
+    pub fn is_empty(&self) -> bool {
+        matches!(&self.root, Root::Small(leaf) if leaf.is_empty())
+    }
+
+    /// Fits a version between the other versions of its event, and returns its index. `None` if it is known, or would never count.
+    fn fit_in(&mut self, shape: &Shape, version: &mut Version<'_>) -> Option<usize> {
+        let (layout, rank, from) = (&shape.layout, version.rank, version.span.from);
+        let (time, id) = (rank.event_time.0, version.row.id(layout));
+        let order = |row: Row<'_>| {
+            row.time().cmp(&time).then_with(|| row.id(layout).cmp(&id)).then_with(|| row.rank().cmp(&rank))
+        };
+        let is_same_event = |row: &Row<'_>| row.time() == time && id.is_some() && row.id(layout) == id;
+        let mut index = self.root.partition_point(layout, time, &|row| order(row) == Ordering::Less);
+
+        if let Some(next) = self.root.get(layout, index) {
+            if is_same_event(&next) {
+                version.span.until = next.span().from;
+            }
+            if order(next) == Ordering::Equal || version.span.until <= from {
+                return None;
+            }
+        }
+        while let Some(previous) = index.checked_sub(1)
+            && let Some(span) = self.root.get(layout, previous).filter(is_same_event).map(Row::span)
+        {
+            if span.from < from {
+                self.root.shorten(shape, previous, Some(Span { until: from, ..span }));
+                break;
+            }
+            self.root.shorten(shape, previous, None);
+            index = previous;
+        }
+        Some(index)
+    }
+}

@@ -1,0 +1,172 @@
+//! The rows of one key. Most keys have few, and only pay for a leaf.
+
+use super::{
+    distinct::ValueIndex,
+    leaf::{LEAF_ROWS, Leaf, Version},
+    memory::block_bytes,
+    node::{Body, Node},
+    row::{Layout, Row, Span},
+    shape::Shape,
+};
+
+/// Rows in the order of the tree, addressed by their index.
+#[derive(Debug)]
+pub(super) enum Root {
+    /// Without summaries or indexes.
+    Small(Leaf),
+    Large(Box<Large>),
+}
+
+#[derive(Debug)]
+pub(super) struct Large {
+    pub(super) node: Node,
+    pub(super) indexes: ValueIndexes,
+}
+
+/// An index for each input of `distinct`, with the position of the input.
+#[derive(Debug)]
+pub(super) struct ValueIndexes(Box<[(usize, ValueIndex)]>);
+
+impl Root {
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Small(leaf) => leaf.bytes(),
+            Self::Large(large) => {
+                block_bytes(size_of::<Large>()) + large.node.bytes() + large.indexes.bytes()
+            }
+        }
+    }
+
+    pub(super) fn get(&self, layout: &Layout, index: usize) -> Option<Row<'_>> {
+        match self {
+            Self::Small(leaf) => leaf.get(layout, index),
+            Self::Large(large) => large.node.get(layout, index),
+        }
+    }
+
+    /// The index for a row at `time`, if all rows are older.
+    pub(super) fn end_before(&self, layout: &Layout, time: i64) -> Option<usize> {
+        match self {
+            Self::Small(leaf) => {
+                leaf.rows(layout).next_back().is_none_or(|row| row.time() < time).then(|| leaf.len(layout))
+            }
+            Self::Large(large) => (large.node.last < time).then_some(large.node.len),
+        }
+    }
+
+    /// See [`Node::partition_point`].
+    pub(super) fn partition_point(
+        &self,
+        layout: &Layout,
+        time: i64,
+        is_before: &impl Fn(Row<'_>) -> bool,
+    ) -> usize {
+        match self {
+            Self::Small(leaf) => leaf.partition_point(layout, is_before),
+            Self::Large(large) => large.node.partition_point(layout, time, is_before),
+        }
+    }
+
+    /// Inserts a version before the row at `index`.
+    pub(super) fn insert(&mut self, shape: &Shape, index: usize, version: &Version<'_>) {
+        if let Self::Small(leaf) = self
+            && leaf.len(&shape.layout) == LEAF_ROWS
+        {
+            let mut indexes = ValueIndexes::new(shape);
+            for row in leaf.rows(&shape.layout).filter(|row| row.span().is_final()) {
+                indexes.insert(shape, row, row.time());
+            }
+            let node = Node::of(shape, Body::Leaf(std::mem::take(leaf)));
+            *self = Self::Large(Box::new(Large { node, indexes }));
+        }
+        match self {
+            Self::Small(leaf) => leaf.insert(&shape.layout, index, *version),
+            Self::Large(large) => {
+                large.node.insert(shape, index, version);
+                if version.span.is_final() && !version.deleted {
+                    large.indexes.insert(shape, version.row, version.rank.event_time.0);
+                }
+            }
+        }
+    }
+
+    /// Ends the span of the row at `index` earlier, or removes the row if `span` is `None`.
+    pub(super) fn shorten(&mut self, shape: &Shape, index: usize, span: Option<Span>) {
+        let layout = &shape.layout;
+        let large = match self {
+            Self::Small(leaf) => return leaf.set_span(layout, index, span),
+            Self::Large(large) => large,
+        };
+        let copy = Leaf::of(layout, large.node.get(layout, index).into_iter());
+        if let Some(old) = copy.get(layout, 0) {
+            large.indexes.remove(shape, old);
+            large.node.shorten(shape, index, old, span);
+        }
+        self.shrink();
+    }
+
+    /// Removes the rows before a time, except those that share a leaf of a large tree with newer ones.
+    pub(super) fn expire(&mut self, shape: &Shape, before: i64) {
+        let layout = &shape.layout;
+        if self.end_before(layout, before).is_some() {
+            *self = Self::Small(Leaf::default());
+        }
+        if let Self::Large(large) = self
+            && large.node.first < before
+        {
+            let Large { node, indexes } = &mut **large;
+            node.expire(shape, before, &mut |row| indexes.remove(shape, row));
+            self.shrink();
+        }
+        if let Self::Small(leaf) = self
+            && leaf.get(layout, 0).is_some_and(|row| row.time() < before)
+        {
+            let expired = leaf.partition_point(layout, &|row| row.time() < before);
+            *leaf = Leaf::of(layout, leaf.rows(layout).skip(expired));
+        }
+    }
+
+    /// Drops the levels that are no longer needed.
+    fn shrink(&mut self) {
+        if let Self::Large(large) = self {
+            large.node.collapse();
+            if let Body::Leaf(leaf) = &mut large.node.body {
+                *self = Self::Small(std::mem::take(leaf));
+            }
+        }
+    }
+}
+
+impl ValueIndexes {
+    pub(super) fn of(&self, input: usize) -> Option<&ValueIndex> {
+        self.0.iter().find(|(position, _)| *position == input).map(|(_, index)| index)
+    }
+
+    fn new(shape: &Shape) -> Self {
+        let inputs = shape.inputs.iter().filter(|input| input.needs.value_index);
+        Self(inputs.map(|input| (input.position, ValueIndex::default())).collect())
+    }
+
+    fn bytes(&self) -> usize {
+        block_bytes(size_of_val(&*self.0)) + self.0.iter().map(|(_, index)| index.bytes()).sum::<usize>()
+    }
+
+    /// Adds a final version.
+    fn insert(&mut self, shape: &Shape, row: Row<'_>, time: i64) {
+        for (input, index) in &mut self.0 {
+            if let Some(value) = shape.inputs.get(*input).and_then(|input| input.fingerprint(row)) {
+                index.insert(value, time);
+            }
+        }
+    }
+
+    /// Removes a row of the tree, if it is final.
+    fn remove(&mut self, shape: &Shape, row: Row<'_>) {
+        for (input, index) in &mut self.0 {
+            let value = shape.inputs.get(*input).and_then(|input| input.fingerprint(row));
+            if let Some(value) = value.filter(|_| row.span().is_final()) {
+                index.remove(value, row.time());
+            }
+        }
+    }
+}

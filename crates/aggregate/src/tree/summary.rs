@@ -1,0 +1,188 @@
+//! The state of the aggregates of one input over some events: those of a subtree, or those of a window.
+
+use lineate_segment::Rank;
+use lineate_types::AggregateFunction;
+
+use super::{
+    histogram::Histogram,
+    memory::block_bytes,
+    row::{Row, Span},
+    shape::{Feature, InputShape},
+};
+use crate::{
+    Scalar,
+    exact::{Number, Squares, Sum},
+    percentile::{bin_of, rank_of, value_of},
+};
+
+/// The memory of the digits that an exact sum overflows into.
+const DIGITS_BYTES: usize = 1280;
+/// If exponents differ by no more than this, a sum of 2^30 floats has room in 128 bits, and that of their squares in 256.
+const NARROW_EXPONENTS: i32 = 43;
+
+/// In a node, this describes the final versions below it.
+#[derive(Debug)]
+pub(super) struct Summary {
+    count: u64,
+    least: i64,
+    greatest: i64,
+    sum: Sum,
+    /// The lowest and highest exponent that was ever summed. They bound the memory of the sums.
+    exponents: (i32, i32),
+    /// Boxed, so that views without these functions do not pay for them.
+    costly: Option<Box<Costly>>,
+}
+
+#[derive(Debug, Default)]
+struct Costly {
+    squares: Squares,
+    histogram: Histogram,
+    /// The highest rank with a value. This also covers versions that are not final.
+    newest: Option<Rank>,
+}
+
+impl Summary {
+    pub(super) fn new() -> Self {
+        let exponents = (0, i32::MIN / 2);
+        Self { count: 0, least: i64::MAX, greatest: i64::MIN, sum: Sum::default(), exponents, costly: None }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    pub(super) fn newest(&self) -> Option<Rank> {
+        self.costly.as_ref()?.newest
+    }
+
+    /// The memory outside of `Self`. It assumes that sums have overflowed if they may have.
+    pub(super) fn bytes(&self) -> usize {
+        let (lowest, highest) = self.exponents;
+        let digits = if highest - lowest > NARROW_EXPONENTS { DIGITS_BYTES } else { 0 };
+        let costly = |costly: &Costly| block_bytes(size_of::<Costly>()) + costly.histogram.bytes() + digits;
+        digits + self.costly.as_deref().map_or(0, costly)
+    }
+
+    /// Adds a row that has a value.
+    #[inline]
+    pub(super) fn add(&mut self, input: &InputShape, row: Row<'_>) {
+        self.count += 1;
+        let Some((word, word_type)) = input.word(row) else { return };
+        (self.least, self.greatest) = (self.least.min(word), self.greatest.max(word));
+        if input.needs.sum {
+            self.sum.add(word_type.number(word));
+        }
+        if input.needs.squares {
+            self.costly().squares.add(word_type.number(word));
+        }
+        if input.needs.histogram {
+            self.costly().histogram.add(bin_of(word_type.float(word)));
+        }
+    }
+
+    /// Accounts for a new version below a node.
+    #[inline]
+    pub(super) fn add_version(
+        &mut self,
+        input: &InputShape,
+        row: Row<'_>,
+        span: Span,
+        rank: impl Fn() -> Rank,
+    ) {
+        if !row.has(input.position) {
+            return;
+        }
+        if input.needs.newest {
+            self.costly().newest = self.newest().max(Some(rank()));
+        }
+        if !span.is_final() {
+            return;
+        }
+        self.add(input, row);
+        if input.needs.sum
+            && let Some((word, word_type)) = input.word(row)
+            && let Number::Finite { whole, exponent } = word_type.number(word)
+            && whole != 0
+        {
+            self.cover_exponents((exponent, exponent));
+        }
+    }
+
+    /// Removes a row that was added. [`Self::find_extremes`] must follow.
+    pub(super) fn retract(&mut self, input: &InputShape, row: Row<'_>) {
+        self.count -= 1;
+        let Some((word, word_type)) = input.word(row) else { return };
+        if input.needs.sum {
+            self.sum.subtract(word_type.number(word));
+        }
+        if input.needs.squares {
+            self.costly().squares.subtract(word_type.number(word));
+        }
+        if input.needs.histogram {
+            self.costly().histogram.subtract(bin_of(word_type.float(word)));
+        }
+    }
+
+    /// Computes what cannot be subtracted from the summaries of all children.
+    pub(super) fn find_extremes<'a>(&mut self, children: impl Iterator<Item = &'a Self>) {
+        let mut newest = None;
+        (self.least, self.greatest) = (i64::MAX, i64::MIN);
+        for child in children {
+            (self.least, self.greatest) = (self.least.min(child.least), self.greatest.max(child.greatest));
+            newest = newest.max(child.newest());
+        }
+        if let Some(costly) = &mut self.costly {
+            costly.newest = newest;
+        }
+    }
+
+    #[inline]
+    pub(super) fn merge(&mut self, input: &InputShape, other: &Self) {
+        self.count += other.count;
+        (self.least, self.greatest) = (self.least.min(other.least), self.greatest.max(other.greatest));
+        self.sum.merge(&other.sum);
+        if let Some(more) = other.costly.as_ref().filter(|_| input.needs.squares || input.needs.histogram) {
+            self.costly().squares.merge(&more.squares);
+            self.costly().histogram.merge(&more.histogram);
+        }
+    }
+
+    /// Accounts for a child of a node.
+    pub(super) fn add_child(&mut self, input: &InputShape, child: &Self) {
+        self.merge(input, child);
+        self.cover_exponents(child.exponents);
+        if input.needs.newest {
+            self.costly().newest = self.newest().max(child.newest());
+        }
+    }
+
+    /// The result of an aggregate. `None` for functions that summaries do not answer.
+    #[inline]
+    pub(super) fn result(&self, input: &InputShape, feature: &Feature) -> Option<Scalar> {
+        let word_type = input.cells.word.filter(|_| self.count > 0).map(|(_, word_type)| word_type);
+        let costly = self.costly.as_deref();
+        let result = match feature.function {
+            AggregateFunction::Count => Some(Scalar::Integer(self.count as i64)),
+            AggregateFunction::Sum => Some(self.sum.total(&feature.data_type)),
+            AggregateFunction::Avg => Some(self.sum.average(self.count)),
+            AggregateFunction::Min => word_type.map(|word_type| word_type.scalar(self.least)),
+            AggregateFunction::Max => word_type.map(|word_type| word_type.scalar(self.greatest)),
+            AggregateFunction::Variance => {
+                costly.map(|costly| costly.squares.variance(self.count, &self.sum))
+            }
+            AggregateFunction::Percentile { millionths } => costly
+                .and_then(|costly| costly.histogram.bin_at(rank_of(millionths, self.count)))
+                .map(value_of),
+            AggregateFunction::Distinct | AggregateFunction::LastK { .. } => return None,
+        };
+        Some(result.unwrap_or(Scalar::Null))
+    }
+
+    fn costly(&mut self) -> &mut Costly {
+        self.costly.get_or_insert_default()
+    }
+
+    fn cover_exponents(&mut self, (lowest, highest): (i32, i32)) {
+        self.exponents = (self.exponents.0.min(lowest), self.exponents.1.max(highest));
+    }
+}
