@@ -1,0 +1,5 @@
+//! Tests of the aggregates against their definitions.
+
+#![cfg(test)]
+
+mod tree;

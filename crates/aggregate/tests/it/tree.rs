@@ -1,0 +1,439 @@
+//! The tree against the definition of the aggregates, which is written down here without any of its code.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use arrow::{
+    array::{ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, StringArray},
+    datatypes::{DataType as ArrowType, Field, Float64Type, Int32Type, Schema},
+};
+use lineate_aggregate::{
+    Windows,
+    tree::{EventBatch, EventRow, EventTree, Shape, Value},
+};
+use lineate_segment::Rank;
+use lineate_types::{
+    Aggregate,
+    AggregateFunction::{self, Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance},
+    DataType, DurationUs, EventExpression, TimestampUs,
+};
+
+/// Amounts are whole multiples of this, so that integers can sum them exactly.
+const UNIT: f64 = 1.0 / 1024.0;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Identity {
+    Row,
+    Time,
+    Integer,
+    TextAndInteger,
+}
+
+#[derive(Debug, Clone)]
+struct Event {
+    rank: Rank,
+    visible_at: i64,
+    deleted: bool,
+    id: Option<i64>,
+    amount: Option<f64>,
+    items: Option<i32>,
+    shop: Option<String>,
+    /// The filter of the aggregates that have one.
+    online: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Answer {
+    Null,
+    Int32(i32),
+    Int64(i64),
+    FloatBits(u64),
+    Text(String),
+    List(Vec<Answer>),
+}
+
+struct Random(u64);
+
+/// A view with its events.
+struct Case {
+    aggregates: Vec<Aggregate>,
+    identity: Identity,
+    events: Vec<Event>,
+    shape: Shape,
+    batch: EventBatch,
+}
+
+#[test]
+fn lookups_equal_the_definition_for_any_order_of_offers() {
+    let identities = [Identity::Integer, Identity::TextAndInteger, Identity::Row, Identity::Time];
+    let sizes = [(30, 20), (150, 4), (400, 300), (2500, 1500), (2000, 12)];
+    for (seed, (rows, duration)) in sizes.into_iter().cycle().take(20).enumerate() {
+        let mut random = Random(seed as u64);
+        let events = history(&mut random, rows, duration, seed % 3 == 0);
+        let case = Case::new(all_functions(&[duration / 4, duration]), identities[seed % 4], events);
+        let mut order: Vec<usize> = (0..rows).collect();
+        (1..rows).for_each(|last| order.swap(last, random.below(last as i64 + 1) as usize));
+        let mut tree = EventTree::default();
+        for (offered, &row) in order.iter().enumerate() {
+            case.offer(&mut tree, row);
+            let again = order[random.below(offered as i64 + 1) as usize];
+            assert!(!case.offer(&mut tree, again), "seed {seed}: row {again} was taken twice");
+        }
+        for at in [duration / 3, random.below(duration), duration, duration + random.below(duration)] {
+            case.check(&tree, rows, at, seed);
+        }
+    }
+}
+
+#[test]
+fn lookups_that_lag_behind_a_stream_stay_exact_while_events_expire() {
+    for (seed, window) in [(0, 20), (1, 150), (2, 1200)] {
+        let mut random = Random(seed as u64);
+        let mut events = history(&mut random, 3000, 2000, seed == 1);
+        events.sort_by_key(|event| event.rank.commit_time);
+        // The last rows are so late that all events would have expired.
+        events.truncate(2500);
+        let case = Case::new(all_functions(&[window / 5, window]), Identity::Integer, events);
+        let mut tree = EventTree::default();
+        for (row, event) in case.events.iter().enumerate() {
+            case.offer(&mut tree, row);
+            let read_point = event.rank.commit_time.0 - 15;
+            tree.expire(&case.shape, TimestampUs(read_point - window));
+            if row % 250 == 249 {
+                case.check(&tree, row + 1, read_point + random.below(2) * 10, seed);
+            }
+        }
+        assert!(!tree.is_empty());
+        tree.expire(&case.shape, TimestampUs(10_000));
+        assert!(!case.offer(&mut tree, 0));
+        assert_eq!((tree.is_empty(), tree.bytes()), (true, 0));
+        case.check(&tree, 0, 20_000, seed);
+    }
+}
+
+#[test]
+fn many_rows_at_one_time_are_many_events_or_many_versions() {
+    const ROWS: i64 = 100_000;
+    let at_one_time = |row: i64| {
+        let rank = Rank { event_time: TimestampUs(0), ..plain_event(row).rank };
+        Event { rank, id: Some(-row), ..plain_event(row) }
+    };
+    for identity in [Identity::Integer, Identity::Time] {
+        let aggregates =
+            [Sum, Distinct, LastK { k: 3 }].map(|function| aggregate(function, "amount", 2 * ROWS));
+        let case = Case::new(aggregates.into(), identity, (0..ROWS).map(at_one_time).collect());
+        let mut tree = EventTree::default();
+        assert!((0..ROWS).all(|row| case.offer(&mut tree, (row * 7919 % ROWS) as usize)));
+        for at in [0, ROWS / 2, 2 * ROWS, 2 * ROWS + 1] {
+            case.check(&tree, ROWS as usize, at, 0);
+        }
+    }
+}
+
+#[test]
+fn one_early_version_of_high_rank_frees_all_others() {
+    let version = |row: i64| Event {
+        rank: Rank { event_time: TimestampUs(0), ..plain_event(row).rank },
+        ..plain_event(row)
+    };
+    let mut events: Vec<Event> = (0..1500).map(version).collect();
+    events.push(Event { visible_at: 0, ..version(1500) });
+    let case = Case::new(all_functions(&[5000]), Identity::Time, events);
+    let (mut tree, mut only_winner) = (EventTree::default(), EventTree::default());
+    assert!((0..=1500).all(|row| case.offer(&mut tree, row)));
+    case.offer(&mut only_winner, 1500);
+    assert_eq!(tree.bytes(), only_winner.bytes());
+    case.check(&tree, 1501, 700, 0);
+}
+
+#[test]
+fn an_event_takes_at_most_64_bytes() {
+    const KEYS: usize = 1000;
+    const EVENTS: usize = 50 * KEYS;
+    let windows = [1_000, 10_000, 20_000, 50_000];
+    let aggregates =
+        windows.map(|window| [Count, Sum, Avg, Max].map(|function| aggregate(function, "amount", window)));
+    let mut random = Random(1);
+    // One event in twenty is late.
+    let events = (0..EVENTS as i64).map(|row| {
+        let mut event = plain_event(row);
+        event.rank.event_time.0 -= if random.below(20) == 0 { random.below(5000) } else { 0 };
+        event
+    });
+    let case = Case::new(aggregates.concat(), Identity::Integer, events.collect());
+    let mut trees: Vec<EventTree> = (0..KEYS).map(|_| EventTree::default()).collect();
+    for row in 0..EVENTS {
+        // Zipf's law with the exponent 1.
+        let key = (KEYS as f64 + 1.0).powf(random.below(1 << 20) as f64 / f64::from(1 << 20)) as usize - 1;
+        assert!(case.offer(&mut trees[key], row));
+    }
+    let bytes: usize = trees.iter().map(|tree| size_of::<EventTree>() + tree.bytes()).sum();
+    let (each, estimate) = (bytes as f64 / EVENTS as f64, case.shape.bytes_per_event() as f64);
+    println!("{each} bytes for each event; the estimate is {estimate}");
+    assert!((48.0..=64.0).contains(&each), "{each} bytes");
+    assert!((each / estimate - 1.0).abs() < 0.1, "{each} bytes, but the estimate is {estimate}");
+}
+
+#[test]
+fn a_batch_refuses_columns_that_do_not_fit_its_shape() {
+    let shape = Shape::new(&Windows::new(&[aggregate(Sum, "amount", 1)]).unwrap(), None);
+    let amounts: [ArrayRef; 1] = [Arc::new(Float64Array::from(vec![1.0]))];
+    let texts: [ArrayRef; 1] = [Arc::new(StringArray::from(vec!["1"]))];
+    assert!(EventBatch::new(&shape, 1, &amounts, &[]).is_ok());
+    assert!(EventBatch::new(&shape, 2, &amounts, &[]).is_err());
+    assert!(EventBatch::new(&shape, 1, &amounts, &amounts).is_err());
+    assert!(EventBatch::new(&shape, 1, &texts, &[]).is_err());
+}
+
+impl Case {
+    fn new(aggregates: Vec<Aggregate>, identity: Identity, events: Vec<Event>) -> Self {
+        let integers = |id: fn(i64) -> i64| -> ArrayRef {
+            Arc::new(events.iter().map(|event| event.id.map(id)).collect::<Int64Array>())
+        };
+        let ids = match identity {
+            Identity::Row | Identity::Time => Vec::new(),
+            Identity::Integer => vec![integers(|id| id)],
+            Identity::TextAndInteger => {
+                let texts = events.iter().map(|event| Some(format!("id {}", event.id.unwrap_or(0) / 2)));
+                vec![Arc::new(texts.collect::<StringArray>()), integers(|id| id % 2)]
+            }
+        };
+        let fields: Vec<Field> =
+            ids.iter().map(|id| Field::new("id", id.data_type().clone(), true)).collect();
+        let windows = Windows::new(&aggregates).unwrap();
+        let shape = Shape::new(&windows, Some(&Schema::new(fields)).filter(|_| identity != Identity::Row));
+        let inputs = windows.inputs().iter().map(|input| -> ArrayRef {
+            let kept =
+                events.iter().map(|event| Some(event).filter(|event| event.online || input.filter.is_none()));
+            match input.value.as_ref().map(|value| value.text.as_str()) {
+                Some("amount") => Arc::new(kept.map(|event| event?.amount).collect::<Float64Array>()),
+                Some("items") => Arc::new(kept.map(|event| event?.items).collect::<Int32Array>()),
+                Some(_) => Arc::new(kept.map(|event| event?.shop.as_deref()).collect::<StringArray>()),
+                None => Arc::new(kept.map(|event| event.map(|_| true)).collect::<BooleanArray>()),
+            }
+        });
+        let batch = EventBatch::new(&shape, events.len(), &inputs.collect::<Vec<_>>(), &ids).unwrap();
+        Self { aggregates, identity, events, shape, batch }
+    }
+
+    fn offer(&self, tree: &mut EventTree, row: usize) -> bool {
+        let Event { rank, visible_at, deleted, .. } = self.events[row];
+        tree.offer(
+            &self.shape,
+            &self.batch,
+            EventRow { row, rank, visible_at: TimestampUs(visible_at), deleted },
+        )
+    }
+
+    /// Compares a lookup with the definition, applied to the first `offered` rows.
+    fn check(&self, tree: &EventTree, offered: usize, at: i64, seed: usize) {
+        let mut answers = vec![None; self.aggregates.len()];
+        let collect = |feature: usize, value| assert!(answers[feature].replace(answer_of(value)).is_none());
+        tree.read(&self.shape, TimestampUs(at), collect).unwrap();
+        let winners = self.winners(offered, at);
+        for (aggregate, answer) in self.aggregates.iter().zip(answers) {
+            let events =
+                winners.iter().take_while(|event| event.rank.event_time.0 >= at - aggregate.window.0);
+            let values: Vec<Answer> = events.filter_map(|event| value_of(aggregate, event)).collect();
+            let expected = by_definition(aggregate.function, values);
+            assert_eq!(answer, Some(expected), "seed {seed}, {:?}: {aggregate} at {at}", self.identity);
+        }
+    }
+
+    /// The versions that count at a time, from the highest rank.
+    fn winners(&self, offered: usize, at: i64) -> Vec<&Event> {
+        let mut winners: BTreeMap<_, &Event> = BTreeMap::new();
+        for (row, event) in self.events[..offered].iter().enumerate() {
+            let id = match self.identity {
+                Identity::Row => Err(row),
+                Identity::Time => Ok(0),
+                Identity::Integer | Identity::TextAndInteger => event.id.ok_or(row),
+            };
+            if event.visible_at <= at && event.rank.event_time.0 < at {
+                let winner = winners.entry((event.rank.event_time, id)).or_insert(event);
+                if event.rank > winner.rank {
+                    *winner = event;
+                }
+            }
+        }
+        let mut winners: Vec<&Event> = winners.into_values().filter(|event| !event.deleted).collect();
+        winners.sort_by_key(|event| std::cmp::Reverse(event.rank));
+        winners
+    }
+}
+
+impl Random {
+    /// SplitMix64.
+    fn below(&mut self, end: i64) -> i64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ mixed >> 31) % end as u64) as i64
+    }
+
+    /// Mostly little, and now and then up to `longest`.
+    fn delay(&mut self, longest: i64) -> i64 {
+        if self.below(15) == 0 { self.below(longest) } else { self.below(3) }
+    }
+}
+
+fn aggregate(function: AggregateFunction, column: &str, window: i64) -> Aggregate {
+    let data_type = match column {
+        "amount" => Some(DataType::Float64),
+        "items" => Some(DataType::Int32),
+        "shop" => Some(DataType::String),
+        _ => None,
+    };
+    let value =
+        data_type.map(|data_type| EventExpression { text: column.into(), data_type, inputs: Vec::new() });
+    Aggregate { function, value, filter: None, bucket: Vec::new(), window: DurationUs(window) }
+}
+
+fn all_functions(windows: &[i64]) -> Vec<Aggregate> {
+    let (median, p95) = (Percentile { millionths: 500_000 }, Percentile { millionths: 950_000 });
+    let columns: [(&str, bool, &[AggregateFunction]); 6] = [
+        ("amount", true, &[Count, Avg, Max]),
+        ("amount", false, &[Count, Sum, Avg, Min, Max, Variance, Distinct, median, p95, LastK { k: 3 }]),
+        ("items", false, &[Min, Distinct, LastK { k: 100 }]),
+        ("shop", true, &[LastK { k: 1 }]),
+        ("shop", false, &[Distinct, LastK { k: 5 }]),
+        ("*", true, &[Count]),
+    ];
+    let online = EventExpression { text: "online".into(), data_type: DataType::Bool, inputs: Vec::new() };
+    let mut aggregates = Vec::new();
+    for (column, is_filtered, functions) in columns {
+        for (&function, &window) in
+            functions.iter().flat_map(|function| windows.iter().rev().map(move |window| (function, window)))
+        {
+            let filter = is_filtered.then(|| online.clone());
+            aggregates.push(Aggregate { filter, ..aggregate(function, column, window) });
+        }
+    }
+    aggregates
+}
+
+/// An event that is known a moment after it happens.
+fn plain_event(time: i64) -> Event {
+    let (created_time, commit_time) = (Some(TimestampUs(time + 1)), TimestampUs(time + 2));
+    Event {
+        rank: Rank { event_time: TimestampUs(time), created_time, commit_time, ordinal: 0 },
+        visible_at: time + 2,
+        deleted: false,
+        id: Some(time),
+        amount: Some((time % 1000) as f64 * UNIT),
+        items: Some(1),
+        shop: Some("shop".into()),
+        online: true,
+    }
+}
+
+/// Rows with ties, nulls, corrections and tombstones, of which some are late and some lie in the future.
+fn history(random: &mut Random, rows: usize, duration: i64, has_odd_floats: bool) -> Vec<Event> {
+    let mut events: Vec<Event> = Vec::new();
+    for row in 0..rows as i64 {
+        let (time, id) = match events.get(random.below(4 * row + 1) as usize) {
+            Some(earlier) => (earlier.rank.event_time.0, earlier.id),
+            None => (random.below(duration), Some(random.below(200)).filter(|id| *id >= 10)),
+        };
+        let created = Some(time + random.delay(duration)).filter(|_| random.below(10) != 0);
+        let commit = time + random.delay(duration) - random.delay(duration);
+        let ordinal = if random.below(30) == 0 { row + (1 << 40) } else { row };
+        let clock_correction = if random.below(10) == 0 { random.below(5) - 2 } else { 0 };
+        let amount = match random.below(300) {
+            0 if has_odd_floats => f64::NAN,
+            1 if has_odd_floats => f64::INFINITY,
+            2 if has_odd_floats => f64::NEG_INFINITY,
+            3 => -0.0,
+            4..150 => (random.below(40) - 10) as f64,
+            _ => (random.below(1 << 48) - (1 << 46)) as f64 * UNIT,
+        };
+        events.push(Event {
+            rank: Rank {
+                event_time: TimestampUs(time),
+                created_time: created.map(TimestampUs),
+                commit_time: TimestampUs(commit),
+                ordinal,
+            },
+            visible_at: time.max(created.unwrap_or(time)).max(commit + clock_correction),
+            deleted: random.below(10) == 0,
+            id,
+            amount: Some(amount).filter(|_| random.below(8) != 0),
+            items: Some(random.below(7) as i32 - 3).filter(|_| random.below(10) == 0),
+            shop: Some("x".repeat(random.below(60) as usize)).filter(|_| random.below(8) != 0),
+            online: random.below(3) == 0,
+        });
+    }
+    events
+}
+
+fn float(value: f64) -> Answer {
+    Answer::FloatBits(value.to_bits())
+}
+
+fn answer_of(value: Value) -> Answer {
+    match value {
+        Value::Null => Answer::Null,
+        Value::Int32(value) => Answer::Int32(value),
+        Value::Int64(value) => Answer::Int64(value),
+        Value::Float64(value) => float(value),
+        Value::List(items) => Answer::List(match items.data_type() {
+            ArrowType::Utf8 => {
+                items.as_string::<i32>().iter().map(|text| Answer::Text(text.unwrap().into())).collect()
+            }
+            ArrowType::Int32 => {
+                items.as_primitive::<Int32Type>().iter().map(|item| Answer::Int32(item.unwrap())).collect()
+            }
+            _ => items.as_primitive::<Float64Type>().iter().map(|item| float(item.unwrap())).collect(),
+        }),
+        Value::Float32(_) | Value::Decimal(_) => panic!("no aggregate has the type of {value:?}"),
+    }
+}
+
+fn value_of(aggregate: &Aggregate, event: &Event) -> Option<Answer> {
+    match aggregate.value.as_ref().map(|value| value.text.as_str()) {
+        _ if aggregate.filter.is_some() && !event.online => None,
+        Some("amount") => event.amount.map(float),
+        Some("items") => event.items.map(Answer::Int32),
+        Some(_) => event.shop.clone().map(Answer::Text),
+        None => Some(Answer::Null),
+    }
+}
+
+/// `values` begin with the highest rank.
+fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
+    let number = |value: &Answer| match value {
+        Answer::FloatBits(bits) => f64::from_bits(*bits),
+        Answer::Int32(value) => f64::from(*value),
+        other => panic!("{other:?} is no number"),
+    };
+    let by_number = |a: &&Answer, b: &&Answer| number(a).total_cmp(&number(b));
+    let count = values.len();
+    let units = || values.iter().map(|value| (number(value) / UNIT) as i128);
+    let not_finite = || values.iter().map(number).filter(|value| !value.is_finite()).reduce(|a, b| a + b);
+    let sum = || not_finite().unwrap_or_else(|| units().sum::<i128>() as f64 * UNIT);
+    let computed = |value: f64| float(if value.is_nan() { f64::NAN } else { value });
+    match function {
+        Count => Answer::Int64(count as i64),
+        Distinct => Answer::Int64(values.iter().collect::<BTreeSet<_>>().len() as i64),
+        Sum => computed(sum()),
+        _ if count == 0 => Answer::Null,
+        Avg => computed(sum() / count as f64),
+        Min => values.iter().min_by(by_number).unwrap().clone(),
+        Max => values.iter().max_by(by_number).unwrap().clone(),
+        Variance if not_finite().is_some() => float(f64::NAN),
+        Variance => {
+            let spread = count as i128 * units().map(|x| x * x).sum::<i128>() - units().sum::<i128>().pow(2);
+            float(spread as f64 * UNIT * UNIT / (count * count) as f64)
+        }
+        Percentile { millionths } => {
+            let mut sorted: Vec<&Answer> = values.iter().collect();
+            sorted.sort_by(by_number);
+            let value = number(sorted[(count * millionths as usize).div_ceil(1_000_000).max(1) - 1]);
+            let step = f64::from_bits(value.to_bits() & f64::INFINITY.to_bits()) / 128.0;
+            float(if value.is_normal() { (value / step).round_ties_even() * step } else { value })
+        }
+        LastK { k } => Answer::List(values.iter().take(k as usize).cloned().collect()),
+    }
+}
