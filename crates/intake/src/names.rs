@@ -24,6 +24,10 @@ use crate::{
 /// The key of a schema's metadata under which pandas describes a data frame.
 const PANDAS: &str = "pandas";
 
+/// The hint about a deletion of an event that lacks a feature.
+pub(crate) const WHOLE_DELETIONS: &str =
+    "; the deletion of an event needs them, too, with the values that the event has";
+
 /// How the columns of foreign data are found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reading {
@@ -120,7 +124,7 @@ fn by_folded<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, V
 
 impl Intake {
     /// Finds the columns of the view in a table whose columns have these names, and notes what is left out or renamed. With
-    /// `is_complete`, every column must be there, except for features if there is a tombstone mark.
+    /// `is_complete`, every column must be there, except for features if there is a tombstone mark and the rows are not events.
     ///
     /// # Errors
     /// A column is missing or there twice. If the reading is strict, also if one is not in the view.
@@ -148,6 +152,9 @@ impl Intake {
             hint = self.mapping_hint(&column.name, names.left().collect());
             if deleted.is_none() || position < self.schema().features().start {
                 return Err(self.missing(column, hint));
+            }
+            if self.deletions_need_features() {
+                return Err(self.missing(column, format!("{WHOLE_DELETIONS}{hint}")));
             }
         }
         for name in names.left() {

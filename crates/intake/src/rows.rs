@@ -15,7 +15,9 @@ use lineate_segment::{
     run::column_bytes,
     schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
-use lineate_types::{DataType, KeyType, KnownAfter, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    DataType, EventIdentity, KeyType, KnownAfter, Name, TimestampUs, ViewDefinition, limits,
+};
 
 use crate::{
     Error, Notices, Reading, Result,
@@ -38,6 +40,7 @@ pub struct Intake {
     may_round: bool,
     /// How long after its event time a row is known that has no created time.
     known_after: Option<KnownAfter>,
+    identity: Option<EventIdentity>,
     notices: Notices,
 }
 
@@ -48,7 +51,7 @@ pub(crate) struct Column {
     pub nullable: bool,
     /// The name of the column in the data, if the view specifies one.
     pub source: Option<String>,
-    /// Whether rows can lack it, because it follows from another column.
+    /// Whether rows can lack it, because it follows from another column or from the commit time.
     pub is_derived: bool,
     /// The first name of a feature that was renamed.
     pub first_name: Option<String>,
@@ -81,6 +84,7 @@ impl Intake {
             naive_times_are_utc: view.naive_times_are_utc,
             may_round: true,
             known_after,
+            identity: view.identity.clone(),
             notices: Notices::default(),
         }
     }
@@ -96,6 +100,18 @@ impl Intake {
     #[must_use]
     pub fn with_rounding(self, may_round: bool) -> Self {
         Self { may_round, ..self }
+    }
+
+    /// Returns the same intake for rows that are pushed. Events can lack their created time then, which means the commit time. Files
+    /// need it, because their events were known long before they are loaded.
+    #[must_use]
+    pub fn for_pushes(self) -> Self {
+        let mut columns = self.columns.to_vec();
+        let created_time = self.schema.created_time().filter(|_| self.identity.is_some());
+        if let Some(column) = created_time.and_then(|position| columns.get_mut(position)) {
+            column.is_derived = true;
+        }
+        Self { columns: columns.into(), ..self }
     }
 
     /// Returns the same intake for other data, with its own notices.
@@ -138,8 +154,8 @@ impl Intake {
     /// Converts a foreign batch to a canonical one, row for row.
     ///
     /// Columns are matched by name, in any order. The boolean column `__deleted` is optional, and null means false. If all
-    /// rows are deletions, features can be missing. `first_row` is the number of rows of the same table before this batch,
-    /// and is used in error messages only.
+    /// rows are deletions, features can be missing, except in events. `first_row` is the number of rows of the same table before
+    /// this batch, and is used in error messages only.
     ///
     /// # Errors
     /// A column is missing or duplicated, a column or a value cannot be converted exactly, a key or event time is
@@ -209,6 +225,11 @@ impl Intake {
         &self.columns
     }
 
+    /// Whether a deletion needs the features, too. They say which event it deletes, and under which keys of other entities it counts.
+    pub(crate) fn deletions_need_features(&self) -> bool {
+        matches!(self.identity, Some(EventIdentity::Columns(_)))
+    }
+
     /// How the columns of the data are found.
     pub(crate) fn reading(&self) -> &Reading {
         &self.reading
@@ -252,7 +273,7 @@ impl Intake {
     /// if they follow from the event times.
     ///
     /// # Errors
-    /// A key or an event time is null, or a key or a row is too long.
+    /// A key or an event time is null, a key or a row is too long, or a deletion names no event.
     pub(crate) fn finish(
         &self,
         mut columns: Vec<ArrayRef>,
@@ -270,6 +291,7 @@ impl Intake {
         let options = RecordBatchOptions::new().with_row_count(Some(length));
         let batch = RecordBatch::try_new_with_options(self.schema.arrow().clone(), columns, &options)?;
         self.check_key_lengths(&batch, rows)?;
+        self.check_deletions(&batch, rows)?;
         if let Some((row, bytes)) = row_bytes::first_too_long(&batch) {
             let place = rows.place(row);
             return Err(Error::Format(format!(
@@ -278,6 +300,30 @@ impl Intake {
             )));
         }
         Ok(batch)
+    }
+
+    /// Checks that each deletion of an event says which one it deletes.
+    fn check_deletions(&self, batch: &RecordBatch, rows: RowNumbers<'_>) -> Result<()> {
+        let Some(identity) = &self.identity else { return Ok(()) };
+        let deleted = batch.column(self.schema.deleted()).as_boolean().values();
+        let EventIdentity::Columns(ids) = identity else {
+            let Some(row) = deleted.set_indices().next() else { return Ok(()) };
+            return Err(Error::Format(format!(
+                "{} is a deletion, but {} has `identity: row`, so nothing says which event it deletes; name the features that \
+                 identify an event, as in `identity: [payment_id]`",
+                rows.place(row),
+                self.owner
+            )));
+        };
+        let stored = self.columns.iter().zip(batch.schema_ref().fields()).zip(batch.columns());
+        let is_id = |stored: &str| ids.iter().any(|id| id.as_str() == stored);
+        for ((column, _), values) in stored.filter(|((_, field), _)| is_id(field.name())) {
+            if let Some(row) = deleted.set_indices().find(|row| values.is_null(*row)) {
+                let why = "must not be null in a deletion, because it says which event is deleted";
+                return Err(ConversionError::value(row, why).of_column(&column.name, rows));
+            }
+        }
+        Ok(())
     }
 
     /// Rows without a created time get the one that follows from their event time, if the view says how.

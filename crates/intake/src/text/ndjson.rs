@@ -15,7 +15,7 @@ use super::{Builder, Json, Lines, TYPED_LINE, lines::utf8, typed::TAGS_MARK};
 use crate::{
     Error, Intake, Result,
     conversion_error::{RowNumbers, excerpt, hint},
-    names::mapping_hint,
+    names::{WHOLE_DELETIONS, mapping_hint},
 };
 
 /// The text of a JSON value.
@@ -59,9 +59,9 @@ pub(crate) struct NdjsonTable {
     columns: Vec<Builder>,
     /// The position of the tombstone mark. Objects may omit it.
     deleted: Option<usize>,
-    /// The position of a created time that follows from the event time. Objects may omit it.
+    /// The position of a created time that follows from the event time or the commit time. Objects may omit it.
     derived: Option<usize>,
-    /// The position of the first feature. Tombstones may omit all features.
+    /// The position from which tombstones may omit all columns: that of the first feature, unless they need features.
     features: usize,
     row_lines: Vec<u64>,
 }
@@ -119,10 +119,13 @@ impl NdjsonTable {
                     })?,
                     None if optional(at) => column.push_null(),
                     None => {
+                        let is_of_event =
+                            self.names.intake.as_ref().is_some_and(Intake::deletions_need_features);
+                        let of_deletion = if is_tombstone && is_of_event { WHOLE_DELETIONS } else { "" };
                         return Err(Error::MissingField {
                             place: format!("line {number}"),
                             column: name.clone(),
-                            hint: self.names.hint(name),
+                            hint: format!("{of_deletion}{}", self.names.hint(name)),
                         });
                     }
                 }
@@ -311,7 +314,9 @@ impl NdjsonRows {
         table.names.intake = Some(intake.clone());
         table.deleted = Some(intake.schema().deleted());
         table.derived = intake.columns().iter().position(|column| column.is_derived);
-        table.features = intake.schema().features().start;
+        if !intake.deletions_need_features() {
+            table.features = intake.schema().features().start;
+        }
         Self { intake, table, done: false }
     }
 

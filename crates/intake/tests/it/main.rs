@@ -1,6 +1,7 @@
 //! Integration tests of the intake.
 
 mod columns;
+mod events;
 mod exactness;
 mod files;
 mod hostile;

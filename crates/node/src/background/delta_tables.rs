@@ -99,6 +99,7 @@ impl DeltaTables {
     /// # Errors
     /// They cannot. The message says why, and names the export that copies.
     pub(crate) fn check(&self, view: &ViewDefinition) -> Result<()> {
+        self.replica.meta().catalog().check_has_rows(view)?;
         let has_objects = self.replica.meta().objects().files().next().is_some();
         let why = if self.place == SegmentPlace::Cluster {
             "the store is a cluster".to_owned()

@@ -1,17 +1,18 @@
 //! Background tasks: sealing, compaction, removing old rows, log truncation, garbage collection of blobs and texts, the search for damaged
-//! files, moving old ones to an object store, and keeping Delta tables up to date.
+//! files, moving old ones to an object store, filling new copies of events, and keeping Delta tables up to date.
 //!
-//! Of all requests, only removals and erasures wait for them. They can be interrupted at any point and repeated. Compaction and the removal
+//! Of all requests, only removals, erasures and services that read a new copy wait for them. They can be interrupted at any point and repeated. Compaction and the removal
 //! of old rows have their own tasks, so that they do not delay the others.
 
 mod compaction;
 mod delta_tables;
 mod erasure;
+mod event_copies;
 mod files;
 mod retention;
 mod seal;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lineate_replica::{LogSpace, Replica, StoredFiles};
 use lineate_types::{Hash, limits};
@@ -25,6 +26,7 @@ pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub use erasure::referring_rows::ReferringRows;
 pub use erasure::row_eraser::{RowEraser, SegmentsErased};
 pub use erasure::wanted_keys::{WantedEntity, WantedKeys};
+pub(crate) use event_copies::CopyFiller;
 pub(crate) use files::objects::ObjectMover;
 pub(crate) use files::scrub::Scrubber;
 pub(crate) use retention::OldRowRemover;
@@ -32,7 +34,7 @@ pub(crate) use seal::Sealer;
 
 use files::copies::FileBalancer;
 
-use crate::{Result, api::ObjectOptions, meta::forget_unnamed_texts};
+use crate::{Result, api::ObjectOptions, meta::forget_unnamed_texts, work::running::WorkList};
 
 /// The pause after a failure, such as a full disk.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -61,6 +63,7 @@ pub(crate) struct Background {
     pub(crate) compactor: Compactor,
     pub(crate) old_row_remover: OldRowRemover,
     pub(crate) row_eraser: RowEraser,
+    pub(crate) copy_filler: CopyFiller,
     pub(crate) scrubber: Scrubber,
     pub(crate) object_mover: ObjectMover,
     pub(crate) delta_tables: DeltaTables,
@@ -74,10 +77,12 @@ impl Background {
         files: StoredFiles,
         objects: Option<ObjectOptions>,
         delta_tables: DeltaTables,
+        running: Arc<WorkList>,
     ) -> Self {
         let (sealer, compactor) = (Sealer::new(replica.clone()), Compactor::new(replica.clone()));
         let old_row_remover = OldRowRemover::new(replica.clone(), sealer.clone(), compactor.clone());
         let row_eraser = RowEraser::new(replica.clone(), sealer.clone(), compactor.clone());
+        let copy_filler = CopyFiller::new(replica.clone(), sealer.clone(), running);
         let scrubber = Scrubber::new(replica.clone(), files);
         let object_mover = ObjectMover::new(replica.clone(), objects);
         Self {
@@ -86,6 +91,7 @@ impl Background {
             compactor,
             old_row_remover,
             row_eraser,
+            copy_filler,
             scrubber,
             object_mover,
             delta_tables,
@@ -101,7 +107,16 @@ impl Background {
         let scrubbing = self.scrubber.clone().run(stop.clone());
         let moving = self.object_mover.clone().run(stop.clone());
         let linking = self.delta_tables.clone().run(stop.clone());
-        tokio::join!(self.run_maintenance(&changes, &stop), compacting, removing, scrubbing, moving, linking);
+        let copying = self.copy_filler.clone().run(stop.clone());
+        tokio::join!(
+            self.run_maintenance(&changes, &stop),
+            compacting,
+            removing,
+            scrubbing,
+            moving,
+            linking,
+            copying
+        );
     }
 
     /// Copies missing files to this node of a cluster until it stops. `named` are the files that the stored state

@@ -31,7 +31,7 @@ use lineate_types::{DurationUs, HistoryId, TimestampUs};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{Compactor, Sealer};
+use super::{Compactor, Sealer, event_copies::is_incomplete};
 use crate::{Error, Result, api::Freshness, work::low_priority::spawn_low_priority};
 
 /// How often to look for old rows.
@@ -152,6 +152,10 @@ impl OldRowRemover {
         before: TimestampUs,
         stop: &CancellationToken,
     ) -> Result<u64> {
+        // A tombstone must not be removed before the earlier event that it deletes has arrived.
+        if is_incomplete(&self.replica, history) {
+            return Ok(0);
+        }
         let _guard = self.compactor.lock().await;
         let removable = self.limit_by_lost(history, before).await?;
         if removable < before {

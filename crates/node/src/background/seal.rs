@@ -16,11 +16,14 @@ use lineate_state::{
     command::{Command, RunKey, Seal},
     rows::StreamRun,
 };
-use lineate_types::{HistoryId, TimestampUs};
+use lineate_types::{Hash, HistoryId, TimestampUs};
 use tokio::sync::Mutex;
 use tracing::field::Empty;
 
 use crate::{Error, Result, work::low_priority::spawn_low_priority};
+
+/// Stands for the commitment to the hash of a run that gets no record.
+const UNRECORDED: Hash = Hash::from_bytes([0; 32]);
 
 /// Seals runs. Clones share their lock.
 #[derive(Clone)]
@@ -125,13 +128,15 @@ impl Sealer {
         let Replica { blobs, commands, .. } = &self.replica;
         let RunKey { history, run: number } = key;
         let schema = self.replica.rows().schema(run.summary.view)?.clone();
+        // A copy of events has no records. So no erasure would find the hash of its rows, which must not be stored.
+        let is_copy = self.replica.meta().catalog().every_copy().any(|copy| copy.history == history);
         let lease = blobs.lease();
         let writer = lease.clone();
         let (segment, hash) = spawn_low_priority(move || {
             let mut hasher = TableHasher::new(&schema.stored(true))?;
             let rows = run.rows.freeze()?;
-            let segment =
-                write_run(&writer, history, schema, &rows, CommitSource::Column, Some(&mut hasher))?;
+            let hashing = (!is_copy).then_some(&mut hasher);
+            let segment = write_run(&writer, history, schema, &rows, CommitSource::Column, hashing)?;
             Ok::<_, Error>((segment, hasher.finish()))
         })
         .await??;
@@ -139,9 +144,12 @@ impl Sealer {
         let span = tracing::Span::current();
         span.record("rows", segment.rows.cast_signed()).record("bytes", segment.segment_bytes.cast_signed());
         tracing::debug!(%history, %number, rows = segment.rows, "run sealed");
-        let texts = commands.store_texts(&system(), &[&ContentHashes::new([hash]).encode()]).await?;
-        let [hashes] = *texts.commitments() else {
-            return Err(Error::Internal("a text has no commitment".into()));
+        let text = (!is_copy).then(|| ContentHashes::new([hash]).encode());
+        let texts = commands.store_texts(&system(), text.as_deref().as_slice()).await?;
+        let hashes = match *texts.commitments() {
+            [hashes] => hashes,
+            [] if is_copy => UNRECORDED,
+            _ => return Err(Error::Internal("a text has no commitment".into())),
         };
         let seal = Command::Seal(Seal { run: key, segment, hashes });
         match commands.propose_with_texts(texts.with(&lease), None, seal).await {

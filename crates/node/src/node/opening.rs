@@ -18,7 +18,7 @@ use crate::{
     api::{Options, Progress},
     background::{Background, DeltaTables, SegmentPlace},
     meta,
-    work::Work,
+    work::{Work, running::WorkList},
     write::{FairQueue, RecentNotices, Uploads},
 };
 
@@ -210,6 +210,7 @@ impl Inner {
             (None, Some(_)) => SegmentPlace::ObjectStore,
             (None, None) => SegmentPlace::DataDirectory,
         };
+        let running = Arc::new(WorkList::default());
         Ok(Self {
             disk_use: DiskUse::default(),
             background: Background::new(
@@ -218,6 +219,7 @@ impl Inner {
                 files.clone(),
                 objects,
                 DeltaTables::new(replica.clone(), &dir, on_disk, place),
+                running.clone(),
             ),
             online: Online::new(replica.clone(), caches, peers),
             uploads: Arc::new(Uploads::new(dir.tmp_dir(), reserve)),
@@ -225,7 +227,7 @@ impl Inner {
             fair_queue: FairQueue::default(),
             files,
             work,
-            running: Arc::default(),
+            running,
             driver: Mutex::new(Some(driver)),
             tasks: Mutex::default(),
             membership,

@@ -5,6 +5,7 @@
 //!   always finishes or undoes what it began;
 //! - the log stops only after the last of these tasks has ended.
 
+pub(crate) mod copy_fills;
 pub(crate) mod low_priority;
 pub(crate) mod running;
 

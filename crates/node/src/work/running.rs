@@ -12,7 +12,7 @@ use crate::api::{OnProgress, Progress};
 /// A long request, or a query.
 #[derive(Debug, Clone)]
 pub struct RunningWork {
-    /// `load`, `fill`, `training set`, `verification` or `query`.
+    /// `load`, `fill`, `copy of events`, `training set`, `verification` or `query`.
     pub kind: &'static str,
     /// The project; `None` if it can be about the whole store.
     pub project: Option<Name>,

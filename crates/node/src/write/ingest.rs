@@ -1,5 +1,6 @@
 //! Bulk loads. The rows of the files are written to segments first, for every version of the view that gets them. Then one command
-//! commits and records all of them, so a load becomes visible atomically, in all versions or in none.
+//! commits and records all of them, so a load becomes visible atomically, in all versions or in none. The copies of events get
+//! their segments from the same reading of the files.
 
 use std::{
     collections::BTreeSet,
@@ -14,14 +15,14 @@ use lineate_replica::{Cancellation, ErasedEntities, ErasedKeys, Replica, notice_
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
-    command::{Command, Load, SourceDraft},
+    command::{Command, CopiedRows, Load, SourceDraft},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, Requester, SessionPosition, ViewDefinition, limits};
+use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, limits};
 
 use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
-    known_files::{self, has_all_columns, loaded_without_features},
+    known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},
     load_report::{RequestedFile, report, report_already_loaded, report_if_repeated},
     range_writer::RangeWriter,
     recent_notices::RecentNotices,
@@ -32,6 +33,9 @@ use crate::{
     Error, Result,
     api::{Answered, LoadFile, LoadReport, LoadRequest, OnProgress, Progress, UploadInfo},
 };
+
+/// How often a load is written before giving up, if copies of its events are added or removed in the meantime.
+const ATTEMPTS: usize = 3;
 
 /// A file to load.
 struct Source {
@@ -62,6 +66,7 @@ struct Written<'a> {
     again: bool,
     lease: Lease,
     segments: Vec<SegmentInfo>,
+    copies: Vec<CopiedRows>,
     rows: LoadedRows,
 }
 
@@ -97,16 +102,18 @@ pub(crate) async fn ingest(
     if let Some(report) = repeated {
         return Ok(report);
     }
-    let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
+    let find_receivers = || receivers(replica, request.project.as_ref(), &request.view);
+    let (mut receivers, mut attempt) = (find_receivers()?, 1);
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
     let sources = sources_of(request, taken)?;
     let requested: Vec<RequestedFile<'_>> =
         sources.iter().map(|source| RequestedFile { path: &source.path, hash: source.hash() }).collect();
-    let Some(asked_for) = receivers.first() else {
-        return Err(Error::Internal("no view version gets the rows of a load".into()));
-    };
-    // Each round but the last skips a file that another load added meanwhile, or follows an erasure of rows. So the loop ends.
+    // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, or is one of a few
+    // attempts. So the loop ends.
     loop {
+        let Some(asked_for) = receivers.first() else {
+            return Err(Error::Internal("no view version gets the rows of a load".into()));
+        };
         cancellation.check()?;
         let erased = replica.erased_keys().await?;
         let loading = Loading { replica, notices, requester, request, run, erased, progress, cancellation };
@@ -120,7 +127,15 @@ pub(crate) async fn ingest(
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
             let is_new = written.first().is_some_and(|written| written.view.id == asked_for.view.id);
             let position = requester.position.filter(|_| is_new);
-            let Some(answered) = loading.commit(written, position).await? else { continue };
+            let committed = match loading.commit(written, position).await {
+                Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => {
+                    (receivers, attempt) = (find_receivers()?, attempt + 1);
+                    continue;
+                }
+                Err(Error::Refused(Refusal::CatalogChanged)) => return Err(outdated(&asked_for.view)),
+                committed => committed?,
+            };
+            let Some(answered) = committed else { continue };
             if is_new {
                 return report(&replica.meta(), notices, &answered, request.again, &requested);
             }
@@ -135,6 +150,12 @@ pub(crate) async fn ingest(
             }
         };
     }
+}
+
+fn outdated(view: &ViewDefinition) -> Error {
+    Error::State(lineate_state::Error::Conflict(format!(
+        "nothing was loaded, because the aggregates of {view} kept changing while the files were read; load them again"
+    )))
 }
 
 /// Checks the files of a request. `taken` has the upload of each.
@@ -171,12 +192,20 @@ impl Loading<'_> {
         receiver: &Receiver,
         sources: &'s [Source],
     ) -> Result<(Vec<&'s Source>, BTreeSet<Hash>)> {
+        let view = &receiver.view;
+        if self.request.again && view.identity == Some(EventIdentity::Row) {
+            let refusal = Error::Invalid(format!(
+                "{view} has `identity: row`, so the events of a file that is loaded again would count twice; leave out `--again`"
+            ));
+            return Err(EarlierVersion::explain(receiver.earlier.as_ref(), refusal));
+        }
         if self.request.again {
             return Ok((sources.iter().collect(), sources.iter().map(Source::hash).collect()));
         }
-        let view = &receiver.view;
-        let without_features =
-            loaded_without_features(&self.replica.meta(), view, sources.iter().map(Source::hash));
+        let without_features = {
+            let (meta, files) = (self.replica.meta(), sources.iter().map(Source::hash));
+            loaded_without_features(&meta, view, files.filter(|_| replaces_its_rows(meta.catalog(), view)))
+        };
         let outgrown = self.with_all_columns(receiver, sources, without_features).await?;
         let meta = self.replica.meta();
         let mut seen = BTreeSet::new();
@@ -221,16 +250,16 @@ impl Loading<'_> {
         self.replica.commands.check_space()?;
         let lease = self.replica.blobs.lease();
         let written = self.write_segments(receiver, &lease, &read).await;
-        let (segments, mut rows) =
+        let (segments, copies, mut rows) =
             written.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
-        self.replica.written.add_new(&segments);
+        self.replica.written.add_new(&all_segments(&segments, &copies));
         if !self.request.again {
             let loaded_again = read.iter().filter(|source| known.contains(&source.hash()));
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
         let again = !known.is_empty();
-        Ok(Some(Written { view, read, again, lease, segments, rows }))
+        Ok(Some(Written { view, read, again, lease, segments, copies, rows }))
     }
 
     /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
@@ -242,8 +271,8 @@ impl Loading<'_> {
     ) -> Result<Option<Answered>> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
         let commands = &self.replica.commands;
-        for Written { lease, segments, .. } in &written {
-            commands.copy_files(lease, segments).await?;
+        for Written { lease, segments, copies, .. } in &written {
+            commands.copy_files(lease, &all_segments(segments, copies)).await?;
         }
         let of_versions: Vec<Vec<u8>> = written.iter().flat_map(|written| written.texts()).collect();
         let of_versions: Vec<&[u8]> = of_versions.iter().map(Vec::as_slice).collect();
@@ -275,7 +304,7 @@ impl Loading<'_> {
         written: Written<'_>,
         commitments: &mut impl Iterator<Item = Hash>,
     ) -> Result<(Load, Vec<Notice>)> {
-        let Written { view, read, again, segments, rows, .. } = written;
+        let Written { view, read, again, segments, copies, rows, .. } = written;
         let paths: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let of_files: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let hashes = commitments.next();
@@ -283,34 +312,46 @@ impl Loading<'_> {
         let sources = read.iter().zip(paths).zip(of_files).zip(&rows.source_rows);
         let sources =
             sources.map(|(((source, path), hashes), rows)| source.draft(path, hashes, *rows)).collect();
-        let run = self.run;
-        let load =
-            Load { view: view.id, sources, again, hashes, segments, run, filled_from: None, copies: None };
+        let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
+        let load = Load { view: view.id, sources, again, hashes, segments, run, filled_from: None, copies };
         Ok((load, rows.notices))
     }
 
-    /// Writes the rows of all files to segments.
+    /// Writes the rows of all files to segments of the view, and of its copies.
     async fn write_segments(
         &self,
         receiver: &Receiver,
         lease: &Lease,
         sources: &[&Source],
-    ) -> Result<(Vec<SegmentInfo>, LoadedRows)> {
+    ) -> Result<(Vec<SegmentInfo>, Vec<CopiedRows>, LoadedRows)> {
         let Receiver { view, earlier } = receiver.clone();
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let blobs = self.replica.blobs.new_blobs(lease);
+        // First, so that the erased keys include those of the entities of these copies.
+        let copies: Vec<ViewDefinition> =
+            self.replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
         let erased = self.erased.of_view(self.replica, &view);
         let files: Vec<(String, Arc<Upload>)> =
             sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
         let writing = tokio::task::spawn_blocking(move || {
-            let schema = ViewSchema::of(&view);
             let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none());
-            let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
-            SegmentPool::run(&target, SegmentPool::threads(), |pool| {
-                let writer = RangeWriter::new(pool, &schema);
-                fill(writer, &schema, &intake, &erased, &files, &progress, &cancellation)
-            })
+            let target_of = |view: &ViewDefinition| Target {
+                blobs: &blobs,
+                history: view.history,
+                schema: ViewSchema::of(view),
+            };
+            let (target, of_copies) = (target_of(&view), copies.iter().map(target_of).collect::<Vec<_>>());
+            let (segments, copied, rows) =
+                SegmentPool::run_with_copies(&target, &of_copies, SegmentPool::threads(), |pool, pools| {
+                    let copies = pools.iter().zip(&of_copies);
+                    let copies = copies.map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
+                    let writer = RangeWriter::new(pool, &target.schema).with_copies(copies.collect());
+                    fill(writer, &view, &intake, &erased, &files, &progress, &cancellation)
+                })?;
+            let copied =
+                copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
+            Ok((segments, copied.collect(), rows))
         });
         writing.await?
     }
@@ -326,16 +367,21 @@ impl Written<'_> {
     }
 }
 
+fn all_segments(of_view: &[SegmentInfo], copies: &[CopiedRows]) -> Vec<SegmentInfo> {
+    of_view.iter().chain(copies.iter().flat_map(|copy| &copy.segments)).cloned().collect()
+}
+
 /// Reads all files and passes their rows to the writer.
 fn fill(
     mut writer: RangeWriter<'_>,
-    schema: &ViewSchema,
+    view: &ViewDefinition,
     intake: &Intake,
     erased: &ErasedEntities,
     files: &[(String, Arc<Upload>)],
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<LoadedRows> {
+    let schema = intake.schema();
     let mut hasher = TableHasher::new(schema.arrow())?;
     let total = Some(files.iter().map(|(_, upload)| upload.info.bytes).sum());
     let mut source_rows = Vec::with_capacity(files.len());
@@ -375,7 +421,10 @@ fn fill(
         progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
         cancellation.check()
     })?;
-    notices.extend(replaced_rows(replaced));
+    // Events with the same key and times are different ones, unless nothing else identifies them.
+    if view.identity.as_ref().is_none_or(|identity| *identity == EventIdentity::Columns(Vec::new())) {
+        notices.extend(replaced_rows(replaced));
+    }
     Ok(LoadedRows { source_rows, logical: hasher.finish(), notices })
 }
 

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use lineate_intake::{ForeignFile, Intake};
 use lineate_replica::Replica;
-use lineate_state::meta::{LoadState, Meta};
-use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
+use lineate_state::{
+    catalog::Catalog,
+    meta::{LoadState, Meta},
+};
+use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 use super::{Upload, fill::same_feature};
 use crate::api::{Notice, NoticeKind};
@@ -42,6 +45,18 @@ pub(super) fn loaded_without_features(
     found
 }
 
+/// Whether the rows of a file replace those of its earlier load. Events do not if each row is one, or if they were loaded without
+/// their ids: they would count twice.
+pub(super) fn replaces_its_rows(catalog: &Catalog, view: &ViewDefinition) -> bool {
+    let ids = match &view.identity {
+        None => return true,
+        Some(EventIdentity::Row) => return false,
+        Some(EventIdentity::Columns(ids)) => ids,
+    };
+    let mut versions = catalog.every_view().filter(|version| version.history == view.history);
+    versions.all(|version| ids.iter().all(|id| version.features.iter().any(|feature| feature.column == *id)))
+}
+
 /// Whether a file has all columns of the view. Reads its first rows, since each row of NDJSON names its columns.
 pub(super) fn has_all_columns(intake: &Intake, path: &str, upload: &Upload) -> bool {
     let opened = ForeignFile::open_as(upload.path(), path).and_then(|file| intake.open(&file));
@@ -60,17 +75,21 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
     let notice =
         |kind, message| Notice { kind, file: String::new(), column: String::new(), message, rows: 0 };
     let mut notices = Vec::new();
-    if last_written > last_loaded {
+    let replaces = replaces_its_rows(meta.catalog(), view);
+    if replaces && last_written > last_loaded {
+        let same = if view.identity.is_some() { "keys, times and ids" } else { "keys and times" };
         let message = format!(
-            "{view} got other rows after these files; if keys and times are the same, the later rows win until \
+            "{view} got other rows after these files; if {same} are the same, the later rows win until \
              the files are loaded again"
         );
         notices.push(notice(NoticeKind::Replaced, message));
     }
     if !loaded_without_features(&meta, view, files.iter().copied()).is_empty() {
-        let message = format!(
-            "features that {view} got after these files are null in their rows; the files lack some, or have other types"
-        );
+        let why = match replaces {
+            true => "the files lack some, or have other types",
+            false => "loading the files again would count their events twice, so load them into a new view",
+        };
+        let message = format!("features that {view} got after these files are null in their rows; {why}");
         notices.push(notice(NoticeKind::Empty, message));
     }
     notices

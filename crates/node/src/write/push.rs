@@ -113,13 +113,14 @@ impl Pusher {
     /// in error messages.
     ///
     /// # Errors
-    /// Returns an error if the rows do not match the view, or if the batch is too large.
+    /// Returns an error if the store computes the view, if the rows do not match it, or if the batch is too large.
     pub async fn prepare(
         &self,
         rows: InputRows,
         first_row: u64,
         position: Option<SessionPosition>,
     ) -> Result<Push> {
+        self.check_writable()?;
         let agent = self.replica.commands.agent(&self.principal).await?;
         let erased = self.replica.erased_keys().await?;
         let of_views: Vec<ErasedEntities> =
@@ -152,6 +153,17 @@ impl Pusher {
             })
         };
         if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
+    }
+
+    /// Checks that the store does not compute the rows of the view.
+    fn check_writable(&self) -> Result<()> {
+        let mut views = self.targets.iter().map(|target| &target.view);
+        let Some(view) = views.find(|view| view.computation.is_some()) else { return Ok(()) };
+        self.replica.meta().catalog().check_writable(view)?;
+        Err(Error::Invalid(format!(
+            "the store writes this copy of {view} by {}; write to the view",
+            view.entity
+        )))
     }
 
     /// Queues prepared rows in the log, and returns a future for their acknowledgement. Waits for a permit, and
@@ -235,7 +247,7 @@ impl Target {
     fn of(receiver: Receiver, reading: &Reading) -> Self {
         let Receiver { view, earlier } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
-        let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none());
+        let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none()).for_pushes();
         Self { view, intake, earlier }
     }
 

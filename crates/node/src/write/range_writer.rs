@@ -19,6 +19,7 @@ use lineate_segment::{
     run::{BatchKeys, KeyEncoder, RunSorter, batch_bytes},
     schema::ViewSchema,
 };
+use lineate_state::rows::copy_rows;
 use lineate_types::{BucketRange, limits};
 
 use super::segment_pool::{POOL_BYTES, SegmentPool, Written};
@@ -34,6 +35,8 @@ pub(crate) struct RangeWriter<'a> {
     buffer: Option<Buffer>,
     sorters: BTreeMap<BucketRange, RunSorter>,
     rows: u64,
+    /// The writers of the same rows by other keys.
+    copies: Vec<Self>,
 }
 
 /// The rows of a small load.
@@ -76,9 +79,15 @@ impl Default for WriterBounds {
 }
 
 impl<'a> RangeWriter<'a> {
-    /// A writer with the default limits.
+    /// A writer with its pool's share of the default limits.
     pub(crate) fn new(pool: &'a SegmentPool, schema: &'a ViewSchema) -> Self {
-        Self::with_bounds(pool, schema, WriterBounds::default())
+        let whole = WriterBounds::default();
+        let bounds = WriterBounds {
+            sorter_bytes: whole.sorter_bytes / pool.shares(),
+            segment_bytes: whole.segment_bytes / pool.shares(),
+            ..whole
+        };
+        Self::with_bounds(pool, schema, bounds)
     }
 
     /// A writer with other limits.
@@ -91,7 +100,13 @@ impl<'a> RangeWriter<'a> {
             buffer: Some(Buffer::default()),
             sorters: BTreeMap::new(),
             rows: 0,
+            copies: Vec::new(),
         }
+    }
+
+    /// The same writer, which also passes its events to the writers of their copies.
+    pub(super) fn with_copies(self, copies: Vec<Self>) -> Self {
+        Self { copies, ..self }
     }
 
     /// Adds rows. Their ordinals continue those of the previous rows.
@@ -99,6 +114,12 @@ impl<'a> RangeWriter<'a> {
     /// # Errors
     /// Returns an error if a segment cannot be written.
     pub(crate) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
+        for copy in &mut self.copies {
+            let rows = copy_rows(batch, copy.schema)?;
+            if rows.num_rows() > 0 {
+                copy.push(&rows)?;
+            }
+        }
         let mut waiting = vec![batch.clone()];
         while let Some(rows) = waiting.pop() {
             let (count, bytes) = (rows.num_rows(), batch_bytes(&rows));
@@ -172,7 +193,19 @@ impl<'a> RangeWriter<'a> {
     ///
     /// # Errors
     /// Returns an error if a segment cannot be written.
-    pub(crate) fn finish(mut self, on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
+    pub(crate) fn finish(mut self, mut on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
+        let (pool, copies) = (self.pool, std::mem::take(&mut self.copies));
+        let pools = [self].into_iter().chain(copies).map(Self::queue_rest).collect::<Result<Vec<_>>>()?;
+        let (mut before, of) = (0, pools.iter().map(|pool| pool.queued()).sum());
+        for pool in pools {
+            pool.wait_for_all(|written| on_segment(Written { segments: before + written.segments, of }))?;
+            before += pool.queued();
+        }
+        Ok(pool.replaced())
+    }
+
+    /// Passes the remaining rows to the pool, and returns it.
+    fn queue_rest(mut self) -> Result<&'a SegmentPool> {
         if let Some(buffer) = self.buffer.take().filter(|buffer| !buffer.slices.is_empty()) {
             let mut sorter = RunSorter::new(self.schema.clone());
             for slice in &buffer.slices {
@@ -185,8 +218,7 @@ impl<'a> RangeWriter<'a> {
         for sorter in self.sorters.into_values() {
             self.pool.write(sorter)?;
         }
-        self.pool.wait_for_all(on_segment)?;
-        Ok(self.pool.replaced())
+        Ok(self.pool)
     }
 }
 

@@ -4,7 +4,7 @@
 //! more threads than may sort at a time, and the others wait for the disk. They are started one by one, because a small load needs few.
 //!
 //! Invariants:
-//! - all queued and active sorters together take at most [`POOL_BYTES`], unless there is only one;
+//! - all queued and active sorters together take at most the pool's share of [`POOL_BYTES`], unless there is only one;
 //! - segments are ordered by the time at which their rows were queued, not by the time at which they were written;
 //! - after a failure, no further segment is started.
 
@@ -38,6 +38,8 @@ pub(crate) struct Target<'a> {
 pub(crate) struct SegmentPool {
     /// The maximum number of threads that sort and write at a time.
     sorting_threads: usize,
+    /// The number of pools that share the memory of one load.
+    shares: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -85,16 +87,52 @@ impl SegmentPool {
         threads: usize,
         work: impl FnOnce(&Self) -> Result<T>,
     ) -> Result<(Vec<SegmentInfo>, T)> {
-        let state = Mutex::new(State { threads: 1, ..State::default() });
-        let pool = Self { sorting_threads: threads.max(1), state, changed: Condvar::new() };
-        let shared = &pool;
+        let (segments, _, result) = Self::run_with_copies(target, &[], threads, |pool, _| work(pool))?;
+        Ok((segments, result))
+    }
+
+    /// Like [`Self::run`], with another pool for each copy of the rows. All pools together take the memory of one. Also returns the
+    /// segments of each copy.
+    ///
+    /// # Errors
+    /// Returns the error of `work`.
+    pub(super) fn run_with_copies<T>(
+        target: &Target<'_>,
+        copies: &[Target<'_>],
+        threads: usize,
+        work: impl FnOnce(&Self, &[Self]) -> Result<T>,
+    ) -> Result<(Vec<SegmentInfo>, Vec<Vec<SegmentInfo>>, T)> {
+        let new = || Self {
+            sorting_threads: threads.max(1),
+            shares: 1 + copies.len(),
+            state: Mutex::new(State { threads: 1, ..State::default() }),
+            changed: Condvar::new(),
+        };
+        let (pool, of_copies) = (new(), copies.iter().map(|_| new()).collect::<Vec<_>>());
         let result = thread::scope(|scope| {
-            scope.spawn(move || shared.write_all(scope, target));
-            let _closing = Closing(shared);
-            work(shared)
+            let pools = [(&pool, target)].into_iter().chain(of_copies.iter().zip(copies));
+            let started = pools.map(|(pool, target)| {
+                scope.spawn(move || pool.write_all(scope, target));
+                Closing(pool)
+            });
+            let _closing: Vec<Closing<'_>> = started.collect();
+            work(&pool, &of_copies)
         })?;
-        let state = pool.state.into_inner().unwrap_or_else(PoisonError::into_inner);
-        Ok((state.written.into_values().collect(), result))
+        Ok((pool.into_segments(), of_copies.into_iter().map(Self::into_segments).collect(), result))
+    }
+
+    fn into_segments(self) -> Vec<SegmentInfo> {
+        self.state.into_inner().unwrap_or_else(PoisonError::into_inner).written.into_values().collect()
+    }
+
+    /// The number of pools that share the memory of one load.
+    pub(super) fn shares(&self) -> usize {
+        self.shares
+    }
+
+    /// The number of sorters queued so far.
+    pub(super) fn queued(&self) -> usize {
+        self.lock().jobs
     }
 
     /// The usual number of threads that sort and write at a time.
@@ -109,7 +147,7 @@ impl SegmentPool {
     pub(crate) fn write(&self, sorter: RunSorter) -> Result<()> {
         let bytes = sorter.sorting_bytes();
         let mut state = self.lock();
-        while state.failure.is_none() && state.bytes > 0 && state.bytes + bytes > POOL_BYTES {
+        while state.failure.is_none() && state.bytes > 0 && state.bytes + bytes > POOL_BYTES / self.shares {
             state = self.wait(state);
         }
         state.check()?;

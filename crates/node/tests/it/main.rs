@@ -7,6 +7,7 @@ mod clock;
 mod cluster;
 mod concurrent_lookups;
 mod contracts;
+mod copies;
 mod cut_off;
 mod definitions;
 mod delta_tables;

@@ -1,8 +1,9 @@
 //! Foreign keys: features of a view that hold the key of an entity. A row with an erased key in them is erased, too.
 //!
 //! The name of a column is never evidence. Foreign keys follow from the catalog alone, so all nodes find the same ones, and nothing
-//! about them is stored. Only logs of predictions have some.
+//! about them is stored. Only logs of predictions have some, and events that are aggregated by other entities.
 
+mod event_copies;
 mod prediction_logs;
 
 use std::{
@@ -146,7 +147,13 @@ impl ForeignKeyCache {
         if cached.catalog_version != catalog.version() {
             *cached = CachedKeys { catalog_version: catalog.version(), histories: BTreeMap::new() };
         }
-        let find = || prediction_logs::foreign_keys(catalog, view.history).into();
+        let find = || {
+            // A copy of a log has the rows of the log.
+            let log = view.copy().map_or(view.history, |copy| copy.of);
+            [prediction_logs::foreign_keys(catalog, log), event_copies::foreign_keys(catalog, view)]
+                .concat()
+                .into()
+        };
         cached.histories.entry(view.history).or_insert_with(find).clone()
     }
 }

@@ -52,7 +52,9 @@ pub use persistence::stored_files::StoredFiles;
 pub use propose::commands::CommandTexts;
 pub(crate) use propose::commands::Commands;
 
-use crate::{Error, Result, blobs::Blobs, expressions::CompileExpression, foreign_keys::ForeignKeyCache};
+use crate::{
+    Error, Result, blobs::Blobs, expressions::CompileExpression, foreign_keys::ForeignKeyCache, peers::Peers,
+};
 
 /// The principal of background work.
 pub fn system() -> Principal {
@@ -86,6 +88,8 @@ pub struct Replica {
     pub long_reads: LongReads,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,
+    /// The other nodes, if it is a cluster.
+    pub(crate) peers: Option<Arc<dyn Peers>>,
     pub(crate) foreign_key_cache: ForeignKeyCache,
     /// Compiles the expressions of on-demand features.
     pub expressions: Option<CompileExpression>,

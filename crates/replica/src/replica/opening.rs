@@ -226,6 +226,7 @@ impl Replica {
             removal: Removal::default(),
             long_reads: LongReads::default(),
             written: WrittenSegments::default(),
+            peers,
             foreign_key_cache: Default::default(),
             expressions: options.expressions,
         };

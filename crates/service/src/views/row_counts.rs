@@ -31,6 +31,7 @@ pub async fn count(app: &App, name: &str, ranges: &[v1::RowRange]) -> Result<Row
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
     let view = view_named(app, name)?;
     trace::about("view", name);
+    super::rows::check_readable(app, &view)?;
     let range = |sent: &v1::RowRange| -> Result<RowRange> {
         let range = parse::row_range(sent)?;
         Ok(RowRange { up_to: range.up_to.min(up_to), ..range })

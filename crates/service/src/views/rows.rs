@@ -49,7 +49,13 @@ pub struct ViewPart {
 
 /// The version of a view with this id, if there is one. The role of the caller is checked when its rows are read.
 pub fn view_by_id(app: &App, view: ViewId) -> Option<ViewDefinition> {
-    app.node().meta().read().catalog().view_by_id(view).cloned()
+    app.node().meta().read().catalog().view_by_id(view).filter(|view| view.copy().is_none()).cloned()
+}
+
+/// Checks that the caller may read the rows of a view, and that it has rows and not aggregates.
+pub(super) fn check_readable(app: &App, view: &ViewDefinition) -> Result<()> {
+    app.check_project(&view.project)?;
+    Ok(app.node().meta().read().catalog().check_has_rows(view).map_err(NodeError::from)?)
 }
 
 /// Seals the streamed rows of a view. Returns the commit time up to which all are sealed, and their number if it is known.
@@ -57,7 +63,7 @@ pub fn view_by_id(app: &App, view: ViewId) -> Option<ViewDefinition> {
 /// # Errors
 /// The caller lacks the role in its project, or the rows cannot be sealed.
 pub async fn snapshot(app: &App, view: &ViewDefinition) -> Result<(TimestampUs, Option<i64>)> {
-    app.check_project(&view.project)?;
+    check_readable(app, view)?;
     let up_to = app.node().reads().snapshot(None, &[view.history]).await?.at();
     Ok((up_to, rows_up_to(app, view.history, up_to)))
 }
@@ -76,7 +82,7 @@ pub async fn converted(
     + Send
     + 'static,
 ) -> Result<RowStream> {
-    app.check_project(&view.project)?;
+    check_readable(app, &view)?;
     let permit = app.stream_permit()?;
     let up_to = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
     let opened = app.node().reads().open_rows(Arc::new(view), up_to, wanted, Arc::default()).await?;
@@ -112,7 +118,7 @@ impl ViewPart {
     /// The range ends in the future, a segment is missing or damaged, or too much is being read.
     pub async fn rows(self, app: &App) -> Result<RowStream> {
         let Self { view, rows: range, columns } = self;
-        app.check_project(&view.project)?;
+        check_readable(app, &view)?;
         let permit = app.stream_permit()?;
         // A node of a cluster may not have all of these rows yet.
         app.node()

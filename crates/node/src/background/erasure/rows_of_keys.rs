@@ -188,14 +188,14 @@ impl RowsToErase {
     }
 }
 
-/// Counts the rows of some keys in each history.
+/// Counts the rows of some keys in each history, except in copies of events.
 ///
 /// # Errors
 /// A segment is damaged.
 pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows> {
     let _opening = replica.blobs.pin();
     let (mut counts, keys) = (CountedRows::default(), WantedKeys::all_of(keys));
-    for view in views(replica) {
+    for view in views(replica).into_iter().filter(|view| view.copy().is_none()) {
         let Some(wanted) = WantedInView::of(replica, &view, &keys) else { continue };
         let (mut rows, segments) = wanted.count_unsealed(replica, view.history)?;
         for info in segments {
@@ -214,7 +214,8 @@ pub(super) fn count(replica: &Replica, keys: &EntityKeys) -> Result<CountedRows>
 
 /// Names a segment of a view.
 pub(super) fn title_of(segment: &SegmentInfo, view: &ViewDefinition) -> String {
-    format!("segment {} of view {}/{view}", segment.segment, view.project)
+    let copy = view.copy().map(|_| format!(", in its copy by {}", view.entity)).unwrap_or_default();
+    format!("segment {} of view {}/{view}{copy}", segment.segment, view.project)
 }
 
 /// The newest view version of each history that has or had rows.

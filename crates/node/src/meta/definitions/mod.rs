@@ -1,22 +1,25 @@
 //! Applies definition files.
 
 pub(super) mod annotations;
+mod identity;
+mod new_copies;
 mod old_rows;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_replica::{Replica, expressions};
+use lineate_replica::{Cancellation, Replica, expressions};
 use lineate_state::{
     Refusal,
-    catalog::{AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, authored},
+    catalog::{AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, Resolved, authored},
     command::{Command, Define, Reply},
 };
-use lineate_types::{DataType, HistoryId, Name, Requester};
+use lineate_types::{DataType, HistoryId, Name, Requester, ServiceDefinition};
 
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
 use crate::{
     Error, Result,
-    api::{DefinitionChanges, OldRows, OnProgress},
+    api::{Answered, DefinitionChanges, OldRows, OnProgress},
+    work::copy_fills::CopyFills,
 };
 
 /// How often a plan is made before giving up, if the catalog changes in the meantime.
@@ -38,73 +41,159 @@ struct Planned {
     plan: Plan,
     updates: Vec<AnnotationUpdate>,
     old_rows: Vec<OldRows>,
+    /// The copies of events that must be complete before its services are defined.
+    awaited: BTreeSet<HistoryId>,
+    /// Whether it only adds services, one of which reads a copy. That is what an interrupted request leaves.
+    is_rest: bool,
 }
 
-/// Plans a definition file and, unless `plan_only` is set, applies it.
-///
-/// # Errors
-/// A definition is wrong or changes what never changes in place, or the plan has to be confirmed; nothing is applied then.
-pub(crate) async fn apply(
-    replica: &Replica,
-    requester: &Requester,
-    file: &authored::Definitions,
-    intent: Intent,
-    progress: OnProgress,
-) -> Result<DefinitionChanges> {
-    let mut attempt = 1;
-    let file = Arc::new(file.clone());
-    loop {
-        // Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
-        let (planning, definitions, progress) = (replica.clone(), file.clone(), progress.clone());
-        let planned =
-            tokio::task::spawn_blocking(move || planned(&planning, &definitions, intent, &progress)).await?;
-        // Asked after planning: if a copy of this request was applied in between, there is nothing left to change.
-        if intent != Intent::Plan
-            && replica.answer_if_repeated(requester, |reply| *reply == Reply::Done).await?.is_some()
-        {
-            return Ok(DefinitionChanges { applied: true, repeated: true, ..DefinitionChanges::default() });
+/// A request to plan or apply a definition file.
+pub(crate) struct Applying {
+    pub(crate) replica: Replica,
+    pub(crate) fills: CopyFills,
+    pub(crate) requester: Requester,
+    pub(crate) file: Arc<authored::Definitions>,
+    pub(crate) intent: Intent,
+    pub(crate) progress: OnProgress,
+}
+
+/// What a request has applied before its services, which wait for copies of events.
+struct FirstStep {
+    /// The changes of the whole file.
+    changes: DefinitionChanges,
+    /// The services that were planned, and confirmed if that was needed.
+    services: Vec<ServiceDefinition>,
+}
+
+impl Applying {
+    /// Plans the file and, unless that is all the intent, applies it.
+    ///
+    /// If its services read a new copy of events, this takes two commands: the entities and views, and then the services and annotations
+    /// when the copy is complete. Only the second has the position of the request in its session. So a retry does what is left.
+    ///
+    /// # Errors
+    /// A definition is wrong or changes what never changes in place, or the plan has to be confirmed; nothing is applied then. If
+    /// events cannot be copied, the views stay.
+    pub(crate) async fn run(&self, cancellation: &Cancellation) -> Result<DefinitionChanges> {
+        let Self { replica, requester, intent, .. } = self;
+        let repeated = DefinitionChanges { applied: true, repeated: true, ..DefinitionChanges::default() };
+        let (mut attempt, mut first_step) = (1, None::<FirstStep>);
+        loop {
+            let planned = self.plan().await;
+            // Asked after planning: if a copy of this request was applied in between, there is nothing left to change.
+            if *intent != Intent::Plan
+                && replica.answer_if_repeated(requester, |reply| *reply == Reply::Done).await?.is_some()
+            {
+                return Ok(repeated);
+            }
+            let Planned { mut plan, updates, old_rows, awaited, is_rest } = planned?;
+            let changes = DefinitionChanges {
+                catalog_version: plan.catalog_version,
+                changes: std::mem::take(&mut plan.changes),
+                changed_answers: std::mem::take(&mut plan.changed_answers),
+                old_rows,
+                ..DefinitionChanges::default()
+            };
+            match &first_step {
+                Some(first_step) => first_step.check_rest(&plan.resolved)?,
+                None if *intent == Intent::Plan || (plan.is_empty() && updates.is_empty()) => {
+                    return Ok(changes);
+                }
+                None => check_confirmed(*intent, &changes, is_rest)?,
+            }
+            replica.commands.check_space()?;
+            replica.require_level(plan.resolved.level()).await?;
+            let outcome = if awaited.is_empty() {
+                match self.define(plan, &updates).await {
+                    Ok(answered) if answered.repeated => return Ok(repeated),
+                    Ok(_) => {
+                        let changes = first_step.map_or(changes, |first_step| first_step.changes);
+                        return Ok(DefinitionChanges { applied: true, ..changes });
+                    }
+                    Err(error) => Err(error),
+                }
+            } else {
+                self.define_views(plan).await
+            };
+            match outcome {
+                Ok(services) => {
+                    first_step.get_or_insert(FirstStep { changes, services });
+                    new_copies::wait(replica, &self.fills, &awaited, &self.progress, cancellation).await?;
+                }
+                // A plan that was confirmed is refused in the next round: it is of another version by then.
+                Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => attempt += 1,
+                Err(error) => return Err(error),
+            }
         }
-        let Planned { mut plan, updates, old_rows } = planned?;
-        let applied = DefinitionChanges {
-            catalog_version: plan.catalog_version,
-            changes: std::mem::take(&mut plan.changes),
-            changed_answers: std::mem::take(&mut plan.changed_answers),
-            old_rows,
-            ..DefinitionChanges::default()
-        };
-        if intent == Intent::Plan || (plan.is_empty() && updates.is_empty()) {
-            return Ok(applied);
-        }
-        check_confirmed(intent, &applied)?;
-        replica.commands.check_space()?;
+    }
+
+    /// Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
+    async fn plan(&self) -> Result<Planned> {
+        let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());
+        let intent = self.intent;
+        tokio::task::spawn_blocking(move || planned(&replica, &file, intent, &progress)).await?
+    }
+
+    /// Applies a whole plan.
+    async fn define(&self, plan: Plan, updates: &[AnnotationUpdate]) -> Result<Answered> {
+        let (commands, Requester { principal, position }) = (&self.replica.commands, &self.requester);
         let texts: Vec<&[u8]> =
             updates.iter().filter_map(|change| Some(change.text.as_deref()?.as_bytes())).collect();
-        let texts = replica.commands.store_texts(&requester.principal, &texts).await?;
-        let assertions = assertions(&file.project, &updates, texts.commitments());
+        let texts = commands.store_texts(principal, &texts).await?;
+        let assertions = assertions(&self.file.project, updates, texts.commitments());
+        let has_copies = plan.resolved.views.iter().any(|view| view.copy().is_some());
         let define = Define { catalog_version: plan.catalog_version, resolved: plan.resolved, assertions };
-        match replica.commands.propose_with_texts(texts, requester.position, Command::Define(define)).await {
-            Ok(answered) if answered.repeated => {
-                return Ok(DefinitionChanges {
-                    applied: true,
-                    repeated: true,
-                    ..DefinitionChanges::default()
-                });
-            }
-            Ok(_) => return Ok(DefinitionChanges { applied: true, ..applied }),
-            // A plan that was confirmed is refused in the next round: it is of another version by then.
-            Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => attempt += 1,
-            Err(error) => return Err(error),
+        let answered = commands.propose_with_texts(texts, *position, Command::Define(define)).await?;
+        if has_copies {
+            self.fills.request();
+        }
+        Ok(answered)
+    }
+
+    /// Applies the entities and views of a plan, and returns its services.
+    async fn define_views(&self, plan: Plan) -> Result<Vec<ServiceDefinition>> {
+        let Plan { catalog_version, mut resolved, .. } = plan;
+        let services = std::mem::take(&mut resolved.services);
+        if !has_only_services(&resolved) {
+            let define = Define { catalog_version, resolved, assertions: Vec::new() };
+            self.replica.commands.propose(&self.requester.principal, None, Command::Define(define)).await?;
+        }
+        Ok(services)
+    }
+}
+
+impl FirstStep {
+    /// Checks that a later plan has nothing that the first one did not have.
+    fn check_rest(&self, rest: &Resolved) -> Result<()> {
+        match has_only_services(rest) && rest.services.iter().all(|service| self.services.contains(service)) {
+            true => Ok(()),
+            false => Err(Error::State(lineate_state::Error::Conflict(
+                "the views were applied, but not the services, because their definitions changed while events were copied; \
+                 apply the file again"
+                    .into(),
+            ))),
         }
     }
 }
 
+fn has_only_services(resolved: &Resolved) -> bool {
+    resolved.entities.is_empty() && resolved.views.is_empty()
+}
+
 /// Checks that a plan may be applied. The command is refused if the catalog has changed since the plan was made, so what is
 /// checked here still holds when it is applied.
-fn check_confirmed(intent: Intent, plan: &DefinitionChanges) -> Result<()> {
+fn check_confirmed(intent: Intent, plan: &DefinitionChanges, is_rest: bool) -> Result<()> {
+    let needs_none = plan.changed_answers.is_empty() && plan.old_rows.is_empty();
     match intent {
         Intent::ApplyConfirmed(version) if version == plan.catalog_version => Ok(()),
+        // The first step of this request may have raised the version. Since that is not certain, the rest must be harmless.
+        Intent::ApplyConfirmed(version)
+            if is_rest && needs_none && version.checked_add(1) == Some(plan.catalog_version) =>
+        {
+            Ok(())
+        }
         Intent::ApplyConfirmed(_) => Err(Error::PlanOutdated),
-        _ if plan.changed_answers.is_empty() && plan.old_rows.is_empty() => Ok(()),
+        _ if needs_none => Ok(()),
         _ => Err(Error::Unconfirmed { changes: unconfirmed(plan) }),
     }
 }
@@ -169,6 +258,9 @@ fn planned(
     let check =
         |text: &str, columns: &[(String, DataType)]| expressions::check(replica.expressions, text, columns);
     let mut plan = catalog.plan_with(file, &check)?;
+    for view in &plan.resolved.views {
+        identity::check(replica, &catalog, view)?;
+    }
     // A service without any rows is not live yet: definitions are often changed until the first rows come.
     let rows = replica.rows();
     plan.changed_answers
@@ -189,5 +281,10 @@ fn planned(
         old_rows = counted.collect::<Result<_>>()?;
         old_rows.retain(|old| old.rows > 0);
     }
-    Ok(Planned { plan, updates, old_rows })
+    let awaited = new_copies::awaited(&catalog, &plan.resolved);
+    let features = plan.resolved.services.iter().flat_map(|service| &service.features);
+    let mut read = features.filter_map(|feature| catalog.view_by_id(feature.view));
+    let is_rest =
+        has_only_services(&plan.resolved) && read.any(|view| view.read_history() != view.recorded_history());
+    Ok(Planned { plan, updates, old_rows, awaited, is_rest })
 }

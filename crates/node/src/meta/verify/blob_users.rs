@@ -41,7 +41,9 @@ fn bringing(replica: &Replica, sealed: &SealedRun) -> Vec<Hash> {
         return vec![load.record];
     }
     let Some(times) = sealed.segment.commit_times() else { return Vec::new() };
-    let history = sealed.segment.history;
+    // The events of a copy are recorded for its original.
+    let copy = meta.catalog().every_copy().find(|copy| copy.history == sealed.segment.history);
+    let history = copy.map_or(sealed.segment.history, |copy| copy.recorded_history());
     let loads = meta.loads().map(|(_, load)| load);
     let loads = loads.filter(|load| load.history == history);
     let loads = loads.filter(|load| times.min <= load.commit_time && load.commit_time <= times.max);

@@ -1,5 +1,9 @@
 //! The status of the node, its log and its files.
 
+use std::collections::BTreeSet;
+
+use lineate_types::HistoryId;
+
 use crate::{
     api::{FileStatus, GroupStatus, LogCounts, NodeStatus, ObjectStatus},
     node::Node,
@@ -39,11 +43,16 @@ impl HealthHandle<'_> {
                 .inspect_err(|error| tracing::warn!(%error, "failed to measure the disk usage"))
                 .ok(),
         };
-        for (_, history) in self.node.rows().read().histories() {
-            status.open_rows += history.unsealed().map(|(_, run)| run.rows.rows() as u64).sum::<u64>();
+        let copies: BTreeSet<HistoryId> =
+            self.node.meta().read().catalog().every_copy().map(|copy| copy.history).collect();
+        for (id, history) in self.node.rows().read().histories() {
+            // A copy of events is an index: it takes space, but adds no rows.
+            if !copies.contains(&id) {
+                status.open_rows += history.unsealed().map(|(_, run)| run.rows.rows() as u64).sum::<u64>();
+                status.sealed_rows += history.sealed.values().map(|run| run.segment.rows).sum::<u64>();
+            }
             for sealed in history.sealed.values() {
                 status.segments += 1;
-                status.sealed_rows += sealed.segment.rows;
                 status.segment_bytes += sealed.segment.segment_bytes + sealed.segment.key_index_bytes;
             }
         }

@@ -23,7 +23,8 @@ pub struct ReadsHandle<'a> {
 
 impl ReadsHandle<'_> {
     /// Returns a snapshot of some histories at a commit time, or at the current time if `at` is `None`. Seals their
-    /// streamed rows up to that time first, so that the lineage of what is read is recorded.
+    /// streamed rows up to that time first, so that the lineage of what is read is recorded. That of a copy of events is recorded
+    /// for its original, which is sealed with it.
     ///
     /// # Errors
     /// Returns an error if the time is in the future, or if a run cannot be sealed.
@@ -36,7 +37,13 @@ impl ReadsHandle<'_> {
             }
             None => commands.read_present(freshness).await?,
         };
-        background.sealer.seal(histories, at).await?;
+        let mut sealed = histories.to_vec();
+        {
+            let meta = replica.meta();
+            let copies = meta.catalog().every_copy().filter(|copy| histories.contains(&copy.history));
+            sealed.extend(copies.map(ViewDefinition::recorded_history));
+        }
+        background.sealer.seal(&sealed, at).await?;
         Ok(Snapshot::new(replica.clone(), at))
     }
 

@@ -9,7 +9,7 @@ use lineate_types::{Name, NodeKind, Requester, VersionedName};
 use crate::{
     Result,
     api::{DefinitionChanges, OnProgress, Progress},
-    meta::{self, Annotations, Intent, Removable, RemovedNodes},
+    meta::{self, Annotations, Applying, Intent, Removable, RemovedNodes},
     node::Node,
 };
 
@@ -46,6 +46,23 @@ impl DefinitionsHandle<'_> {
         progress: OnProgress,
     ) -> Result<DefinitionChanges> {
         self.apply_as(requester, file, Intent::Plan, progress).await
+    }
+
+    /// Like [`Self::apply`], or [`Self::apply_confirmed`] if `confirmed` has the version of the catalog. Reports the earlier events that
+    /// are copied for aggregates by another entity. Services that read these are defined last, when the copy is complete.
+    ///
+    /// # Errors
+    /// Those of [`Self::apply`] and [`Self::apply_confirmed`]. If the request ends while events are copied, the views stay, and applying
+    /// the file again adds the services.
+    pub async fn apply_with_progress(
+        self,
+        requester: Requester,
+        file: authored::Definitions,
+        confirmed: Option<u64>,
+        progress: OnProgress,
+    ) -> Result<DefinitionChanges> {
+        self.apply_as(requester, file, confirmed.map_or(Intent::Apply, Intent::ApplyConfirmed), progress)
+            .await
     }
 
     /// Applies the plan of a definition file that was made at a version of the catalog and confirmed, whatever it changes.
@@ -132,10 +149,14 @@ impl DefinitionsHandle<'_> {
         intent: Intent,
         progress: OnProgress,
     ) -> Result<DefinitionChanges> {
-        self.node
-            .change(|node| async move {
-                meta::apply(&node.inner.replica, &requester, &file, intent, progress).await
-            })
-            .await
+        let applying = Applying {
+            replica: self.node.inner.replica.clone(),
+            fills: self.node.inner.background.copy_filler.fills.clone(),
+            requester,
+            file: Arc::new(file),
+            intent,
+            progress,
+        };
+        self.node.tasks().work(|cancellation| async move { applying.run(&cancellation).await }).await
     }
 }

@@ -12,16 +12,21 @@ use lineate_state::{
     command::Command,
     level::{Level, RaiseLevel},
 };
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Result,
+    Error, Result,
     peers::Peers,
     replica::{Replica, system},
 };
 
 /// How often a leader asks the others what they support.
 const PAUSE: Duration = Duration::from_secs(2);
+/// How long a request waits for a level, since the nodes of a new cluster may still be starting.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two attempts of such a request.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The release of this node.
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
@@ -48,6 +53,51 @@ impl Replica {
                 return;
             }
         }
+    }
+
+    /// Makes sure that the store has the level that some definitions need.
+    ///
+    /// # Errors
+    /// Some nodes run an earlier release or do not answer; the message names them. Or this node does not lead.
+    pub async fn require_level(&self, needed: Level) -> Result<()> {
+        let since = Instant::now();
+        while self.meta().level() < needed {
+            let raised = self.raise_level(self.peers.as_deref()).await;
+            if self.meta().level() >= needed {
+                break;
+            }
+            let (outdated, silent) = self.nodes_without(needed).await;
+            let remedy = if !outdated.is_empty() {
+                format!("upgrade {} to release {RELEASE} first", outdated.join(", "))
+            } else if since.elapsed() < LEVEL_TIMEOUT {
+                tokio::time::sleep(RETRY_PAUSE).await;
+                continue;
+            } else if !silent.is_empty() {
+                format!("no answer came from {}; start or remove what is missing", silent.join(", "))
+            } else {
+                return raised.and(Err(Error::NotReady));
+            };
+            return Err(Error::State(lineate_state::Error::Conflict(format!(
+                "nothing was applied: these definitions need level {needed} of the store, which all nodes must support; {remedy}"
+            ))));
+        }
+        Ok(())
+    }
+
+    /// Names the other nodes that do not support a level, and those that do not answer.
+    async fn nodes_without(&self, level: Level) -> (Vec<String>, Vec<String>) {
+        let (mut outdated, mut silent) = (Vec::new(), Vec::new());
+        let Some(peers) = &self.peers else { return (outdated, silent) };
+        let here = self.commands.status().peer;
+        for peer in self.commands.members().all().into_iter().filter(|peer| peer.0 != here) {
+            let title = format!("node {}", peer.node());
+            match peers.view_of(peer).await {
+                Ok(view) if view.supported_level >= level => {}
+                Ok(_) => outdated.push(title),
+                Err(_) => silent.push(title),
+            }
+        }
+        (outdated, silent)
     }
 
     /// Raises the level, if this node leads and all nodes support a greater one. `peers` are the other nodes of a cluster.
