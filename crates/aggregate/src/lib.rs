@@ -9,6 +9,7 @@ mod error;
 mod exact;
 mod percentile;
 mod results;
+mod sweep;
 pub mod tree;
 mod value_bytes;
 mod windows;
@@ -16,4 +17,5 @@ mod words;
 
 pub use error::{Error, Result};
 pub use results::Scalar;
+pub use sweep::{EventColumns, Sweep, Version};
 pub use windows::{Input, Windows};

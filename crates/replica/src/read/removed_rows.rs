@@ -10,14 +10,17 @@ use super::ServicePlan;
 pub fn removed_rows(rows: &Rows, plan: &ServicePlan, at: TimestampUs) -> Vec<Notice> {
     let removed = plan.views.iter().filter_map(|plan| {
         let view = &plan.view;
-        let before = rows.history(view.history)?.removal?.before;
-        let is_needed = view.ttl.is_none_or(|ttl| at.saturating_sub(ttl) < before);
+        // A copy that was made after a removal lacks the same rows as its original.
+        let removals = [view.read_history(), view.recorded_history()].map(|history| rows.history(history)?.removal);
+        let before = removals.into_iter().flatten().map(|removal| removal.before).max()?;
+        let what = if view.aggregates().is_some() { "events" } else { "rows" };
+        let is_needed = view.reach().is_none_or(|reach| at.saturating_sub(reach) < before);
         is_needed.then(|| Notice {
             kind: NoticeKind::Removed,
             file: String::new(),
             column: String::new(),
             message: format!(
-                "rows of {view} from before {before} were removed by its retention, and are missing for earlier times"
+                "{what} of {view} from before {before} were removed by its retention, and are missing for earlier times"
             ),
             rows: 0,
         })

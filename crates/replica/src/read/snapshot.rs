@@ -53,7 +53,7 @@ impl Snapshot {
         self.open(history, range, latest, |segment| segment)
     }
 
-    /// Like [`Self::runs`], for a view whose reads are counted.
+    /// Like [`Self::runs`], for a view whose reads are counted. For aggregates, these are the runs of their events.
     ///
     /// # Errors
     /// Those of [`Self::runs`].
@@ -64,7 +64,8 @@ impl Snapshot {
         latest: TimestampUs,
         reads: &HistoryReads,
     ) -> Result<HistoryRuns> {
-        self.open(plan.view.history, range, latest, |segment| reads.of(&segment, &plan.features))
+        let columns = plan.events.as_ref().map_or(&plan.features, |events| events.columns());
+        self.open(plan.view.read_history(), range, latest, |segment| reads.of(&segment, columns))
     }
 
     /// Returns the ranges whose labels other nodes are to match with the rows of a history. `latest` returns the time of the latest label

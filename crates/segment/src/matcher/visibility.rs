@@ -57,6 +57,7 @@ impl Visibility {
     }
 
     /// Returns the first time at which a row is visible, ignoring the snapshot.
+    #[inline]
     pub fn visible_at(&self, rank: &Rank) -> TimestampUs {
         let mut visible = rank.event_time;
         if self.uses_created_time() {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
 use lineate_types::TimestampUs;
 
-use super::KeyTable;
+use super::{KeyRef, KeyTable};
 use crate::{Error, Rank, Result, matcher::Visibility};
 
 /// Which times of the rows of a run are needed.
@@ -159,6 +159,16 @@ impl RunKeys {
         start_of(position)..start_of(position + 1)
     }
 
+    /// Returns the rows of each of some keys in the run. The range of a missing key is empty.
+    pub(crate) fn key_rows(&self, keys: &[KeyRef<'_>]) -> Vec<Range<u32>> {
+        let rows_at = |position: usize| {
+            let entries = self.rows_of(position);
+            let first = self.row_number(position, entries.start);
+            first..first + entries.len() as u32
+        };
+        keys.iter().map(|key| self.keys.find(*key).map_or(0..0, rows_at)).collect()
+    }
+
     /// Returns the row number of entry `index` in its run. `position` is the position of its key.
     pub fn row_number(&self, position: usize, index: usize) -> u32 {
         // `build` checks that row numbers fit in 32 bits.
@@ -183,37 +193,27 @@ impl RunKeys {
 
     /// Returns the rank of entry `index`. Without [`Self::has_ranks`], it has only the times that decide whether the row is visible.
     pub fn rank(&self, index: usize) -> Rank {
-        Rank {
-            event_time: self.event_time(index),
-            created_time: self.created_time(index),
-            commit_time: self.commit_time(index),
-            ordinal: self.ordinal(index),
-        }
+        self.times.rank(index)
     }
 
     /// Returns the position of entry `index` in its commit. Without [`Self::has_ranks`], it is 0.
     pub(super) fn ordinal(&self, index: usize) -> i64 {
-        self.times.ordinal.as_ref().map_or(0, |ordinals| at(ordinals, index))
+        self.times.ordinal(index)
     }
 
     /// Returns true if entry `index` is a tombstone.
     pub fn is_deleted(&self, index: usize) -> bool {
-        self.times.deleted.as_ref().is_some_and(|deleted| deleted.value(index))
+        self.times.is_deleted(index)
     }
 
     /// Returns the created time of entry `index`, if it has one.
     pub fn created_time(&self, index: usize) -> Option<TimestampUs> {
-        let created = self.times.created.as_ref()?;
-        let null = created.nulls.as_ref().is_some_and(|nulls| nulls.is_null(index));
-        (!null).then(|| TimestampUs(at(&created.values, index)))
+        self.times.created_time(index)
     }
 
     /// Returns the commit time of entry `index`.
     pub fn commit_time(&self, index: usize) -> TimestampUs {
-        match &self.times.commit {
-            CommitTimes::Constant(time) => *time,
-            CommitTimes::Column(times) => TimestampUs(at(times, index)),
-        }
+        self.times.commit_time(index)
     }
 
     /// Returns the memory use in bytes.
@@ -231,6 +231,70 @@ impl RunKeys {
 }
 
 impl RowTimes {
+    /// Returns the rank of entry `index`. Without ordinals, it has only the times that decide whether the row is visible.
+    #[inline]
+    pub fn rank(&self, index: usize) -> Rank {
+        Rank {
+            event_time: TimestampUs(at(&self.event, index)),
+            created_time: self.created_time(index),
+            commit_time: self.commit_time(index),
+            ordinal: self.ordinal(index),
+        }
+    }
+
+    /// Returns true if entry `index` is a tombstone.
+    #[inline]
+    pub fn is_deleted(&self, index: usize) -> bool {
+        self.deleted.as_ref().is_some_and(|deleted| deleted.value(index))
+    }
+
+    /// Returns the times of some ranges of entries.
+    pub(crate) fn select(&self, ranges: &[Range<u32>]) -> Result<Self> {
+        let rows = self.event.len();
+        if let Some(range) = ranges.iter().find(|range| range.end as usize > rows) {
+            return Err(Error::Invalid(format!(
+                "row {} does not exist; the run has {rows} rows",
+                range.end - 1
+            )));
+        }
+        let entries = || ranges.iter().cloned().flatten().map(|row| row as usize);
+        let values = |values: &ScalarBuffer<i64>| entries().map(|index| at(values, index)).collect();
+        let bits = |bits: &BooleanBuffer| entries().map(|index| bits.value(index)).collect::<BooleanBuffer>();
+        Ok(Self {
+            event: values(&self.event),
+            created: self.created.as_ref().map(|created| CreatedTimes {
+                values: values(&created.values),
+                nulls: created.nulls.as_ref().map(|nulls| NullBuffer::new(bits(nulls.inner()))),
+            }),
+            commit: match &self.commit {
+                CommitTimes::Constant(time) => CommitTimes::Constant(*time),
+                CommitTimes::Column(times) => CommitTimes::Column(values(times)),
+            },
+            ordinal: self.ordinal.as_ref().map(values),
+            deleted: self.deleted.as_ref().map(bits),
+        })
+    }
+
+    #[inline]
+    fn created_time(&self, index: usize) -> Option<TimestampUs> {
+        let created = self.created.as_ref()?;
+        let null = created.nulls.as_ref().is_some_and(|nulls| nulls.is_null(index));
+        (!null).then(|| TimestampUs(at(&created.values, index)))
+    }
+
+    #[inline]
+    fn commit_time(&self, index: usize) -> TimestampUs {
+        match &self.commit {
+            CommitTimes::Constant(time) => *time,
+            CommitTimes::Column(times) => TimestampUs(at(times, index)),
+        }
+    }
+
+    #[inline]
+    fn ordinal(&self, index: usize) -> i64 {
+        self.ordinal.as_ref().map_or(0, |ordinals| at(ordinals, index))
+    }
+
     fn check_lengths(&self) -> Result<()> {
         let rows = self.event.len();
         let commit = match &self.commit {
@@ -266,6 +330,7 @@ fn misfit(what: &str, actual: usize, expected: usize) -> Error {
     Error::Invalid(format!("a run has {actual} {what}; expected {expected}"))
 }
 
+#[inline]
 fn at(values: &ScalarBuffer<i64>, index: usize) -> i64 {
     *values.get(index).expect("invariant: indices come from `rows_of`")
 }

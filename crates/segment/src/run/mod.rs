@@ -66,6 +66,23 @@ pub trait RowSource: Send + Sync {
         self.keys()
     }
 
+    /// Returns the rows of each of some keys, which must be distinct and in ascending order. The range of a missing key is empty.
+    ///
+    /// # Errors
+    /// The run cannot be read.
+    fn key_rows(&self, keys: &[KeyRef<'_>]) -> Result<Vec<Range<u32>>> {
+        Ok(self.keys()?.key_rows(keys))
+    }
+
+    /// Returns at least the wanted times of exactly some rows. The ranges must not be empty, and be in ascending order.
+    ///
+    /// # Errors
+    /// A row does not exist, or the run cannot be read.
+    fn row_times(&self, rows: &[Range<u32>], wanted: WantedTimes<'_>) -> Result<RowTimes> {
+        let _ = wanted;
+        self.keys()?.times().select(rows)
+    }
+
     /// Returns the range of the event times, if it is known without reading the run.
     fn event_times(&self) -> Option<TimeRange> {
         None

@@ -2,6 +2,7 @@
 
 mod consecutive;
 mod counted;
+mod key_rows;
 mod row_times;
 mod statistics;
 
@@ -41,7 +42,7 @@ use crate::{
     decoded_bytes::{SAFE_ROWS, row_bytes, varying_bytes},
     key_index::KeyIndex,
     matcher::{Candidate, Visibility, find},
-    run::{KeyRef, KeyTable, RowSource, RunKeys, WantedTimes, batches::column_bytes},
+    run::{KeyRef, KeyTable, RowSource, RowTimes, RunKeys, WantedTimes, batches::column_bytes},
     schema::COMMIT_TIME_COLUMN,
 };
 
@@ -412,6 +413,20 @@ impl RowSource for Segment {
         match pages.saturating_mul(limits::SEGMENT_PAGE_ROWS as u64) < self.rows_in(&buckets) {
             true => self.find_keys(keys.iter().copied(), wanted),
             false => self.keys_of_buckets(buckets, wanted),
+        }
+    }
+
+    fn key_rows(&self, keys: &[KeyRef<'_>]) -> Result<Vec<Range<u32>>> {
+        match self.held_keys.get() {
+            Some(held) => Ok(held.key_rows(keys)),
+            None => self.indexed_rows(keys),
+        }
+    }
+
+    fn row_times(&self, rows: &[Range<u32>], wanted: WantedTimes<'_>) -> Result<RowTimes> {
+        match self.held_keys.get() {
+            Some(held) => held.times().select(rows),
+            None => self.times(rows, wanted),
         }
     }
 

@@ -1,7 +1,10 @@
 //! Aggregates over windows of events: which stored columns they need, and how they follow from the runs of a history.
 
+mod group;
 mod inputs;
 mod plan;
+mod reach;
+mod sweep;
 
 pub use plan::EventPlan;
 
