@@ -135,15 +135,15 @@ def test_the_table_pulled_over_flight_is_the_file(tour):
 
 def test_the_readme_looks_up_what_was_known_at_midnight(tour):
     midnight = printed(tour, "lineate --data-dir shop get")
-    amount = next(line for line in midnight.splitlines() if "sales__amount" in line)
-    assert amount.split()[:3] == ["sales__amount", "12.5", "present"], midnight
+    values = [line.split()[:3] for line in midnight.splitlines() if "__" in line]
+    assert values == [["sales__amount", "7.25", "present"], ["recent__spent_7d", "19.75", "present"]], midnight
 
 
 def test_the_readme_trains_a_model_and_traces_it_to_the_file(tour):
     amounts, trace = printed(tour, "import lineate").split("\n", 1)
-    assert amounts == "[7.25, 20.0]"
+    assert amounts == "[19.75, 20.0]"
     assert f"# {amounts}" in README
-    assert "run:main/train@v1" in trace and "sales.csv" in trace
+    assert "run:shop/train@v1" in trace and "sales.csv" in trace
 
 
 def test_the_readme_is_short_and_begins_with_its_two_commands():

@@ -5,7 +5,12 @@ use lineate_proto::v1::{
     ListCatalogRequest, Plan, Progress, SetDefaultProjectRequest,
 };
 
-use crate::{Client, Result, change::Change, connect::service, work::follow_again_if_known};
+use crate::{
+    Client, Result,
+    change::Change,
+    connect::service,
+    work::{follow_again_if_known, follow_if_known},
+};
 
 impl Client {
     /// Compares definitions with the store, without applying them.
@@ -62,15 +67,35 @@ impl Client {
         self.send_definitions(ApplyRequest { files, confirmed_version, ..ApplyRequest::default() }).await
     }
 
+    /// Like [`Self::apply`], or like [`Self::apply_confirmed`] if a plan is given. Reports progress, and can take any time: new aggregates
+    /// by a second key wait for a copy of their events. Older servers report none.
+    ///
+    /// # Errors
+    /// Those of [`Self::apply_confirmed`].
+    pub async fn apply_with_progress(
+        &self,
+        files: Vec<DefinitionFile>,
+        confirmed: Option<&Plan>,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<Plan> {
+        let confirmed_version = confirmed.map(|plan| plan.catalog_version);
+        let mut request = ApplyRequest { files, confirmed_version, ..ApplyRequest::default() };
+        let mut change = Change::new(self, "apply", &request)?.streamed();
+        loop {
+            request.position = change.position().await?;
+            let mut catalog = service!(self, catalog_client::CatalogClient);
+            match follow_if_known(catalog.apply_with_progress(request.clone()), &mut on_progress).await {
+                Ok(Some(plan)) => return Ok(plan),
+                Ok(None) => break,
+                Err(error) => change.again(error, &mut []).await?,
+            }
+        }
+        // With the same position, so that it takes effect once even if an earlier attempt reached a newer node.
+        send_apply(change.with_one_answer(), request).await
+    }
+
     async fn send_definitions(&self, request: ApplyRequest) -> Result<Plan> {
-        let change = Change::new(self, "apply", &request)?;
-        change
-            .send(|attempt, position| {
-                let mut catalog = service!(attempt, catalog_client::CatalogClient);
-                let request = ApplyRequest { position, ..request.clone() };
-                async move { catalog.apply(request).await }
-            })
-            .await
+        send_apply(Change::new(self, "apply", &request)?, request).await
     }
 
     /// Lists the definitions of a project, or of all projects if `project` is empty.
@@ -116,4 +141,14 @@ impl Client {
             })
             .await
     }
+}
+
+async fn send_apply(change: Change<'_>, request: ApplyRequest) -> Result<Plan> {
+    change
+        .send(|attempt, position| {
+            let mut catalog = service!(attempt, catalog_client::CatalogClient);
+            let request = ApplyRequest { position, ..request.clone() };
+            async move { catalog.apply(request).await }
+        })
+        .await
 }

@@ -40,6 +40,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Backups/Copy",
     "/lineate.v1.Backups/ListErased",
     "/lineate.v1.Catalog/Apply",
+    "/lineate.v1.Catalog/ApplyWithProgress",
     "/lineate.v1.Catalog/Describe",
     "/lineate.v1.Catalog/List",
     "/lineate.v1.Catalog/PlanWithProgress",

@@ -48,6 +48,20 @@ A file:
       request: [{name: wanted, type: float64}]    # optional: sent with the keys, for `on_demand`
       on_demand: [{name: missing, expression: wanted - weather__temp}]    # in SQL
 
+Windows over events, the same in training sets and lookups:
+    - name: payments
+      entity: card
+      event_time: paid_at
+      created_time: known_at
+      identity: [payment_id]             # a row with the same key, time and id corrects the event
+      features: [{name: payment_id, type: string}, {name: amount, type: float64}]
+    - name: card_stats
+      entity: card                       # or another entity whose key is a feature of the events
+      events: payments
+      aggregates:                        # count sum avg min max variance distinct percentile last_k
+        - {name: paid, count: \"*\", over: [1h, 1d]}                      # paid_1h and paid_1d
+        - {name: spent, sum: amount, over: [30d], where: amount > 0}
+
 Types: bool int32 int64 float32 float64 string bytes timestamp date uuid json decimal(38,9) \
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
@@ -108,11 +122,10 @@ pub(crate) async fn run(
         let applied = match yes {
             true => {
                 let planned = make_plan(client, definitions.clone()).await?;
-                let applied =
-                    progress::patiently(COMMITTING, client.apply_confirmed(definitions, &planned)).await?;
+                let applied = commit(client, definitions, Some(&planned)).await?;
                 Plan { old_rows: planned.old_rows, ..applied }
             }
-            false => progress::patiently(COMMITTING, client.apply(definitions)).await?,
+            false => commit(client, definitions, None).await?,
         };
         output.report(&applied)?;
         return Ok(Outcome::Done);
@@ -123,17 +136,15 @@ pub(crate) async fn run(
     changes(&mut page, &planned);
     output.text(page.as_str())?;
     let mut applied = match question(&planned) {
-        Some(_) if yes => {
-            progress::patiently(COMMITTING, client.apply_confirmed(definitions, &planned)).await?
-        }
+        Some(_) if yes => commit(client, definitions, Some(&planned)).await?,
         Some(question) if confirm::can_ask() => {
             if !confirm::confirmed(question.to_owned()).await? {
                 return Err(Error::Usage("nothing was applied".to_owned()));
             }
-            progress::patiently(COMMITTING, client.apply_confirmed(definitions, &planned)).await?
+            commit(client, definitions, Some(&planned)).await?
         }
         // Refused if services answer differently, even if that became true only after the plan was made.
-        _ => progress::patiently(COMMITTING, client.apply(definitions)).await?,
+        _ => commit(client, definitions, None).await?,
     };
     if applied.repeated {
         // The plan was printed, and the server cannot report the changes again.
@@ -154,6 +165,18 @@ pub(crate) async fn run(
 
 async fn make_plan(client: &Client, definitions: Vec<DefinitionFile>) -> Result<Plan, Error> {
     Ok(progress::patiently(PLANNING, client.plan_with_progress(definitions, progress::advance)).await?)
+}
+
+async fn commit(
+    client: &Client,
+    definitions: Vec<DefinitionFile>,
+    confirmed: Option<&Plan>,
+) -> Result<Plan, Error> {
+    Ok(progress::patiently(
+        COMMITTING,
+        client.apply_with_progress(definitions, confirmed, progress::advance_to),
+    )
+    .await?)
 }
 
 /// What has to be confirmed before a plan is applied, if anything.

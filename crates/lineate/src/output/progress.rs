@@ -45,7 +45,8 @@ pub(crate) async fn patiently<Output>(what: &str, waiting: impl Future<Output = 
             set_latest(None);
             return output;
         }
-        bar.show_since(&Progress { phase: what.to_owned(), ..latest().unwrap_or_default() }, since);
+        let waiting = || Progress { phase: what.to_owned(), ..Progress::default() };
+        bar.show_since(&latest().unwrap_or_else(waiting), since);
         pause = REFRESH;
     }
 }
@@ -53,6 +54,11 @@ pub(crate) async fn patiently<Output>(what: &str, waiting: impl Future<Output = 
 /// Says how far the work is that [`patiently`] waits for. Its phase keeps its name.
 pub(crate) fn advance(progress: Progress) {
     set_latest(latest().map(|Progress { phase, .. }| Progress { phase, ..progress }));
+}
+
+/// Like [`advance`], for work with phases of its own.
+pub(crate) fn advance_to(progress: Progress) {
+    set_latest(Some(progress));
 }
 
 /// Draws a line on standard error, if that is a terminal. It is complete before it is drawn for the first time: a line that is changed

@@ -290,6 +290,11 @@ fn the_demo_does_the_whole_job() {
     assert!(of(1, "ingest")["rows"].as_u64() > Some(10_000));
     assert!(of(2, "push")["rows"].as_u64() > Some(100));
     assert_eq!(of(3, "get")["entities"][0]["features"]["pickup__traffic"]["status"], "present");
+    let mut lookups =
+        steps[3]["results"].as_array().expect("results").iter().filter_map(|result| result.get("get"));
+    let now = &lookups.next().expect("a lookup of now")["entities"][0]["features"];
+    assert_eq!(now["driver_load__rides_1h"]["value"], 2);
+    assert_eq!(now["driver_load__rides_1d"]["value"], 3);
     assert_eq!(of(4, "dataset")["rows"], 20_000);
     assert!(of(4, "leak").as_u64() > Some(1_000));
     let auc: f64 = of(5, "model")["metrics"]["auc"].as_str().expect("text").parse().expect("a number");

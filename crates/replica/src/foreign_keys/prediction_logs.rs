@@ -124,7 +124,10 @@ impl<'a> LoggedService<'a> {
         for feature in &service.features {
             let view = catalog.view_by_id(feature.view)?;
             let parts = feature.keys.iter().zip(&view.keys).map(|(mapping, key)| {
-                Some((stored_field(logged.get(mapping.column.as_str())?), key.key_type))
+                // A key that comes from a feature is in the log if the service returns that feature.
+                let from = mapping.from.as_ref().map(|from| format!("{}__{}", from.alias, from.feature));
+                let column = from.as_deref().unwrap_or(mapping.column.as_str());
+                Some((stored_field(logged.get(column)?), key.key_type))
             });
             let Some(columns) = parts.collect::<Option<Vec<(FieldRef, KeyType)>>>() else { continue };
             let (project, entity) = (view.project.clone(), view.entity.clone());
@@ -144,7 +147,7 @@ fn columns_of(catalog: &Catalog, service: &ServiceDefinition) -> Option<Vec<(Str
     for feature in &service.features {
         let view = catalog.view_by_id(feature.view)?;
         for (mapping, key) in feature.keys.iter().zip(&view.keys) {
-            if columns.iter().all(|(known, _)| known != mapping.column.as_str()) {
+            if mapping.from.is_none() && columns.iter().all(|(known, _)| known != mapping.column.as_str()) {
                 columns.push((mapping.column.to_string(), key.key_type.data_type()));
             }
         }

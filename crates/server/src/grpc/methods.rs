@@ -44,9 +44,12 @@ use super::{
 
 grpc_service! {
     impl Catalog for Service, |Service(app), request| {
+        type ApplyWithProgressStream = Events<PlanEvent>;
         type PlanWithProgressStream = Events<PlanEvent>;
 
         fn apply(ApplyRequest) -> Plan = catalog::apply(app, request.into_inner()).await?;
+        fn apply_with_progress(ApplyRequest) -> Events<PlanEvent> =
+            catalog::apply_with_progress(app, request.into_inner()).await?;
         fn plan_with_progress(ApplyRequest) -> Events<PlanEvent> =
             catalog::plan_with_progress(app, request.into_inner()).await?;
         fn list(ListCatalogRequest) -> CatalogListing =

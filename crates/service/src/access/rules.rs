@@ -72,6 +72,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Backups/Copy", OPERATE_STORE),
     ("/lineate.v1.Backups/ListErased", OPERATE_STORE),
     ("/lineate.v1.Catalog/Apply", WRITE),
+    ("/lineate.v1.Catalog/ApplyWithProgress", WRITE),
     ("/lineate.v1.Catalog/Describe", READ),
     ("/lineate.v1.Catalog/List", READ),
     ("/lineate.v1.Catalog/PlanWithProgress", WRITE),

@@ -1,10 +1,11 @@
 //! Definitions: applying, listing and resolving them.
 
+mod events;
 mod resolve;
 mod yaml;
 
 use lineate_ledger::graph::At;
-use lineate_node::api::DefinitionChanges;
+use lineate_node::api::{DefinitionChanges, OnProgress};
 use lineate_proto::v1::{
     Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, Entity, Plan, PlanEvent,
     Service as ServiceMessage, SetDefaultProjectRequest, View, definition,
@@ -53,20 +54,49 @@ pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -
     Ok(())
 }
 
+/// Like [`apply`], but streams progress first.
+///
+/// # Errors
+/// The files are invalid, or the caller lacks the role in their project.
+pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
+    if request.plan_only {
+        return plan_with_progress(app, request).await;
+    }
+    let ApplyRequest { files, position, confirmed_version, .. } = request;
+    let requester = parse::requester(app.principal(), position)?;
+    let definitions = blocking(move || yaml::read(&files)).await?;
+    app.check_project(&definitions.project)?;
+    let node = app.node().clone();
+    Ok(plan_events(|progress| async move {
+        Ok(node
+            .definitions()
+            .apply_with_progress(requester, &definitions, confirmed_version, progress)
+            .await?)
+    }))
+}
+
 /// Plans definitions. Streams progress, then the plan.
 pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
     let requester = parse::requester(app.principal(), None)?;
     let definitions = blocking(move || yaml::read(&request.files)).await?;
     app.check_project(&definitions.project)?;
     let node = app.node().clone();
-    Ok(work::stream(
+    Ok(plan_events(|progress| async move {
+        Ok(node.definitions().plan_with_progress(requester, definitions, progress).await?)
+    }))
+}
+
+/// Streams the progress of some work, and then its plan.
+fn plan_events<Working>(work: impl FnOnce(OnProgress) -> Working) -> Events<PlanEvent>
+where
+    Working: Future<Output = Result<DefinitionChanges>> + Send + 'static,
+{
+    work::stream(
         None,
-        |progress| async move {
-            Ok(plan_message(node.definitions().plan_with_progress(requester, definitions, progress).await?))
-        },
+        work,
         |progress| PlanEvent { event: Some(Event::Progress(progress)) },
-        |report| PlanEvent { event: Some(Event::Report(report)) },
-    ))
+        |changes| PlanEvent { event: Some(Event::Report(plan_message(changes))) },
+    )
 }
 
 fn plan_message(applied: DefinitionChanges) -> Plan {
@@ -212,6 +242,7 @@ impl<'a> Describer<'a> {
             self.catalog.views().any(|other| other.history == view.history && other.version < view.version);
         let record = self.app.node().meta().read().view_record(view.id);
         let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
+        let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
         View {
             project: view.project.to_string(),
             name: view.name.to_string(),
@@ -242,6 +273,9 @@ impl<'a> Describer<'a> {
                 .collect(),
             retention_us: view.retention.map(|retention| retention.0),
             removed_before_us: removed.map(|removal| removal.before.0),
+            identity: events::identity(view),
+            events: events.map(ToString::to_string).unwrap_or_default(),
+            aggregates: events::aggregates(view),
         }
     }
 
@@ -254,7 +288,7 @@ impl<'a> Describer<'a> {
             })?;
             let data_type =
                 view.feature(feature.feature.as_str()).map(|(_, feature)| feature.data_type.clone());
-            for mapping in &feature.keys {
+            for mapping in feature.keys.iter().filter(|mapping| mapping.from.is_none()) {
                 let key = view.keys.iter().find(|key| key.name == mapping.key);
                 if let Some(key) =
                     key.filter(|_| keys.iter().all(|known| known.name != mapping.column.as_str()))
@@ -268,7 +302,7 @@ impl<'a> Describer<'a> {
                 alias: feature.alias.to_string(),
                 feature: feature.feature.to_string(),
                 r#type: data_type.map(|data_type| data_type.to_string()).unwrap_or_default(),
-                key_columns: feature.keys.iter().map(|mapping| mapping.column.to_string()).collect(),
+                key_columns: feature.keys.iter().map(ToString::to_string).collect(),
                 expression: String::new(),
             });
         }

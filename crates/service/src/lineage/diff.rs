@@ -311,22 +311,23 @@ fn view_facts(view: &ViewDefinition) -> Facts {
         (about("created time"), view.known_when().unwrap_or_default()),
         (about("ttl"), view.ttl.map(|ttl| ttl.to_string()).unwrap_or_default()),
         (about("retention"), view.retention.map(|kept| kept.to_string()).unwrap_or_default()),
+        (about("identity"), view.written_identity().unwrap_or_default()),
         (about("naive times"), if view.naive_times_are_utc { "utc".to_owned() } else { String::new() }),
     ]);
     // The source of a derived created time is reported as the created time.
     let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
     let sources = view.sources.iter().flatten().filter(|(name, _)| Some(*name) != derived);
     facts.extend(sources.map(|(name, source)| (("source of", name.to_string()), source.clone())));
-    let features = view.features.iter();
-    facts.extend(
-        features.map(|feature| (("feature", feature.name.to_string()), feature.data_type.to_string())),
-    );
+    facts.extend(view.features.iter().map(|feature| {
+        let how = view.aggregate(feature.name.as_str()).map(|aggregate| format!(" = {aggregate}"));
+        (("feature", feature.name.to_string()), format!("{}{}", feature.data_type, how.unwrap_or_default()))
+    }));
     facts
 }
 
 fn service_facts(service: &ServiceDefinition, of_view: impl Fn(lineate_types::ViewId) -> String) -> Facts {
     let feature = |feature: &lineate_types::ServiceFeature| {
-        let keys = feature.keys.iter().map(|key| format!("{}={}", key.key, key.column));
+        let keys = feature.keys.iter().map(|key| format!("{}={key}", key.key));
         let keys = keys.collect::<Vec<_>>().join(" ");
         let name = format!("{}__{}", feature.alias, feature.feature);
         (("feature", name), format!("{} {keys}", of_view(feature.view)).trim().to_owned())

@@ -2,6 +2,7 @@
 
 mod access;
 mod contracts;
+mod events;
 mod files;
 mod filling;
 mod golden;

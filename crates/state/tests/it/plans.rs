@@ -45,7 +45,7 @@ fn applied(file: &Value) -> Catalog {
     host.store.meta.catalog().clone()
 }
 
-fn show(plan: &Plan) -> String {
+pub(crate) fn show(plan: &Plan) -> String {
     let mut text = String::new();
     for change in &plan.changes {
         text += &format!("{} {} {}\n", change.kind, change.what, change.name);

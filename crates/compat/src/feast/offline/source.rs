@@ -101,7 +101,7 @@ pub(super) fn describe(views: &[ViewDefinition]) -> Result<RowStream> {
 
 fn find_views(app: &App, source: &str) -> Result<Vec<ViewDefinition>> {
     let (mut views, others): (Vec<ViewDefinition>, Vec<ViewDefinition>) =
-        catalog::newest_views(app).into_iter().partition(|view| {
+        catalog::newest_views(app).into_iter().filter(|view| view.aggregates().is_none()).partition(|view| {
             let tags = catalog::tags_of_view(app, view);
             tags.get(TAG).is_some_and(|tag| tag == source)
         });

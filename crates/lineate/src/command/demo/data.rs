@@ -33,6 +33,7 @@ pub(crate) struct Files {
     pub(crate) definitions: PathBuf,
     pub(crate) driver_stats: PathBuf,
     pub(crate) zone_traffic: PathBuf,
+    pub(crate) bookings: PathBuf,
     pub(crate) rides: PathBuf,
     /// Rows of `rides`.
     pub(crate) rides_booked: u64,
@@ -52,12 +53,14 @@ pub(crate) fn write(directory: &Path) -> Result<Files, Error> {
         definitions: path("features.yaml"),
         driver_stats: path("driver_stats.parquet"),
         zone_traffic: path("zone_traffic.parquet"),
+        bookings: path("bookings.parquet"),
         rides: path("rides.parquet"),
         rides_booked: rides.num_rows() as u64,
     };
     fs::write(&files.definitions, super::DEFINITIONS).map_err(failed)?;
     parquet(&files.driver_stats, driver_stats())?;
     parquet(&files.zone_traffic, zone_traffic())?;
+    parquet(&files.bookings, bookings(&rides))?;
     parquet(&files.rides, Ok(rides))?;
     Ok(files)
 }
@@ -76,6 +79,16 @@ pub(crate) fn live_rows(now_us: i64) -> String {
             )
         })
         .collect()
+}
+
+/// Bookings of a driver in the last minutes, as NDJSON. They have no created time, so they are known from their commit.
+pub(crate) fn live_bookings(driver: i64, now_us: i64) -> String {
+    let booking = |(number, minutes_ago): (usize, i64)| {
+        let (id, time) = (RIDES + number, lineate_types::TimestampUs(now_us - minutes_ago * MINUTE_US));
+        let zone = zone(minutes_ago % ZONES);
+        format!("{{\"driver_id\":{driver},\"booked_at\":\"{time}\",\"ride_id\":{id},\"zone\":\"{zone}\"}}\n")
+    };
+    [95, 40, 5].into_iter().enumerate().map(booking).collect()
 }
 
 /// The name of a zone.
@@ -171,6 +184,18 @@ fn rides() -> Result<RecordBatch, ArrowError> {
         ("pickup_zone", Arc::new(StringArray::from(pickups))),
         ("dropoff_zone", Arc::new(StringArray::from(dropoffs))),
         ("arrived_late", Arc::new(BooleanArray::from(late))),
+    ])
+}
+
+/// The rides as events, without their outcome.
+fn bookings(rides: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let column = |name: &str| Ok::<_, ArrowError>(rides.column(rides.schema_ref().index_of(name)?).clone());
+    batch([
+        ("driver_id", column("driver_id")?),
+        ("booked_at", column("event_timestamp")?),
+        ("known_at", column("event_timestamp")?),
+        ("ride_id", column("ride_id")?),
+        ("zone", column("pickup_zone")?),
     ])
 }
 

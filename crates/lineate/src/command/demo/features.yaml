@@ -20,6 +20,19 @@ views:
     owner: city@rides.example
     description: Traffic and demand in a zone, every quarter of an hour; some values are corrected a day later
     features: [{name: traffic, type: float64}, {name: requests, type: int64}]
+  - name: bookings
+    entity: driver
+    event_time: booked_at
+    created_time: known_at
+    identity: [ride_id]
+    owner: dispatch@rides.example
+    description: Raw events, one for each booked ride
+    features: [{name: ride_id, type: int64}, {name: zone, type: string}]
+  - name: driver_load
+    entity: driver
+    events: bookings
+    description: How busy a driver is, counted by the store
+    aggregates: [{name: rides, count: "*", over: [1h, 1d]}]
 services:
   - name: late_ride
     description: Traffic where the ride begins and where it ends, and the driver
@@ -27,3 +40,4 @@ services:
       - driver_stats.*
       - {view: zone_traffic, as: pickup,  keys: {zone: pickup_zone}}
       - {view: zone_traffic, as: dropoff, keys: {zone: dropoff_zone}}
+      - driver_load.*

@@ -14,7 +14,10 @@ use clap::Args;
 use futures::{TryStreamExt, stream};
 use lineate_client::{
     Client, ConnectOptions, Rows, RowsPayload, UploadSource,
-    v1::{DefinitionFile, Direction, Drawing, IngestRequest, RegisterModelRequest, TraceRequest, plan::Kind},
+    v1::{
+        DefinitionFile, Direction, Drawing, IngestRequest, RegisterModelRequest, TraceRequest,
+        plan::{Change, Kind},
+    },
 };
 use lineate_types::{PastTime, TimestampUs};
 
@@ -87,10 +90,13 @@ async fn show(client: &Client, store: &Path, files: &Path, stage: &mut Stage<'_>
 async fn refuse_the_store_of_others(client: &Client, store: &Path) -> Result<(), Error> {
     let defined = client.list_definitions("").await?.definitions.len();
     // What contradicts the demo's definitions is not the demo's.
-    let own = client
-        .plan(vec![definitions("features.yaml".to_owned())])
-        .await
-        .map_or(0, |plan| plan.changes.iter().filter(|change| change.kind() == Kind::Unchanged).count());
+    let own = client.plan(vec![definitions("features.yaml".to_owned())]).await.map_or(0, |plan| {
+        // In the store of an earlier release, the service lacks its last features.
+        let is_extended = |change: &Change| {
+            change.kind() == Kind::Changed && change.what == "service" && plan.changed_answers.is_empty()
+        };
+        plan.changes.iter().filter(|change| change.kind() == Kind::Unchanged || is_extended(change)).count()
+    });
     if defined == own {
         return Ok(());
     }
@@ -138,7 +144,7 @@ async fn play(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result<O
 async fn define(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result<(), Error> {
     stage.step(
         "Define",
-        "Entities, feature views, and a service that uses the zone view twice: for pickup and dropoff.",
+        "Entities, feature views, windows over raw bookings, and a service that uses the zone view twice.",
     )?;
     stage.command(&["apply", &shown(&files.definitions)])?;
     let plan = client.apply(vec![definitions(shown(&files.definitions))]).await?;
@@ -147,7 +153,10 @@ async fn define(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result
 
 async fn ingest(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result<(), Error> {
     stage.step("Load history", "Each load is atomic. Loading the same files again changes nothing.")?;
-    for (view, file) in [("driver_stats", &files.driver_stats), ("zone_traffic", &files.zone_traffic)] {
+    let Files { driver_stats, bookings, zone_traffic, .. } = files;
+    for (view, file) in
+        [("driver_stats", driver_stats), ("bookings", bookings), ("zone_traffic", zone_traffic)]
+    {
         stage.command(&["ingest", view, &shown(file)])?;
         let started = Instant::now();
         let request = IngestRequest { view: view.to_owned(), ..IngestRequest::default() };
@@ -158,17 +167,24 @@ async fn ingest(client: &Client, files: &Files, stage: &mut Stage<'_>) -> Result
 }
 
 async fn push(client: &Client, stage: &mut Stage<'_>) -> Result<(), Error> {
-    stage.step("Push live rows", "Current driver data. Rows are durable and readable once acknowledged.")?;
-    stage.command(&["push", "driver_stats", "-"])?;
-    let text = data::live_rows(now_us());
+    stage.step(
+        "Push live rows",
+        "Three bookings, and current driver data. Rows are durable and readable once acknowledged.",
+    )?;
+    push_rows(client, "bookings", data::live_bookings(7, now_us()), stage).await?;
+    push_rows(client, "driver_stats", data::live_rows(now_us()), stage).await
+}
+
+async fn push_rows(client: &Client, view: &str, text: String, stage: &mut Stage<'_>) -> Result<(), Error> {
+    stage.command(&["push", view, "-"])?;
     let rows = Rows { payload: RowsPayload::Ndjson(text.into()), first_row: 1 };
     let started = Instant::now();
-    let summary = client.push("driver_stats", stream::iter([Ok(rows)]), |_| ()).await?;
-    stage.report("push", &Pushed { view: "driver_stats".to_owned(), summary, elapsed: started.elapsed() })
+    let summary = client.push(view, stream::iter([Ok(rows)]), |_| ()).await?;
+    stage.report("push", &Pushed { view: view.to_owned(), summary, elapsed: started.elapsed() })
 }
 
 async fn look_up(client: &Client, stage: &mut Stage<'_>) -> Result<(), Error> {
-    stage.step("Look up", "As of now: the driver data is fresh, but the zone data has expired.")?;
+    stage.step("Look up", "As of now: the windows count the new bookings, and the zone data has expired.")?;
     let entity = "driver_id=7,pickup_zone=harbour_1,dropoff_zone=airport_2";
     stage.command(&["get", "late_ride", "--entity", entity])?;
     get(client, entity, None, stage).await?;

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use lineate_client::v1::{
-    Annotations, CatalogListing, Column, Definition, Entity, Service, View, definition::Definition as Kind,
+    Annotations, CatalogListing, Column, Definition, Entity, Service, View,
+    definition::Definition as Kind,
+    view::{Aggregate, Identity},
 };
 use lineate_types::DurationUs;
 use serde_json::{Map, Value, json};
@@ -107,12 +109,15 @@ fn show_view(page: &mut Page, view: &View) {
     let sources: Vec<String> =
         view.sources.iter().map(|(column, source)| format!("{column} from `{source}`")).collect();
     let removed = view.removed_before_us.map(|before| format!("rows from before {}", number::time(before)));
+    let no_ttl = if view.aggregates.is_empty() { "no limit" } else { "" };
     let facts = [
         ("entity", view.entity.clone()),
         ("keys", columns(&view.keys)),
         ("event time", view.event_time.clone()),
         ("created time", view.created_time.clone().unwrap_or_default()),
-        ("time to live", view.ttl_us.map_or_else(|| "no limit".to_owned(), duration)),
+        ("identity", view.identity.as_ref().map(identity).unwrap_or_default()),
+        ("events", view.events.clone()),
+        ("time to live", view.ttl_us.map_or_else(|| no_ttl.to_owned(), duration)),
         ("retention", view.retention_us.map(duration).unwrap_or_default()),
         ("removed", removed.unwrap_or_default()),
         ("mode", view.default_mode.clone()),
@@ -122,11 +127,23 @@ fn show_view(page: &mut Page, view: &View) {
     page.facts(facts.into_iter().chain(beside(view.annotations.as_ref(), &view.record)));
     page.gap();
     let said = view.annotations.as_ref();
-    let mut table = described_table(&["FEATURE", "TYPE", "DESCRIPTION"], said);
-    for feature in &view.features {
-        table.row([feature.name.as_str(), feature.r#type.as_str(), description(said, &feature.name)]);
+    let mut table = match view.aggregates.is_empty() {
+        true => described_table(&["FEATURE", "TYPE", "DESCRIPTION"], said),
+        false => described_table(&["FEATURE", "TYPE", "AGGREGATE", "DESCRIPTION"], said),
+    };
+    for (position, feature) in view.features.iter().enumerate() {
+        let aggregate = view.aggregates.get(position).map(|aggregate| aggregate.summary.as_str());
+        let cells = [feature.name.as_str(), feature.r#type.as_str()].into_iter().chain(aggregate);
+        table.row(cells.chain([description(said, &feature.name)]));
     }
     page.table(&table);
+}
+
+fn identity(identity: &Identity) -> String {
+    match identity.is_row {
+        true => "row".to_owned(),
+        false => format!("[{}]", identity.features.join(", ")),
+    }
 }
 
 fn show_service(page: &mut Page, service: &Service) {
@@ -196,8 +213,9 @@ fn entity_document(entity: &Entity) -> Value {
 }
 
 fn view_document(view: &View) -> Value {
-    let features = view.features.iter().map(|feature| {
+    let features = view.features.iter().enumerate().map(|(position, feature)| {
         json!({
+            "aggregate": view.aggregates.get(position).map(aggregate_document),
             "name": feature.name,
             "type": feature.r#type,
             "column": feature.stored_column,
@@ -220,10 +238,27 @@ fn view_document(view: &View) -> Value {
         "default_mode": view.default_mode,
         "shares_history": view.shares_history,
         "features": features.collect::<Vec<_>>(),
+        "identity": view.identity.as_ref().map(|identity| match identity.is_row {
+            true => json!("row"),
+            false => json!(identity.features),
+        }),
+        "events": number::text_or_null(&view.events),
         "names_in_data": view.sources,
         "record": view.record,
     });
     annotated(document, view.annotations.as_ref())
+}
+
+fn aggregate_document(aggregate: &Aggregate) -> Value {
+    json!({
+        "function": aggregate.function,
+        "value": aggregate.value,
+        "over": duration(aggregate.window_us),
+        "where": number::text_or_null(&aggregate.filter),
+        "for": aggregate.bucket,
+        "at": aggregate.at,
+        "k": aggregate.k,
+    })
 }
 
 fn service_document(service: &Service) -> Value {

@@ -102,7 +102,7 @@ pub(super) fn table_names(session: &Session, schema: &str) -> Vec<String> {
     let Some(project) = Name::new(schema).ok().filter(|project| session.may_read(Some(project))) else {
         return Vec::new();
     };
-    let views = session.catalog.views().filter(|view| view.project == project);
+    let views = session.catalog.views().filter(|view| view.project == project && view.aggregates().is_none());
     let views: BTreeSet<&Name> = views.map(|view| &view.name).collect();
     let name = |name: &Name, shows: Shows| {
         TableName { of: VersionedName { name: name.clone(), version: None }, shows }.to_string()

@@ -45,6 +45,7 @@ impl ViewTable {
             }
         };
         let view = Arc::new(session.catalog.view(&project, &name.of)?.clone());
+        session.catalog.check_has_rows(&view)?;
         let schema = match versions {
             WantedVersions::All => history_schema(&view),
             WantedVersions::LatestAt(_) => {

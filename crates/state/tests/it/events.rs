@@ -1,0 +1,280 @@
+//! Tests of events and aggregates: their plans, their copies, and their lineage.
+
+use std::collections::BTreeSet;
+
+use expect_test::expect;
+use lineate_ledger::Record;
+use lineate_segment::segment::{SegmentCommit, SegmentInfo, TimeRange};
+use lineate_state::{
+    Refusal,
+    catalog::{Catalog, authored::Definitions},
+    command::{Command, CopiedRows, Define, Load, Remove, Reply},
+    level::{Level, RaiseLevel},
+};
+use lineate_types::{DurationUs, HistoryId, TimestampUs, ViewDefinition, ViewId};
+use serde_json::{Value, json};
+
+use crate::{
+    host::{Host, hash, load, name, refusal, segment},
+    plans::{read, show},
+};
+
+fn payments() -> Value {
+    json!({
+        "name": "payments", "entity": "card", "event_time": "paid_at", "created_time": "known_at", "identity": ["id"],
+        "retention": "90d",
+        "features": [
+            {"name": "id", "type": "string"}, {"name": "merchant_id", "type": "int64"}, {"name": "amount", "type": "float64"},
+            {"name": "channel", "type": "string"}, {"name": "fee", "type": "decimal(38,9)"}
+        ]
+    })
+}
+
+fn stats(entity: &str, aggregate: Value) -> Value {
+    json!({"name": "stats", "entity": entity, "events": "payments", "aggregates": [aggregate]})
+}
+
+fn spent() -> Value {
+    json!({"name": "spent", "sum": "amount", "over": ["1h", "30d"]})
+}
+
+fn file(views: Value, services: Value) -> Value {
+    let entities = json!([
+        {"name": "card", "keys": [{"name": "card_id", "type": "string"}]},
+        {"name": "merchant", "keys": [{"name": "merchant_id", "type": "int64"}]},
+        {"name": "shop", "keys": [{"name": "channel", "type": "int64"}]}
+    ]);
+    json!({"project": "bank", "entities": entities, "views": views, "services": services})
+}
+
+fn fraud() -> Value {
+    json!([{"name": "fraud", "features": ["stats.*"]}])
+}
+
+fn upgraded() -> Host {
+    let mut host = Host::default();
+    let level = Level::COMPUTED_FEATURES;
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    host
+}
+
+fn define(host: &mut Host, file: Value) -> Reply {
+    let plan = host.store.meta.catalog().plan(&read(file)).expect("valid");
+    host.apply(Command::Define(Define {
+        catalog_version: plan.catalog_version,
+        resolved: plan.resolved,
+        assertions: vec![],
+    }))
+}
+
+fn error_of(file: Value) -> String {
+    match serde_json::from_value::<Definitions>(file) {
+        Ok(file) => Catalog::default().plan(&file).expect_err("refused").to_string(),
+        Err(error) => error.to_string(),
+    }
+}
+
+fn only_copy(host: &Host) -> ViewDefinition {
+    let copies = host.store.meta.catalog().copies_of(HistoryId(1));
+    assert_eq!(copies.len(), 1);
+    copies[0].clone()
+}
+
+#[test]
+fn aggregates_expand_to_features_for_each_bucket_and_window() {
+    let paid = json!({"name": "paid", "count": "*", "over": ["24h", "1w"], "for_each": {"channel": ["Web Shop"], "merchant_id": [7, -1]}});
+    // Before their events.
+    let plan = Catalog::default()
+        .plan(&read(file(json!([stats("card", paid), payments()]), fraud())))
+        .expect("valid");
+    let names: Vec<&str> =
+        plan.resolved.views[1].features.iter().map(|feature| feature.name.as_str()).collect();
+    let expected = [
+        "paid_web_shop_7_24h",
+        "paid_web_shop_7_1w",
+        "paid_web_shop_minus_1_24h",
+        "paid_web_shop_minus_1_1w",
+    ];
+    assert_eq!(names, expected);
+    assert_eq!(plan.resolved.level(), Level::COMPUTED_FEATURES);
+}
+
+#[test]
+fn what_cannot_be_computed_is_refused_with_the_way_out() {
+    let with =
+        |entity: &str, aggregate: Value| file(json!([payments(), stats(entity, aggregate)]), json!([]));
+    let of = |mut aggregate: Value| {
+        aggregate["name"] = json!("a");
+        aggregate.as_object_mut().expect("an object").entry("over").or_insert(json!(["1h"]));
+        with("card", aggregate)
+    };
+    let changed = |field: &str, value: Value| {
+        let mut events = payments();
+        events[field] = value;
+        file(json!([events, stats("card", spent())]), json!([]))
+    };
+    let mut with_ttl = stats("card", spent());
+    with_ttl["ttl"] = json!("1d");
+    let of_stats = json!({"name": "more", "entity": "card", "events": "stats", "aggregates": [spent()]});
+    let keyed = |keys: Value| {
+        let features = json!(["payments.id", {"view": "stats", "keys": keys}]);
+        file(json!([payments(), stats("merchant", spent())]), json!([{"name": "s", "features": features}]))
+    };
+    for (file, expected) in [
+        (of(json!({})), "it has no function"),
+        (of(json!({"sum": "amount", "max": "amount"})), "make one aggregate of each"),
+        (of(json!({"sum": "amont"})), "did you mean `amount`?"),
+        (of(json!({"sum": "channel"})), "`count`, `distinct` and `last_k` take it"),
+        (of(json!({"sum": "fee"})), "CAST(fee AS DOUBLE)"),
+        (of(json!({"percentile": "amount"})), "`at: 0.95`"),
+        (of(json!({"percentile": "amount", "at": 95})), "must be from 0 to 1"),
+        (of(json!({"last_k": "amount", "k": 257})), "from 1 to 256"),
+        (of(json!({"sum": "amount", "k": 2})), "only for `last_k`"),
+        (of(json!({"sum": "amount", "over": []})), "it has no window"),
+        (of(json!({"sum": "amount", "over": ["0s"]})), "never has an event"),
+        (of(json!({"sum": "amount", "over": ["91d"]})), "raise its `retention`"),
+        (of(json!({"sum": "amount", "over": ["1h", "1h"]})), "`a_1h` occurs twice"),
+        (of(json!({"sum": "amount", "where": "amount"})), "write a condition"),
+        (of(json!({"count": "*", "for_each": {"channel": [false]}})), "in quotes"),
+        (of(json!({"count": "*", "for_each": {"merchant_id": Vec::from_iter(0..65)}})), "65 buckets"),
+        (with("shop", spent()), "give both the same type"),
+        (changed("identity", Value::Null), "retention: rows count for ever"),
+        (changed("identity", json!("id")), "write `identity: [id]`"),
+        (changed("identity", json!(["card_id"])), "leave it out"),
+        (file(json!([payments(), with_ttl]), json!([])), "no `ttl`"),
+        (file(json!([payments(), stats("card", spent()), of_stats]), json!([])), "cannot be aggregated"),
+        (keyed(json!({"merchant_id": "cards.home"})), "is not a view of this service"),
+        (keyed(json!({"merchant_id": "payments.amount"})), "give both the same type"),
+        (keyed(json!({"merchant_id": "stats.spent_1h"})), "only one such step"),
+    ] {
+        let error = error_of(file);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn store_refuses_events_until_all_nodes_know_them() {
+    let refused = refusal(define(&mut Host::default(), file(json!([payments()]), json!([]))));
+    assert!(refused.to_string().contains("upgrade all nodes first"), "{refused}");
+}
+
+#[test]
+fn changed_aggregate_must_be_confirmed_and_added_one_need_not() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments(), stats("card", spent())]), fraud()));
+    let plan = |aggregate| {
+        host.store
+            .meta
+            .catalog()
+            .plan(&read(file(json!([payments(), stats("card", aggregate)]), fraud())))
+            .expect("valid")
+    };
+    assert!(plan(spent()).is_empty());
+    assert_eq!(
+        plan(json!({"name": "spent", "sum": "amount", "over": ["1h", "30d", "60d"]})).changed_answers,
+        []
+    );
+    let changed = plan(json!({"name": "spent", "max": "amount", "over": ["1h"]}));
+    assert_eq!(
+        changed.changed_answers[0].differences,
+        ["stats__spent_1h is max(amount) over 1h instead of sum(amount) over 1h", "stats__spent_30d is gone"]
+    );
+    expect![[r#"
+        unchanged entity card
+        unchanged entity merchant
+        unchanged entity shop
+        unchanged view payments@v1
+        changed view stats@v2
+            spent_1h: sum(amount) over 1h -> max(amount) over 1h
+            - spent_30d
+          ! service fraud@v1 stays on stats@v1
+        changed service fraud@v2
+            1 feature of stats@v2
+            stats: stats@v1 -> stats@v2
+            - stats__spent_30d
+    "#]]
+    .assert_eq(&show(&changed));
+}
+
+#[test]
+fn no_service_reads_a_copy_before_it_has_the_earlier_events() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments()]), json!([])));
+    host.load(1, &[1], false);
+    let (loaded_at, views) = (host.now(), json!([payments(), stats("merchant", spent())]));
+    let is_too_early = |reply| refusal(reply).to_string().contains("still being copied");
+    assert!(is_too_early(define(&mut host, file(views.clone(), fraud()))));
+    assert_eq!(define(&mut host, file(views.clone(), json!([]))), Reply::Done);
+    host.restart();
+    assert!(is_too_early(define(&mut host, file(views.clone(), fraud()))));
+
+    let copy = only_copy(&host);
+    let earlier = |max: TimestampUs| {
+        let commit = SegmentCommit::Column(TimeRange { min: loaded_at, max });
+        let segments = vec![SegmentInfo { commit, ..segment(copy.history.0, 9, 10) }];
+        Command::CompleteCopy(CopiedRows { view: copy.id, segments })
+    };
+    assert!(refusal(host.apply(earlier(host.now()))).to_string().contains("only lacks events"));
+    assert_eq!(host.apply(earlier(loaded_at)), Reply::Done);
+    assert_eq!(refusal(host.apply(earlier(loaded_at))), Refusal::SegmentsReplaced { history: copy.history });
+    host.restart();
+    assert_eq!(define(&mut host, file(views, fraud())), Reply::Done);
+    assert_eq!(host.store.rows.history(copy.history).expect("has rows").sealed.len(), 1);
+    assert_eq!(host.store.meta.catalog().kept_for(copy.history), Some(DurationUs(90 * 86_400_000_000)));
+}
+
+#[test]
+fn load_without_rows_for_a_copy_is_outdated() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments(), stats("merchant", spent())]), fraud()));
+    assert_eq!(refusal(host.load(1, &[1], false)), Refusal::CatalogChanged);
+    let (Command::Load(without), copy) = (load(1, &[1], false), only_copy(&host)) else { unreachable!() };
+    let copies = Some(vec![CopiedRows { view: copy.id, segments: vec![segment(copy.history.0, 9, 10)] }]);
+    assert!(matches!(host.apply(Command::Load(Load { copies, ..without })), Reply::Loaded { .. }));
+    assert_eq!(host.store.rows.history(copy.history).expect("has rows").sealed.len(), 1);
+}
+
+#[test]
+fn copy_gets_the_features_that_its_events_get() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments(), stats("merchant", spent())]), fraud()));
+    let (before, mut events) = (only_copy(&host), payments());
+    events["features"].as_array_mut().expect("a list").push(json!({"name": "tip", "type": "float64"}));
+    define(&mut host, file(json!([events]), json!([])));
+    host.restart();
+    let after = only_copy(&host);
+    let columns: Vec<&str> = after.features.iter().map(|feature| feature.column.as_str()).collect();
+    assert_eq!(
+        (after.history, columns),
+        (before.history, vec!["card_id", "id", "amount", "channel", "fee", "tip"])
+    );
+    assert_eq!(host.store.rows.newest_view(after.history).expect("known").definition.id, after.id);
+    assert_eq!(host.store.meta.catalog().views().count(), 3, "copies are hidden");
+}
+
+#[test]
+fn events_stay_while_they_are_aggregated_and_the_copy_goes_with_its_last_reader() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments(), stats("merchant", spent())]), json!([])));
+    let meta = &host.store.meta;
+    let [events, stats] = [1, 3].map(|view| meta.view_record(ViewId(view)).expect("recorded"));
+    let Some(Record::View(record)) = meta.ledger().record(&stats).expect("reads") else {
+        panic!("not a view")
+    };
+    assert_eq!(record.inputs, Some(BTreeSet::from([events])));
+    let error = meta.check_removable(&name("bank"), &[events].into()).expect_err("in use").to_string();
+    assert!(error.contains("it is used by view:stats@v1"), "{error}");
+
+    let unread = meta.unread_without(&[stats].into());
+    assert!(unread.contains(&only_copy(&host).history));
+    let histories = unread.into_iter().map(|history| (history, 0)).collect();
+    host.apply(Command::Remove(Remove {
+        project: name("bank"),
+        records: [stats].into(),
+        note: hash(1),
+        histories,
+    }));
+    host.restart();
+    assert_eq!(host.store.meta.catalog().histories(), BTreeSet::from([HistoryId(1)]));
+    assert!(matches!(host.load(1, &[1], false), Reply::Loaded { .. }));
+}
