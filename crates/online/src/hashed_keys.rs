@@ -1,7 +1,7 @@
 //! Keys as the hot table is asked for them.
 
 /// The canonical bytes of some keys, back to back, with their hashes. If a part of a key is null, it has no bytes.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct HashedKeys {
     /// The parts of a key are appended here, before it is [ended](Self::end_key).
     pub(crate) bytes: Vec<u8>,

@@ -5,6 +5,9 @@
 //! in the hot table (`table`). What the table does not know is read from runs and segments on a blocking thread (`lookup::stored_rows`). The
 //! caller then makes a reply of the packed rows (`found_rows`).
 //!
+//! Aggregates are computed from trees of events (`table::events`), and become packed rows, too. A service with aggregates or with keys
+//! from features (`key_features`) is looked up in steps (`lookup::steps`).
+//!
 //! In a cluster, every node does this with its own rows. The thread that applies the log feeds the table of its node, and a read point
 //! is only returned when everything up to it is applied there. With many nodes, each table has some of the keys, and a lookup asks other
 //! nodes for the rest (`lookup::nodes`).
@@ -19,6 +22,7 @@
 mod api;
 mod found_rows;
 mod hashed_keys;
+mod key_features;
 mod keys;
 mod lookup;
 mod moment;
@@ -33,3 +37,4 @@ pub use keys::LookupKeys;
 pub use lookup::{LookupCaches, Online};
 pub use moment::Moment;
 pub use plan::LookupPlan;
+pub use table::bytes_per_event;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use foldhash::quality::RandomState;
 use lineate_replica::{
     Error, Replica, Result,
-    read::{ServicePlan, ViewPlan},
+    read::{KeyFromFeature, ServicePlan, ViewPlan},
 };
 use lineate_segment::ipc::encode_schema;
 use lineate_state::{catalog::Catalog, meta::Meta};
@@ -24,7 +24,7 @@ use lineate_types::{
 
 use crate::{
     row::Cell,
-    table::{HotHistory, HotTable},
+    table::{HotHistory, HotTable, Table},
 };
 
 /// Larger replies are made from copies of the rows, so that the hot tables are not locked for long. This is the size for which making one
@@ -47,7 +47,9 @@ pub struct LookupPlan {
     pub(crate) columns: Vec<PlannedColumn>,
     /// The positions of the features, ordered by their names.
     by_name: Vec<usize>,
-    /// The tables of all views, each once, in the order of their ids.
+    /// Whether the service has neither aggregates nor keys from features.
+    pub(crate) is_plain: bool,
+    /// The tables of all views that have rows, each once, in the order of their ids.
     pub(crate) tables: Vec<Arc<HotHistory>>,
     /// None if two views expect different types for a column.
     key_columns: Option<Vec<(Name, KeyType)>>,
@@ -67,10 +69,25 @@ pub struct LookupPlan {
 pub(crate) struct PlannedView {
     /// `name@vN`.
     name: String,
-    /// The position of its table in [`LookupPlan::tables`].
-    pub(crate) table: usize,
-    /// The position of its way to build keys.
+    /// Its table.
+    pub(crate) rows: Table,
+    /// The position of its table in [`LookupPlan::tables`]. `None` for aggregates.
+    pub(crate) table: Option<usize>,
+    /// The position of its way to build keys, or those of their parts that callers send.
     pub(crate) keys: usize,
+    /// The parts of its keys that come from features, in their order.
+    pub(crate) key_features: Vec<PlannedKey>,
+}
+
+/// A part of a key that is the value of a feature.
+pub(crate) struct PlannedKey {
+    /// Its position in the key.
+    pub(crate) key: usize,
+    pub(crate) key_type: KeyType,
+    /// The position of the view with the feature.
+    pub(crate) view: usize,
+    /// Where the feature is in the rows of that view.
+    pub(crate) cell: Cell,
 }
 
 /// A feature of a service.
@@ -92,28 +109,40 @@ impl LookupPlan {
         // All lookups lock tables in the order of their ids. With different orders, two lookups could deadlock,
         // because a waiting writer blocks new readers.
         let served: BTreeSet<HistoryId> = service.views.iter().map(|view| view.view.history).collect();
-        let mut tables: Vec<Arc<HotHistory>> = served.into_iter().filter_map(|id| hot.history(id)).collect();
+        let tables: Vec<Arc<HotHistory>> = served.into_iter().filter_map(|id| hot.history(id)).collect();
         let mut views = Vec::new();
-        let mut key_makers: Vec<Vec<usize>> = Vec::new();
+        let sent_parts = |view: &ViewPlan| -> Vec<usize> {
+            let position = |column: &Name| key_columns.iter().flatten().position(|(name, _)| name == column);
+            view.sent_keys().filter_map(|(column, _)| position(column)).collect()
+        };
+        // The first way builds whole keys, because it tells which node has the rows of an entity.
+        let first_sent = service.views.iter().find(|view| view.key_features.is_empty());
+        let mut key_makers: Vec<Vec<usize>> = first_sent.map(sent_parts).into_iter().collect();
         let mut columns: Vec<Option<PlannedColumn>> = Vec::new();
         columns.resize_with(service.stored_features(), || None);
         for (number, view) in service.views.iter().enumerate() {
             let missing = || Error::Internal(format!("there is no table for the rows of {}", view.view));
-            let history = hot.history(view.view.history).ok_or_else(missing)?;
-            let layout = history.layout();
+            let rows = hot.table(view.view.history).ok_or_else(missing)?;
+            let layout = rows.layout();
             for (position, field) in view.columns.iter().zip(view.features.fields()) {
                 let cell = layout.cell(field.name()).ok_or_else(missing)?.clone();
                 if let Some(column) = columns.get_mut(*position) {
                     *column = Some(PlannedColumn { view: number, cell });
                 }
             }
-            let known = key_columns.iter().flatten().enumerate();
-            let position = |column: &Name| known.clone().find(|(_, (name, _))| name == column);
-            let parts = view.key_columns.iter().filter_map(|column| Some(position(column)?.0));
+            let planned_key = |from: &KeyFromFeature| {
+                let source = hot.table(service.views.get(from.view)?.view.history)?;
+                let cell = source.layout().cell(from.feature.name())?.clone();
+                let key_type = view.view.keys.get(from.key)?.key_type;
+                Some(PlannedKey { key: from.key, key_type, view: from.view, cell })
+            };
+            let key_features = view.key_features.iter().map(planned_key).collect::<Option<_>>();
             views.push(PlannedView {
                 name: view.view.to_string(),
-                table: position_of(&mut tables, history, |one, other| one.id == other.id),
-                keys: position_of(&mut key_makers, parts.collect(), |one, other| one == other),
+                rows,
+                table: tables.iter().position(|table| table.id == view.view.history),
+                keys: position_of(&mut key_makers, sent_parts(view), |one, other| one == other),
+                key_features: key_features.ok_or_else(missing)?,
             });
         }
         let columns: Vec<PlannedColumn> = columns.into_iter().flatten().collect();
@@ -131,6 +160,7 @@ impl LookupPlan {
             reply_bytes: views.len() * ROW_BYTES
                 + columns.iter().map(|column| column.cell.kind.reply_bytes()).sum::<usize>()
                 + service.service.on_demand_features().len() * COMPUTED_BYTES,
+            is_plain: views.iter().all(|view| view.table.is_some() && view.key_features.is_empty()),
             views,
             columns,
             by_name,
@@ -202,15 +232,6 @@ impl LookupPlan {
         let keys = self.key_columns.as_deref().unwrap_or_default();
         let is_key = |name: &&Name| keys.iter().any(|(key, _)| key == *name);
         self.request_columns().iter().map(|(name, _)| name).filter(move |name| !is_key(name))
-    }
-
-    /// The table with the rows of a view.
-    ///
-    /// # Errors
-    /// Returns an error if there is none. That would be a bug.
-    pub(crate) fn table_of(&self, view: &PlannedView) -> Result<&Arc<HotHistory>> {
-        let missing = || Error::Internal(format!("there is no table for the rows of {}", view.name));
-        self.tables.get(view.table).ok_or_else(missing)
     }
 
     /// The position of the view of a feature. `None` for on-demand features.
@@ -305,7 +326,7 @@ fn served_view<'c>(
     name: &Name,
 ) -> Result<&'c ViewDefinition> {
     let newest = catalog.view(project, &VersionedName { name: name.clone(), version: None })?;
-    let is_served = |view: &ViewDefinition| hot.history(view.history).is_some();
+    let is_served = |view: &ViewDefinition| hot.table(view.history).is_some();
     if is_served(newest) {
         return Ok(newest);
     }

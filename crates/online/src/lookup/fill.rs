@@ -18,7 +18,7 @@ use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader},
     skyline::{FOREVER, Skyline},
-    table::{HotHistory, Source},
+    table::{EventTable, HotHistory, Source, Table},
 };
 
 /// The approximate number of rows whose keys and times are read at a time.
@@ -37,7 +37,7 @@ struct WantedRow<'k> {
 
 /// What is merged into a table.
 struct Filling<'a> {
-    history: &'a HotHistory,
+    table: &'a Table,
     /// The ranges whose keys are merged.
     ranges: BucketRanges,
     stop: &'a CancellationToken,
@@ -47,21 +47,28 @@ struct Filling<'a> {
 type PlacementChanges = Option<watch::Receiver<Arc<Placement>>>;
 
 impl Online {
-    /// Fills tables until the node stops.
+    /// Fills tables and drops expired events until the node stops.
     pub async fn run_fills(self, stop: CancellationToken) {
+        tokio::select! {
+            () = self.fill_until(stop) => {}
+            () = self.expire_events() => {}
+        }
+    }
+
+    async fn fill_until(&self, stop: CancellationToken) {
         let mut placement = self.replica.blobs.watch_placement();
         loop {
             let ranges = self.follow(&mut placement);
-            while let Some(history) = self.hot().next_to_fill(ranges) {
-                let (online, filled, stopping) = (self.clone(), history.clone(), stop.clone());
+            while let Some(table) = self.hot().next_to_fill(ranges) {
+                let (online, filled, stopping) = (self.clone(), table.clone(), stop.clone());
                 let filling = tokio::task::spawn_blocking(move || online.fill(&filled, ranges, &stopping));
                 let outcome = filling.await.map_err(Error::from).flatten();
                 if stop.is_cancelled() {
                     return;
                 }
                 if let Err(error) = outcome {
-                    tracing::warn!(history = %history.id, %error, "lookups read the rows of a history from segments");
-                    history.write().end(true);
+                    tracing::warn!(history = %table.read_history(), %error, "lookups read the rows of a history from segments");
+                    table.fail();
                 }
             }
             self.nodes.set_filled(ranges);
@@ -85,7 +92,16 @@ impl Online {
     }
 
     /// Merges all sources that a table lacks for some ranges, which are to be those of the table. Returns early if the node stops.
-    fn fill(&self, history: &HotHistory, ranges: BucketRanges, stop: &CancellationToken) -> Result<()> {
+    fn fill(&self, table: &Table, ranges: BucketRanges, stop: &CancellationToken) -> Result<()> {
+        let filling = Filling { table, ranges, stop };
+        match table {
+            Table::Rows(history) => self.fill_rows(history, filling),
+            Table::Events(events) => self.fill_events(events, filling),
+        }
+    }
+
+    fn fill_rows(&self, history: &HotHistory, filling: Filling<'_>) -> Result<()> {
+        let ranges = filling.ranges;
         let is_outdated = history.read().is_outdated();
         if is_outdated {
             let rows = self.replica.rows();
@@ -94,11 +110,51 @@ impl Online {
             self.set_ranges(history, ranges);
         }
         let (sources, began) = (history.read().waiting().to_vec(), self.present().at);
-        let filling = Filling { history, ranges: history.read().missing_ranges(), stop };
+        let filling = Filling { ranges: history.read().missing_ranges(), ..filling };
+        self.merge_sources(&filling, &sources, || history.read().is_full_and_empty())?;
+        if !filling.stop.is_cancelled() {
+            history.write().merged(sources.len(), began.max(self.present().at));
+        }
+        Ok(())
+    }
+
+    fn fill_events(&self, table: &EventTable, filling: Filling<'_>) -> Result<()> {
+        table.compile()?;
+        let (now, ranges) = (self.present().at, filling.ranges);
+        let before = {
+            let rows = self.replica.rows();
+            let (history, mut trees) = (rows.history(table.read_history), table.write());
+            let before = trees.coverage().ranges();
+            match trees.coverage().is_outdated() {
+                true => trees.begin(history, ranges, now),
+                false => trees.set_ranges(history, ranges),
+            }
+            before
+        };
+        if !before.without(ranges).is_empty() {
+            let shards = table.read().shards();
+            (0..shards).for_each(|shard| table.write().remove_other_ranges(shard));
+        }
+        let sources = table.read().coverage().waiting().to_vec();
+        let filling = Filling { ranges: table.read().coverage().missing_ranges(), ..filling };
+        self.merge_sources(&filling, &sources, || !table.read().coverage().has_begun())?;
+        if !filling.stop.is_cancelled() {
+            table.write().merged(sources.len());
+        }
+        Ok(())
+    }
+
+    /// Merges runs, and then segments until the table takes nothing more.
+    fn merge_sources(
+        &self,
+        filling: &Filling<'_>,
+        sources: &[Source],
+        is_done: impl Fn() -> bool,
+    ) -> Result<()> {
         let mut segments = BTreeSet::new();
-        for source in &sources {
+        for source in sources {
             match source {
-                Source::Run(run) => self.merge_source(&filling, &run.sort()?, run.rows() as u64)?,
+                Source::Run(run) => self.merge_source(filling, &run.sort()?, run.rows() as u64)?,
                 Source::Segment(number) => {
                     segments.insert(*number);
                 }
@@ -106,14 +162,11 @@ impl Online {
         }
         let mut merged = BTreeSet::new();
         while let Some(number) = segments.pop_last() {
-            if history.read().is_full_and_empty() {
+            if is_done() {
                 break;
             }
-            self.merge_segment(&filling, number, &mut segments, &merged)?;
+            self.merge_segment(filling, number, &mut segments, &merged)?;
             merged.insert(number);
-        }
-        if !stop.is_cancelled() {
-            history.write().merged(sources.len(), began.max(self.present().at));
         }
         Ok(())
     }
@@ -148,12 +201,12 @@ impl Online {
         segments: &mut BTreeSet<u64>,
         merged: &BTreeSet<u64>,
     ) -> Result<()> {
-        let history = filling.history;
+        let history = filling.table.read_history();
         // Protects the segment from removal until it is open.
         let pin = self.replica.blobs.pin();
         let info = {
             let rows = self.replica.rows();
-            let Some(of_history) = rows.history(history.id) else { return Ok(()) };
+            let Some(of_history) = rows.history(history) else { return Ok(()) };
             let Some(sealed) = of_history.sealed.get(&number) else {
                 let later = of_history.sealed.range(number..).map(|(number, _)| *number);
                 segments.extend(later.filter(|number| !merged.contains(number)));
@@ -164,10 +217,14 @@ impl Online {
         if info.bucket_range().is_some_and(|range| !filling.ranges.contains(range)) {
             return Ok(());
         }
+        if matches!(filling.table, Table::Events(table) if info.event_times.max < table.read().oldest_needed())
+        {
+            return Ok(());
+        }
         let Some(segment) = self.replica.blobs.open_unless_lost(&info)? else {
-            tracing::warn!(history = %history.id, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
+            tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
             let ranges = info.first_bucket.range()..=info.last_bucket.range();
-            history.write().lose(BucketRange::all().filter(|range| ranges.contains(range)).collect());
+            filling.table.lose(BucketRange::all().filter(|range| ranges.contains(range)).collect());
             return Ok(());
         };
         drop(pin);
@@ -188,7 +245,10 @@ impl Online {
                 let keys = source.keys_in(start..end)?;
                 // There may be more keys than asked for.
                 let asked = keys.keys().first_of_bucket(start)..keys.keys().first_of_bucket(end);
-                self.merge_keys(filling.history, source, &keys, asked)?;
+                match filling.table {
+                    Table::Rows(history) => self.merge_keys(history, source, &keys, asked)?,
+                    Table::Events(table) => self.merge_events(table, source, &keys, asked)?,
+                }
             }
         }
         Ok(())

@@ -23,6 +23,7 @@ use crate::{
 
 impl Online {
     /// Returns some columns of the row that a lookup of a key finds at the read point `up_to`, or `None` if the hot table does not know it.
+    /// It has no rows of aggregates.
     ///
     /// # Errors
     /// Returns an error if a column does not exist.

@@ -2,10 +2,12 @@
 //!
 //! No lock is held while decoding segments or across an await.
 
+mod events;
 mod fill;
 mod forget;
 mod hot_row;
 mod nodes;
+mod steps;
 mod stored_rows;
 
 use std::{
@@ -16,7 +18,10 @@ use std::{
     time::Duration,
 };
 
-use lineate_replica::{Error, Observers, Replica, Result, StoreClock, api::Freshness, peers::Peers};
+use lineate_replica::{
+    Error, Observers, Replica, Result, StoreClock, api::Freshness, expressions::CompileExpression,
+    peers::Peers,
+};
 use lineate_segment::{matcher::Visibility, run::column_bytes};
 use lineate_state::meta::Meta;
 use lineate_types::{
@@ -34,7 +39,7 @@ use crate::{
     moment::Moment,
     plan::{LookupPlan, Plans},
     row::PackedRow,
-    table::{CachedRow, HotHistory, HotTable},
+    table::{CachedRow, HotTable, Table},
 };
 use nodes::Nodes;
 
@@ -91,8 +96,13 @@ struct Counts {
 impl LookupCaches {
     /// Empty caches, with a hot table of at most `cache_bytes`. The state must not change before they observe it.
     pub fn new(meta: &Meta, cache_bytes: usize) -> Self {
+        Self::with_expressions(meta, cache_bytes, None)
+    }
+
+    /// Like [`Self::new`], for a program that can compile the values and filters of aggregates.
+    pub fn with_expressions(meta: &Meta, cache_bytes: usize, compile: Option<CompileExpression>) -> Self {
         let changed = Arc::new(Notify::new());
-        let hot = HotTable::new(meta, cache_bytes, changed.clone());
+        let hot = HotTable::new(meta, cache_bytes, changed.clone(), compile);
         // Even if nothing is to be filled yet, since the log may define services that the stored state lacks.
         let is_filled = watch::Sender::new(false);
         Self { plans: Plans::new(meta), hot, changed, is_filled }
@@ -231,6 +241,9 @@ impl Online {
         if entities > limits::LOOKUP_ENTITIES {
             return Err(Error::TooManyEntities { entities });
         }
+        if !plan.is_plain {
+            return self.look_up_in_steps(plan, keys, moment, reply).await;
+        }
         let reply = match Effort::of(plan, &keys) {
             Effort::Small if moment.is_now => match self.reply_from_memory(plan, &keys, &moment, reply) {
                 Ok(reply) => return Ok(reply),
@@ -244,7 +257,8 @@ impl Online {
         };
         let mut found = Vec::new();
         if moment.is_now && !self.nodes.has_all_ranges() {
-            found = self.find_on_nodes(plan, &keys, &moment).await?;
+            let views: Vec<_> = plan.views.iter().map(|view| (&view.rows, keys.built(view.keys))).collect();
+            found = self.find_on_nodes(&views, &moment).await;
             let is_known = found.iter().all(|view| view.unknown.is_empty());
             let copies = found.iter().map(|view| &view.rows);
             if is_known
@@ -255,15 +269,25 @@ impl Online {
                 return reply_of(plan, &keys, &moment, &copies, reply);
             }
         }
+        let plan = plan.clone();
+        self.on_blocking_thread(move |online| online.reply_from_copies(&plan, &keys, &moment, found, reply))
+            .await
+    }
+
+    /// Runs work that may read segments or take long.
+    async fn on_blocking_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let permit = self.permit_to_read().await?;
-        let (online, plan) = (self.clone(), plan.clone());
-        let answered = tokio::task::spawn_blocking(move || {
-            let reply = online.reply_from_copies(&plan, &keys, &moment, found, reply);
+        let online = self.clone();
+        let working = tokio::task::spawn_blocking(move || {
+            let done = work(&online);
             // Released here, because the work continues even if the caller disconnects.
             drop(permit);
-            reply
+            done
         });
-        answered.await?
+        working.await?
     }
 
     /// If a lookup has one entity, and only other nodes have its rows in memory: one of them, and the range of buckets that it is in.
@@ -342,7 +366,7 @@ impl Online {
         let tables: Vec<_> = plan.tables.iter().map(|history| history.read()).collect();
         let mut rows = FoundRows::new(plan, moment, keys.entities());
         for (view, of_view) in plan.views.iter().zip(&plan.service.views) {
-            let Some(table) = tables.get(view.table) else { return Err(reply) };
+            let Some(table) = view.table.and_then(|table| tables.get(table)) else { return Err(reply) };
             let visibility = moment.visibility(of_view);
             if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row, &visibility)) {
                 return Err(reply);
@@ -363,7 +387,7 @@ impl Online {
     ) -> Option<Vec<RowCopies>> {
         let mut copies = Vec::with_capacity(plan.views.len());
         for view in &plan.views {
-            let table = plan.tables.get(view.table)?.read();
+            let table = plan.tables.get(view.table?)?.read();
             let mut rows = Vec::with_capacity(keys.entities());
             if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row.cloned())) {
                 return None;
@@ -403,38 +427,48 @@ impl Online {
         found: Option<KnownRows>,
     ) -> Result<RowCopies> {
         let missing = || Error::Internal(format!("`{}` has no view {view}", plan.name()));
-        let (planned, of_view) =
-            plan.views.get(view).zip(plan.service.views.get(view)).ok_or_else(missing)?;
-        let history = plan.table_of(planned)?;
+        let planned = plan.views.get(view).ok_or_else(missing)?;
+        let table = &planned.rows;
         let keys: Vec<(&[u8], u64)> = keys.built(planned.keys).iter().collect();
         if !moment.is_now {
-            let nothing = KnownRows { rows: vec![None; keys.len()], unknown: (0..keys.len()).collect() };
-            return self.read_unknown(history, &keys, nothing, &moment.visibility(of_view), moment);
+            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), moment);
         }
         let found = found.unwrap_or_else(|| {
             let mut found = KnownRows::default();
-            keys.chunks(KEYS_AT_ONCE).for_each(|some| found.append(self.find_known(history, some, moment)));
+            keys.chunks(KEYS_AT_ONCE).for_each(|some| found.append(self.find_known(table, some, moment)));
             found
         });
-        let visibility = history.visibility(moment.corrections.clone());
-        self.read_unknown(history, &keys, found, &visibility, moment)
+        self.read_unknown(table, &keys, found, moment)
     }
 
-    /// Copies those rows of some keys that are in the hot table, under one lock.
-    fn find_known(&self, history: &HotHistory, keys: &[(&[u8], u64)], moment: &Moment) -> KnownRows {
+    /// Copies those rows of some keys that are in a table, under one lock. Aggregates take longer, so each key has its own.
+    fn find_known(&self, table: &Table, keys: &[(&[u8], u64)], moment: &Moment) -> KnownRows {
         let (mut rows, mut unknown) = (Vec::with_capacity(keys.len()), Vec::new());
-        let table = history.read();
-        for (position, (key, hash)) in keys.iter().enumerate() {
-            rows.push(match table.find(key, *hash, moment.at) {
-                CachedRow::Row(row) => Some(row.clone()),
-                CachedRow::Nothing => None,
-                CachedRow::Unknown => {
-                    unknown.push(position);
-                    None
+        match table {
+            Table::Rows(history) => {
+                let table = history.read();
+                for (position, (key, hash)) in keys.iter().enumerate() {
+                    rows.push(match table.find(key, *hash, moment.at) {
+                        CachedRow::Row(row) => Some(row.clone()),
+                        CachedRow::Nothing => None,
+                        CachedRow::Unknown => {
+                            unknown.push(position);
+                            None
+                        }
+                    });
                 }
-            });
+            }
+            Table::Events(table) => {
+                for (position, (key, hash)) in keys.iter().enumerate() {
+                    // A key with a null has no bytes, and no aggregates.
+                    let row = if key.is_empty() { None } else { table.find(key, *hash, moment.at) };
+                    if row.is_none() && !key.is_empty() {
+                        unknown.push(position);
+                    }
+                    rows.push(row);
+                }
+            }
         }
-        drop(table);
         self.counts.hits.fetch_add((keys.len() - unknown.len()) as u64, Ordering::Relaxed);
         KnownRows { rows, unknown }
     }
@@ -442,10 +476,9 @@ impl Online {
     /// Reads the unknown rows of some keys from runs and segments, and returns the rows of all.
     fn read_unknown(
         &self,
-        history: &HotHistory,
+        table: &Table,
         keys: &[(&[u8], u64)],
         found: KnownRows,
-        visibility: &Visibility,
         moment: &Moment,
     ) -> Result<RowCopies> {
         let KnownRows { mut rows, mut unknown } = found;
@@ -459,7 +492,18 @@ impl Online {
         }
         let wanted: Vec<(&[u8], u64)> =
             unknown.iter().filter_map(|position| keys.get(*position).copied()).collect();
-        let read = self.read_rows(history, &wanted, visibility, moment)?;
+        let read = match table {
+            Table::Rows(history) => {
+                let served = history.visibility(moment.corrections.clone());
+                let mode = moment.mode.unwrap_or(served.default_mode);
+                let visibility = match moment.is_now {
+                    true => served,
+                    false => Visibility { mode, snapshot: moment.as_of, ..served },
+                };
+                self.read_rows(history, &wanted, &visibility, moment)?
+            }
+            Table::Events(table) => self.read_aggregates(table, &wanted, moment)?,
+        };
         for (position, read) in unknown.into_iter().zip(read) {
             if let Some(row) = rows.get_mut(position) {
                 *row = read;
@@ -470,6 +514,11 @@ impl Online {
 }
 
 impl KnownRows {
+    /// The rows of some keys, all unknown.
+    fn nothing(keys: usize) -> Self {
+        Self { rows: vec![None; keys], unknown: (0..keys).collect() }
+    }
+
     /// Adds what is known of the next keys.
     fn append(&mut self, next: Self) {
         let start = self.rows.len();

@@ -153,7 +153,7 @@ impl Online {
 }
 
 /// Whether a segment may have rows of some keys, which ascend.
-fn may_have(info: &SegmentInfo, keys: &[KeyRef<'_>]) -> bool {
+pub(super) fn may_have(info: &SegmentInfo, keys: &[KeyRef<'_>]) -> bool {
     let first = keys.partition_point(|key| key.bucket < info.first_bucket);
     keys.get(first).is_some_and(|key| key.bucket <= info.last_bucket)
 }

@@ -15,6 +15,7 @@
 //! Numbers are little-endian. Tombstones have no cells. Nodes of a cluster send each other these bytes, and read them with layouts of
 //! their own: those of two nodes only differ in the features that one of them does not know yet. The bytes are never stored.
 
+mod aggregates;
 mod layout;
 mod pack;
 

@@ -12,11 +12,11 @@ use lineate_replica::{Error, Result};
 use super::{Cell, CellKind, PackedRow, RowHeader, RowLayout};
 
 /// A row that is being packed.
-struct Draft {
+pub(super) struct Draft {
     /// Its position in the batch.
     row: usize,
     is_deleted: bool,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
     /// Where the cells begin in `bytes`.
     cells: usize,
     /// Where the values of varying length begin in `bytes`.
@@ -56,7 +56,11 @@ impl RowLayout {
 }
 
 /// Writes a column of the type of the cell to some rows.
-fn write<'d>(cell: &Cell, column: &ArrayRef, drafts: impl Iterator<Item = &'d mut Draft>) -> Result<()> {
+pub(super) fn write<'d>(
+    cell: &Cell,
+    column: &ArrayRef,
+    drafts: impl Iterator<Item = &'d mut Draft>,
+) -> Result<()> {
     let nulls = column.nulls();
     let present = drafts.filter_map(|draft| match nulls.is_some_and(|nulls| nulls.is_null(draft.row)) {
         true => {
@@ -133,20 +137,20 @@ fn values_of(column: &ArrayRef) -> Result<&[u8]> {
 }
 
 impl Draft {
-    fn new(row: usize, header: &RowHeader<'_>, cell_bytes: usize) -> Self {
+    pub(super) fn new(row: usize, header: &RowHeader<'_>, cell_bytes: usize) -> Self {
         let cell_bytes = if header.deleted { 0 } else { cell_bytes };
         let bytes = header.begin(cell_bytes);
         let varying = bytes.len();
         Self { row, is_deleted: header.deleted, cells: varying - cell_bytes, varying, bytes }
     }
 
-    fn set_null(&mut self, cell: &Cell) {
+    pub(super) fn set_null(&mut self, cell: &Cell) {
         if let Some(nulls) = self.bytes.get_mut(self.cells + cell.nulls) {
             *nulls |= cell.null_bit;
         }
     }
 
-    fn set(&mut self, cell: &Cell, value: &[u8]) {
+    pub(super) fn set(&mut self, cell: &Cell, value: &[u8]) {
         let start = self.cells + cell.at;
         if let Some(to) = self.bytes.get_mut(start..start + value.len()) {
             to.copy_from_slice(value);

@@ -38,6 +38,12 @@ impl Budget {
         self.capacity / LARGEST
     }
 
+    /// The most memory that the events of one key may take. It is more than for a row, because each lookup of a key without an entry
+    /// reads all of its events.
+    pub(super) fn largest_tree(&self) -> usize {
+        self.capacity - 2 * (self.capacity / RESERVE)
+    }
+
     /// How much memory must be freed for this many more bytes to fit.
     pub(super) fn missing(&self, bytes: usize) -> usize {
         let usable = self.capacity - self.capacity / RESERVE;

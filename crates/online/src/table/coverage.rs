@@ -19,7 +19,7 @@ use crate::row::PackedRow;
 
 /// Which rows a table includes.
 #[derive(Debug, Default)]
-pub(super) struct Coverage {
+pub(crate) struct Coverage {
     state: State,
     /// Whether every key with rows in merged sources has an entry. If memory runs out, this is not the case.
     is_complete: bool,
@@ -105,7 +105,7 @@ impl Coverage {
     }
 
     /// The ranges whose keys have entries.
-    pub(super) fn ranges(&self) -> BucketRanges {
+    pub(crate) fn ranges(&self) -> BucketRanges {
         self.ranges
     }
 
@@ -127,7 +127,7 @@ impl Coverage {
     }
 
     /// The ranges whose rows must be merged from the waiting sources.
-    pub(super) fn missing_ranges(&self) -> BucketRanges {
+    pub(crate) fn missing_ranges(&self) -> BucketRanges {
         self.waiting_for.common(self.ranges)
     }
 
@@ -188,7 +188,7 @@ impl Coverage {
     }
 
     /// Whether the table must be rebuilt.
-    pub(super) fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.state == State::Outdated
     }
 
@@ -197,12 +197,12 @@ impl Coverage {
         self.is_outdated() || (self.has_begun() && self.valid_from == TimestampUs::MAX)
     }
 
-    pub(super) fn has_begun(&self) -> bool {
+    pub(crate) fn has_begun(&self) -> bool {
         self.state == State::Active
     }
 
     /// The sources that are not merged yet.
-    pub(super) fn waiting(&self) -> &[Source] {
+    pub(crate) fn waiting(&self) -> &[Source] {
         &self.waiting
     }
 

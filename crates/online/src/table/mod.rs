@@ -13,6 +13,7 @@
 
 mod budget;
 mod coverage;
+mod events;
 mod hot_rows;
 mod key_rows;
 mod lock;
@@ -29,22 +30,25 @@ use std::{
 
 use arrow::array::ArrayRef;
 use foldhash::quality::RandomState;
-use lineate_replica::{Error, Result};
+use lineate_aggregate::tree::{EventBatch, EventRow};
+use lineate_replica::{Error, Result, expressions::CompileExpression};
 use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema};
-use lineate_state::{PreparedPart, meta::Meta, rows::Rows};
+use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId,
 };
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-use self::{budget::Budget, lock::TableLock};
+use self::{budget::Budget, events::Evicted, lock::TableLock};
 use crate::{
     api::CacheStats,
     row::{PackedRow, RowHeader, RowLayout},
 };
 
 pub(crate) use coverage::Source;
+pub use events::bytes_per_event;
+pub(crate) use events::{EventTable, KeyedEvent, without_columns};
 pub(crate) use hot_rows::{CachedRow, HotRows};
 pub(crate) use key_rows::{KeyRows, Winner};
 
@@ -60,6 +64,8 @@ pub(crate) struct HotTable {
     shards: usize,
     /// Notified when there is background work.
     changed: Arc<Notify>,
+    /// Compiles the values and filters of aggregates.
+    compile: Option<CompileExpression>,
 }
 
 /// The histories that services read.
@@ -69,6 +75,17 @@ struct Known {
     histories: BTreeMap<HistoryId, Arc<HotHistory>>,
     /// For each version of their views, where its rows go.
     targets: BTreeMap<ViewId, Arc<Target>>,
+    /// The tables of aggregates, by the histories of their views.
+    events: BTreeMap<HistoryId, Arc<EventTable>>,
+    /// For each version of their events or copies, the tables that get its rows.
+    event_targets: BTreeMap<ViewId, Arc<[Arc<EventTable>]>>,
+}
+
+/// The table of a view that a service reads.
+#[derive(Clone)]
+pub(crate) enum Table {
+    Rows(Arc<HotHistory>),
+    Events(Arc<EventTable>),
 }
 
 /// The table of one history.
@@ -99,7 +116,12 @@ const ROWS_AT_ONCE: usize = 64;
 
 impl HotTable {
     /// Tables without rows, which may take `capacity` bytes. A background task fills them.
-    pub(crate) fn new(meta: &Meta, capacity: usize, changed: Arc<Notify>) -> Self {
+    pub(crate) fn new(
+        meta: &Meta,
+        capacity: usize,
+        changed: Arc<Notify>,
+        compile: Option<CompileExpression>,
+    ) -> Self {
         let (fewest, most) = SHARDS;
         let table = Self {
             known: RwLock::default(),
@@ -109,6 +131,7 @@ impl HotTable {
             hand: AtomicUsize::new(0),
             shards: (capacity / SHARD_BYTES).clamp(fewest, most),
             changed,
+            compile,
         };
         table.follow_catalog(meta);
         table
@@ -122,7 +145,9 @@ impl HotTable {
         }
         let features = catalog.services().flat_map(|service| &service.features);
         let views = features.filter_map(|feature| catalog.view_by_id(feature.view));
-        let served: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
+        let (aggregates, stored): (Vec<_>, Vec<_>) = views.partition(|view| view.aggregates().is_some());
+        self.follow_aggregates(catalog, &aggregates);
+        let served: BTreeSet<HistoryId> = stored.iter().map(|view| view.history).collect();
         let mut versions: BTreeMap<HistoryId, Vec<&ViewDefinition>> = BTreeMap::new();
         for view in catalog.every_view().filter(|view| served.contains(&view.history)) {
             versions.entry(view.history).or_default().push(view);
@@ -148,6 +173,29 @@ impl HotTable {
         }
         drop(known);
         self.changed.notify_one();
+    }
+
+    /// Keeps a table for each of these views of aggregates, and for no others.
+    fn follow_aggregates(&self, catalog: &Catalog, served: &[&ViewDefinition]) {
+        let (mut before, mut tables) = (self.known.read().events.clone(), BTreeMap::new());
+        let served: BTreeMap<HistoryId, _> = served.iter().map(|view| (view.history, *view)).collect();
+        for (id, view) in served {
+            let new = || EventTable::new(catalog, view, self.compile, self.shards, self.budget.clone());
+            match before.remove(&id).map_or_else(|| new().map(Arc::new), Ok) {
+                Ok(table) => drop(tables.insert(id, table)),
+                Err(error) => tracing::error!(%view, %error, "aggregates cannot be looked up"),
+            }
+        }
+        // Lookups in flight may still use them.
+        before.values().for_each(|table| table.write().end(false));
+        let targets = catalog.every_view().chain(catalog.every_copy()).filter_map(|view| {
+            let fed = tables.values().filter(|table| table.read_history == view.history);
+            let fed: Arc<[Arc<EventTable>]> = fed.cloned().collect();
+            (!fed.is_empty()).then_some((view.id, fed))
+        });
+        let targets = targets.collect();
+        let mut known = self.known.write();
+        (known.events, known.event_targets) = (tables, targets);
     }
 
     /// Adds view versions of a history.
@@ -179,6 +227,11 @@ impl HotTable {
                 has_work |= history.write().follow(changed);
             }
         }
+        for table in self.event_tables() {
+            if let Some(changed) = rows.history(table.read_history) {
+                has_work |= table.write().follow(changed);
+            }
+        }
         if has_work {
             self.changed.notify_one();
         }
@@ -192,7 +245,17 @@ impl HotTable {
         commit_time: TimestampUs,
         corrections: &ClockCorrections,
     ) {
-        let target = self.known.read().targets.get(&part.view).cloned();
+        let (target, event_tables) = {
+            let known = self.known.read();
+            (known.targets.get(&part.view).cloned(), known.event_targets.get(&part.view).cloned())
+        };
+        for table in event_tables.as_deref().unwrap_or_default() {
+            if let Err(error) = self.offer_events(table, part, rows.clone(), commit_time, corrections) {
+                tracing::error!(history = %table.id, %error, "the table of some aggregates is rebuilt");
+                table.write().end(false);
+                self.changed.notify_one();
+            }
+        }
         let Some(target) = target else { return };
         if let Err(error) = self.offer(&target, part, rows, commit_time, corrections) {
             tracing::error!(history = %target.history.id, %error, "the hot table of a history is rebuilt");
@@ -246,9 +309,48 @@ impl HotTable {
         Ok(())
     }
 
+    fn offer_events(
+        &self,
+        table: &EventTable,
+        part: &PreparedPart,
+        rows: Range<usize>,
+        commit_time: TimestampUs,
+        corrections: &ClockCorrections,
+    ) -> Result<()> {
+        // The rows are linked, so a table that begins later has them among its sources.
+        if !table.read().coverage().has_begun() {
+            return Ok(());
+        }
+        let visibility = table.visibility(corrections.clone());
+        let outside = || Error::Internal(format!("a write has no rows {rows:?}"));
+        let keyed = part.rows.keyed_rows(rows.clone()).ok_or_else(outside)?;
+        let events = keyed.enumerate().map(|(position, keyed)| {
+            let (event_time, created_time) = (keyed.event_time, keyed.created_time);
+            let rank =
+                Rank { event_time, created_time, commit_time, ordinal: (rows.start + position) as i64 };
+            let visible_at = visibility.visible_at(&rank);
+            let row = EventRow { row: position, rank, visible_at, deleted: keyed.deleted };
+            KeyedEvent { key: keyed.key, hash: self.hash(keyed.key), row }
+        });
+        let batch = table.batch(&part.rows.batch().slice(rows.start, rows.len()))?;
+        self.add_events(table, &batch, &events.collect::<Vec<_>>());
+        Ok(())
+    }
+
+    /// Adds events of a batch to a table. Unlocks it regularly for lookups.
+    pub(crate) fn add_events(&self, table: &EventTable, batch: &EventBatch, events: &[KeyedEvent<'_>]) {
+        for some in events.chunks(ROWS_AT_ONCE) {
+            let has_large = table.write().offer(batch, some);
+            if has_large {
+                self.make_room_for_events(table.bytes_of(some.len()));
+            }
+        }
+    }
+
     /// Restarts all tables, because times of day have changed.
     pub(crate) fn restart(&self) {
         self.histories().iter().for_each(|history| history.write().end(false));
+        self.event_tables().iter().for_each(|table| table.write().end(false));
         self.changed.notify_one();
     }
 
@@ -257,13 +359,31 @@ impl HotTable {
         self.known.read().histories.get(&id).cloned()
     }
 
-    /// Returns a history whose table is outdated or incomplete, or does not have these ranges.
-    pub(crate) fn next_to_fill(&self, ranges: BucketRanges) -> Option<Arc<HotHistory>> {
+    /// The table of a history or of aggregates that a service reads.
+    pub(crate) fn table(&self, id: HistoryId) -> Option<Table> {
+        let of_events = || self.known.read().events.get(&id).cloned().map(Table::Events);
+        self.history(id).map(Table::Rows).or_else(of_events)
+    }
+
+    /// The tables of all aggregates that services read.
+    pub(crate) fn event_tables(&self) -> Vec<Arc<EventTable>> {
+        self.known.read().events.values().cloned().collect()
+    }
+
+    /// Returns a table that is outdated or incomplete, or does not have these ranges.
+    pub(crate) fn next_to_fill(&self, ranges: BucketRanges) -> Option<Table> {
         let needs_work = |history: &Arc<HotHistory>| {
             let rows = history.read();
             rows.is_outdated() || !rows.waiting().is_empty() || rows.has_other_ranges(ranges)
         };
-        self.histories().into_iter().find(needs_work)
+        let lacks_events = |table: &Arc<EventTable>| {
+            let trees = table.read();
+            let coverage = trees.coverage();
+            let has_other_ranges = coverage.has_begun() && coverage.ranges() != ranges;
+            coverage.is_outdated() || !coverage.waiting().is_empty() || has_other_ranges
+        };
+        let of_events = || self.event_tables().into_iter().find(lacks_events).map(Table::Events);
+        self.histories().into_iter().find(needs_work).map(Table::Rows).or_else(of_events)
     }
 
     /// Returns a history whose table can have erased rows.
@@ -274,6 +394,7 @@ impl HotTable {
     /// Whether any table has not merged the rows that existed when it began.
     pub(crate) fn has_new_tables(&self) -> bool {
         self.histories().iter().any(|history| history.read().is_new())
+            || self.event_tables().iter().any(|table| table.read().coverage().is_new())
     }
 
     /// Makes room for the entries of some keys, or at least for some of them.
@@ -283,21 +404,35 @@ impl HotTable {
 
     /// Evicts entries that were not looked up recently, until there is room. Returns false if there will never be.
     pub(crate) fn make_room(&self, bytes: usize) -> bool {
-        if self.budget.has_room(bytes) {
+        self.budget.may_hold(bytes) && self.evict_for(bytes)
+    }
+
+    /// Like [`Self::make_room`], for events, which may take most of the memory.
+    pub(crate) fn make_room_for_events(&self, bytes: usize) -> bool {
+        bytes <= self.budget.largest_tree() && self.evict_for(bytes)
+    }
+
+    /// Evicts entries until there is room. Large trees go last, because they take longest to read again.
+    fn evict_for(&self, bytes: usize) -> bool {
+        let missing = || self.budget.missing(bytes);
+        if missing() == 0 {
             return true;
         }
-        let histories = self.histories();
-        if histories.is_empty() || !self.budget.may_hold(bytes) {
-            return false;
-        }
-        // The first round may only find entries that were used since the previous one.
-        for _ in 0..2 * histories.len() * self.shards {
-            let hand = self.hand.fetch_add(1, Ordering::Relaxed);
-            if let Some(history) = histories.get(hand / self.shards % histories.len()) {
-                history.write().sweep(hand % self.shards, self.budget.missing(bytes));
-            }
-            if self.budget.has_room(bytes) {
-                return true;
+        let of_events = self.event_tables().into_iter().map(Table::Events);
+        let tables: Vec<Table> = self.histories().into_iter().map(Table::Rows).chain(of_events).collect();
+        for evicted in [Evicted::Small, Evicted::All] {
+            // The first round may only find entries that were used since the previous one.
+            for _ in 0..2 * tables.len() * self.shards {
+                let hand = self.hand.fetch_add(1, Ordering::Relaxed);
+                let shard = hand % self.shards;
+                match tables.get(hand / self.shards % tables.len()) {
+                    Some(Table::Rows(history)) => history.write().sweep(shard, missing()),
+                    Some(Table::Events(table)) => table.write().sweep(shard, missing(), evicted),
+                    None => {}
+                }
+                if missing() == 0 {
+                    return true;
+                }
             }
         }
         false
@@ -320,10 +455,56 @@ impl HotTable {
             let rows = history.read();
             stats.folding += u64::from(rows.is_new()) + rows.waiting().len() as u64;
         }
+        for table in self.event_tables() {
+            let trees = table.read();
+            stats.folding += u64::from(trees.coverage().is_new()) + trees.coverage().waiting().len() as u64;
+        }
     }
 
     fn histories(&self) -> Vec<Arc<HotHistory>> {
         self.known.read().histories.values().cloned().collect()
+    }
+}
+
+impl Table {
+    /// The history of its view, which names it.
+    pub(crate) fn id(&self) -> HistoryId {
+        match self {
+            Self::Rows(history) => history.id,
+            Self::Events(table) => table.id,
+        }
+    }
+
+    /// The history that it is filled from.
+    pub(crate) fn read_history(&self) -> HistoryId {
+        match self {
+            Self::Rows(history) => history.id,
+            Self::Events(table) => table.read_history,
+        }
+    }
+
+    /// Where the values of each feature are in the rows that lookups find.
+    pub(crate) fn layout(&self) -> Arc<RowLayout> {
+        match self {
+            Self::Rows(history) => history.layout(),
+            Self::Events(table) => table.layout.clone(),
+        }
+    }
+
+    /// Notes that a segment with keys of these ranges is lost.
+    pub(crate) fn lose(&self, ranges: BucketRanges) {
+        match self {
+            Self::Rows(history) => history.write().lose(ranges),
+            Self::Events(table) => table.write().lose(ranges),
+        }
+    }
+
+    /// Ends the table, because it cannot be filled. It is tried again when the rows of the store change other than by writes.
+    pub(crate) fn fail(&self) {
+        match self {
+            Self::Rows(history) => history.write().end(true),
+            Self::Events(table) => table.write().end(true),
+        }
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Rows are also read from runs and segments if they are not in memory, so the answer does not depend on that. The table then has them.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use lineate_replica::{Error, Result, peers::LookupPart};
 use lineate_types::limits;
@@ -12,7 +10,7 @@ use crate::{
     lookup::{KEYS_AT_ONCE, Online, RowCopies},
     moment::Moment,
     row::{FORMAT, PackedRow},
-    table::HotHistory,
+    table::Table,
 };
 
 impl Online {
@@ -47,9 +45,9 @@ impl Online {
         let (mut answer, mut bytes) = (Vec::with_capacity(wanted), 0);
         for (id, keys) in keys {
             let unknown = || Error::NotFound(format!("no service reads history {id}"));
-            let history = self.hot().history(id).ok_or_else(unknown)?;
+            let table = self.hot().table(id).ok_or_else(unknown)?;
             for some in keys.chunks(KEYS_AT_ONCE) {
-                for row in self.rows_of(&history, some, &moment).await? {
+                for row in self.rows_of(&table, some, &moment).await? {
                     let row = row.map_or_else(Bytes::new, PackedRow::into_bytes);
                     bytes += row.len();
                     if bytes > limits::CHUNK_BYTES && !answer.is_empty() {
@@ -63,20 +61,16 @@ impl Online {
     }
 
     /// The row of each key. Uses another thread only if some are not in memory.
-    async fn rows_of(&self, history: &Arc<HotHistory>, keys: &[Bytes], moment: &Moment) -> Result<RowCopies> {
-        let found = self.find_known(history, &self.hashed(keys), moment);
+    async fn rows_of(&self, table: &Table, keys: &[Bytes], moment: &Moment) -> Result<RowCopies> {
+        let found = self.find_known(table, &self.hashed(keys), moment);
         if found.unknown.is_empty() {
             return Ok(found.rows);
         }
-        let permit = self.permit_to_read().await?;
-        let (online, history, keys, moment) = (self.clone(), history.clone(), keys.to_vec(), moment.clone());
-        let reading = tokio::task::spawn_blocking(move || {
-            let visibility = history.visibility(moment.corrections.clone());
-            let rows = online.read_unknown(&history, &online.hashed(&keys), found, &visibility, &moment);
-            drop(permit);
-            rows
-        });
-        reading.await?
+        let (table, keys, moment) = (table.clone(), keys.to_vec(), moment.clone());
+        self.on_blocking_thread(move |online| {
+            online.read_unknown(&table, &online.hashed(&keys), found, &moment)
+        })
+        .await
     }
 
     fn hashed<'k>(&self, keys: &'k [Bytes]) -> Vec<(&'k [u8], u64)> {

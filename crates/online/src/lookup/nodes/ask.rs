@@ -12,11 +12,11 @@ use lineate_types::{Bucket, BucketRange, BucketRanges, HistoryId, PeerId, limits
 use tokio::task::yield_now;
 
 use crate::{
-    keys::LookupKeys,
+    hashed_keys::HashedKeys,
     lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies},
     moment::Moment,
-    plan::LookupPlan,
     row::{FORMAT, PackedRow},
+    table::Table,
 };
 
 /// How often other nodes are asked for a row before it is read here.
@@ -35,21 +35,17 @@ struct MissingRow<'k> {
 }
 
 impl Online {
-    /// Finds the rows of a lookup of now in the hot tables, here and on other nodes. What is unknown then must be read.
-    ///
-    /// # Errors
-    /// Returns an error if a view has no table. That would be a bug.
+    /// Finds the rows of the keys of some views at the current time in their tables, here and on other nodes. What is unknown then must
+    /// be read.
     pub(in crate::lookup) async fn find_on_nodes(
         &self,
-        plan: &LookupPlan,
-        keys: &LookupKeys,
+        views: &[(&Table, &HashedKeys)],
         moment: &Moment,
-    ) -> Result<Vec<KnownRows>> {
+    ) -> Vec<KnownRows> {
         let here = self.nodes.holders().here;
-        let (mut found, mut missing) = (Vec::with_capacity(plan.views.len()), Vec::new());
-        for (number, view) in plan.views.iter().enumerate() {
-            let history = plan.table_of(view)?;
-            let hashed: Vec<(&[u8], u64)> = keys.built(view.keys).iter().collect();
+        let (mut found, mut missing) = (Vec::with_capacity(views.len()), Vec::new());
+        for (number, (table, keys)) in views.iter().enumerate() {
+            let hashed: Vec<(&[u8], u64)> = keys.iter().collect();
             let mut of_view = KnownRows::default();
             for some in hashed.chunks(KEYS_AT_ONCE) {
                 let start = of_view.rows.len();
@@ -57,13 +53,13 @@ impl Online {
                     // Let other lookups of this thread run.
                     yield_now().await;
                 }
-                let mut known = self.find_known(history, some, moment);
+                let mut known = self.find_known(table, some, moment);
                 known.unknown.retain(|position| {
                     let Some((key, _)) = some.get(*position).copied() else { return true };
                     let (entity, range) = (start + position, Bucket::of_key(key).range());
                     let is_here = here.contains(range);
                     if !is_here {
-                        missing.push(MissingRow { view: number, entity, history: history.id, key, range });
+                        missing.push(MissingRow { view: number, entity, history: table.id(), key, range });
                     }
                     is_here
                 });
@@ -71,8 +67,10 @@ impl Online {
             }
             found.push(of_view);
         }
-        self.ask_for(missing, moment, &mut found).await;
-        Ok(found)
+        if !missing.is_empty() {
+            self.ask_for(missing, moment, &mut found).await;
+        }
+        found
     }
 
     /// Asks other nodes for missing rows, and adds them to those that were found. The rest becomes unknown.

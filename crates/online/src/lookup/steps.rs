@@ -1,0 +1,86 @@
+//! Lookups of services with aggregates or with keys from features, whose rows are not simply in a table under a key that was sent.
+//!
+//! The views whose keys callers send come first, then those with keys from their rows, all at the same moment. A step leaves the calling
+//! thread only if it must read runs and segments.
+
+use std::sync::Arc;
+
+use lineate_replica::Result;
+
+use super::{Effort, KnownRows, Online, RowCopies, is_computed_quickly, reply_of};
+use crate::{
+    found_rows::FoundRows, hashed_keys::HashedKeys, keys::LookupKeys, moment::Moment, plan::LookupPlan,
+    table::Table,
+};
+
+impl Online {
+    /// Finds the rows of some entities step by step, and makes a reply of them.
+    pub(super) async fn look_up_in_steps<T: Send + 'static>(
+        &self,
+        plan: &Arc<LookupPlan>,
+        keys: LookupKeys,
+        moment: Moment,
+        reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
+    ) -> Result<T> {
+        let sent = plan.views.iter().filter(|view| view.key_features.is_empty());
+        let sent: Vec<_> = sent.map(|view| (&view.rows, keys.built(view.keys))).collect();
+        let mut copies = self.rows_in_views(&sent, &moment).await?;
+        if sent.len() < plan.views.len() {
+            self.add_dependent_views(plan, &keys, &moment, &mut copies).await?;
+        }
+        if Effort::of(plan, &keys) != Effort::Large && is_computed_quickly(plan, &keys, &copies) {
+            return reply_of(plan, &keys, &moment, &copies, reply);
+        }
+        let plan = plan.clone();
+        self.on_blocking_thread(move |_| reply_of(&plan, &keys, &moment, &copies, reply)).await
+    }
+
+    /// Adds the rows of the views with keys from features to those of the other views, so that all are in the order of the plan.
+    async fn add_dependent_views(
+        &self,
+        plan: &LookupPlan,
+        keys: &LookupKeys,
+        moment: &Moment,
+        copies: &mut Vec<RowCopies>,
+    ) -> Result<()> {
+        let dependent = plan.views.iter().enumerate().filter(|(_, view)| !view.key_features.is_empty());
+        let dependent: Vec<_> = dependent.collect();
+        for (position, _) in &dependent {
+            copies.insert(*position, Vec::new());
+        }
+        let built = dependent.iter().map(|(_, view)| plan.keys_from_features(view, keys, copies, moment));
+        let built = built.collect::<Result<Vec<HashedKeys>>>()?;
+        let views: Vec<_> =
+            dependent.iter().zip(&built).map(|((_, view), keys)| (&view.rows, keys)).collect();
+        for ((position, _), rows) in dependent.iter().zip(self.rows_in_views(&views, moment).await?) {
+            if let Some(place) = copies.get_mut(*position) {
+                *place = rows;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the row of each key in some tables: from memory, from other nodes, or from runs and segments.
+    async fn rows_in_views(
+        &self,
+        views: &[(&Table, &HashedKeys)],
+        moment: &Moment,
+    ) -> Result<Vec<RowCopies>> {
+        let found = match moment.is_now {
+            true => self.find_on_nodes(views, moment).await,
+            false => views.iter().map(|(_, keys)| KnownRows::nothing(keys.len())).collect(),
+        };
+        if found.iter().all(|view| view.unknown.is_empty()) {
+            return Ok(found.into_iter().map(|view| view.rows).collect());
+        }
+        let views: Vec<_> = views.iter().map(|(table, keys)| ((*table).clone(), (*keys).clone())).collect();
+        let moment = moment.clone();
+        self.on_blocking_thread(move |online| {
+            let read = |((table, keys), found): (&(Table, HashedKeys), KnownRows)| {
+                online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment)
+            };
+            views.iter().zip(found).map(read).collect()
+        })
+        .await
+    }
+}

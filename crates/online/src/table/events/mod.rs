@@ -1,0 +1,170 @@
+//! The table of a view of aggregates: for each key, a tree of its events within the longest window.
+//!
+//! It is named by the history of the view, which has no rows, and is fed from the history of the events or of their copy. It shares the
+//! budget and the rules of [coverage](super::coverage) with the tables of rows. Values and filters are computed outside its lock.
+
+mod trees;
+
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
+
+use arrow::{
+    array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array},
+    datatypes::{FieldRef, Schema, SchemaRef},
+};
+use lineate_aggregate::{
+    Windows,
+    tree::{EventBatch, EventRow, EventTree, Shape},
+};
+use lineate_replica::{Result, expressions::CompileExpression, read::EventPlan};
+use lineate_segment::{Rank, matcher::Visibility};
+use lineate_state::catalog::Catalog;
+use lineate_types::{Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition};
+
+use self::trees::EventTrees;
+use super::{budget::Budget, lock::TableLock};
+use crate::row::{PackedRow, RowHeader, RowLayout};
+
+pub(super) use trees::Evicted;
+
+/// The table of one version of a view of aggregates.
+pub(crate) struct EventTable {
+    /// The history of the view.
+    pub(crate) id: HistoryId,
+    /// The history with the events.
+    pub(crate) read_history: HistoryId,
+    pub(crate) default_mode: MatchMode,
+    /// The plan of all features of the view.
+    pub(crate) plan: EventPlan,
+    /// Where the aggregates are in the result of a lookup. Its cells have the order of the features.
+    pub(crate) layout: Arc<RowLayout>,
+    /// The stored columns that events are made from.
+    pub(crate) columns: SchemaRef,
+    shape: Arc<Shape>,
+    trees: TableLock<EventTrees>,
+}
+
+/// An event to offer, with its key.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyedEvent<'k> {
+    pub(crate) key: &'k [u8],
+    pub(crate) hash: u64,
+    pub(crate) row: EventRow,
+}
+
+/// The memory that lookups need for each event within the longest window of some aggregates. This is an estimate. It is zero if the
+/// aggregates are invalid.
+pub fn bytes_per_event(aggregates: &Aggregates) -> usize {
+    Windows::new(&aggregates.features).map_or(0, |windows| Shape::new(&windows, None).bytes_per_event())
+}
+
+impl EventTable {
+    /// An empty table that does not know of any events yet. Compiles nothing.
+    pub(super) fn new(
+        catalog: &Catalog,
+        view: &ViewDefinition,
+        compile: Option<CompileExpression>,
+        shards: usize,
+        budget: Arc<Budget>,
+    ) -> Result<Self> {
+        let features: Vec<usize> = (0..view.features.len()).collect();
+        let plan = EventPlan::of(catalog, view, &features, compile)?;
+        let shape = Arc::new(Shape::new(plan.windows(), plan.id_columns().map(AsRef::as_ref)));
+        let ids = plan.id_columns().into_iter().flat_map(|ids| ids.fields());
+        let other_ids = ids.filter(|id| plan.columns().column_with_name(id.name()).is_none());
+        let columns: Vec<FieldRef> = plan.columns().fields().iter().chain(other_ids).cloned().collect();
+        let trees = EventTrees::new(shards, shape.clone(), plan.windows().longest(), budget);
+        Ok(Self {
+            id: view.history,
+            read_history: view.read_history(),
+            default_mode: view.default_mode(),
+            layout: Arc::new(RowLayout::of([view])?),
+            columns: Arc::new(Schema::new(columns)),
+            plan,
+            shape,
+            trees: TableLock::new(trees),
+        })
+    }
+
+    /// Locks the table for reading. A thread must not do this twice.
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, EventTrees> {
+        self.trees.read()
+    }
+
+    /// Locks the table for writing. Lookups wait, so keep it short.
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, EventTrees> {
+        self.trees.write()
+    }
+
+    /// Compiles the values and filters, unless that is done. The table only begins afterwards, so the apply thread never compiles.
+    ///
+    /// # Errors
+    /// Returns an error if this program cannot compile one of them.
+    pub(crate) fn compile(&self) -> Result<()> {
+        if !self.plan.is_compiled() || !self.read().coverage().has_begun() {
+            self.plan.inputs(&without_columns(1)?)?;
+        }
+        Ok(())
+    }
+
+    /// The visibility of events in the table: mode `served`.
+    pub(crate) fn visibility(&self, corrections: ClockCorrections) -> Visibility {
+        let (mode, default_mode) = (MatchMode::Served, self.default_mode);
+        Visibility { mode, default_mode, snapshot: TimestampUs::MAX, ttl: None, corrections }
+    }
+
+    /// The approximate memory of some events.
+    pub(crate) fn bytes_of(&self, events: usize) -> usize {
+        events.saturating_mul(self.shape.bytes_per_event())
+    }
+
+    /// Computes the values and ids of stored rows of any version of the events.
+    ///
+    /// # Errors
+    /// Returns an error if a column has another type. That would be a bug.
+    pub(crate) fn batch(&self, rows: &RecordBatch) -> Result<EventBatch> {
+        let column = |field: &FieldRef| {
+            let found = rows.column_by_name(field.name()).cloned();
+            found.unwrap_or_else(|| new_null_array(field.data_type(), rows.num_rows()))
+        };
+        let ids = self.plan.id_columns().into_iter().flat_map(|ids| ids.fields());
+        let ids: Vec<ArrayRef> = ids.map(column).collect();
+        Ok(EventBatch::new(&self.shape, rows.num_rows(), &self.plan.inputs(rows)?, &ids)?)
+    }
+
+    /// Returns the aggregates of a key at a time, or `None` if the table does not know its events.
+    pub(crate) fn find(&self, key: &[u8], hash: u64, at: TimestampUs) -> Option<PackedRow> {
+        let (mut row, empty) = (self.layout.begin_aggregates(&header(key, at)), EventTree::default());
+        let trees = self.read();
+        let tree = trees.find(key, hash, at, &empty)?;
+        // After a failure, the events are read from the history, which reports the error if it recurs.
+        tree.read(&self.shape, at, |feature, value| row.set(feature, value)).ok()?;
+        drop(trees);
+        row.finish().ok()
+    }
+
+    /// Packs the aggregates of some keys at a time, given one row for each key.
+    ///
+    /// # Errors
+    /// Returns an error if the columns are not the features. That would be a bug.
+    pub(crate) fn pack<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        aggregates: &RecordBatch,
+        at: TimestampUs,
+    ) -> Result<Vec<PackedRow>> {
+        let headers: Vec<_> = keys.map(|key| header(key, at)).enumerate().collect();
+        self.layout.pack(&aggregates.columns().iter().map(Some).collect::<Vec<_>>(), &headers)
+    }
+}
+
+/// A batch that only has a number of rows.
+pub(crate) fn without_columns(rows: usize) -> Result<RecordBatch> {
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &options)?)
+}
+
+/// The event time of aggregates is the time of the lookup.
+fn header(key: &[u8], at: TimestampUs) -> RowHeader<'_> {
+    let rank = Rank { event_time: at, created_time: None, commit_time: at, ordinal: 0 };
+    RowHeader { key, rank, visible_at: at, deleted: false }
+}
