@@ -349,3 +349,18 @@ async fn an_identity_is_refused_if_deletions_lack_it() {
     apply(&node, without_copy()).await.expect_err("deletions needed no features meanwhile");
     node.shutdown().await.expect("stops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_plan_warns_if_the_events_of_the_window_do_not_fit() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open_with(directory.path(), 0, limits::LOG_BYTES).await.expect("the store opens");
+    apply(&node, without_copy()).await.expect("applies");
+    let mut recent = payment(100, 1);
+    recent["paid_at"] = json!(node.time().now().to_string());
+    write(&node, payments(1..10, 1) + &format!("{recent}\n{recent}\n")).await;
+    let plan = node.definitions().apply(&tester(), &parsed(with_copy()), true).await.expect("plans");
+    let details =
+        plan.changes.iter().find(|change| change.name == "stats@v1").expect("is new").details.join("\n");
+    assert!(details.contains("about 2 events") && details.contains("do not fit"), "{details}");
+    node.shutdown().await.expect("stops");
+}

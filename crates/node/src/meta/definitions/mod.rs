@@ -4,6 +4,7 @@ pub(super) mod annotations;
 mod identity;
 mod new_copies;
 mod old_rows;
+mod serving_memory;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -51,6 +52,8 @@ struct Planned {
 pub(crate) struct Applying {
     pub(crate) replica: Replica,
     pub(crate) fills: CopyFills,
+    /// The memory that this node has for lookups.
+    pub(crate) cache_bytes: u64,
     pub(crate) requester: Requester,
     pub(crate) file: Arc<authored::Definitions>,
     pub(crate) intent: Intent,
@@ -130,8 +133,8 @@ impl Applying {
     /// Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
     async fn plan(&self) -> Result<Planned> {
         let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());
-        let intent = self.intent;
-        tokio::task::spawn_blocking(move || planned(&replica, &file, intent, &progress)).await?
+        let (intent, cache_bytes) = (self.intent, self.cache_bytes);
+        tokio::task::spawn_blocking(move || planned(&replica, &file, intent, cache_bytes, &progress)).await?
     }
 
     /// Applies a whole plan.
@@ -251,6 +254,7 @@ fn planned(
     replica: &Replica,
     file: &authored::Definitions,
     intent: Intent,
+    cache_bytes: u64,
     progress: &OnProgress,
 ) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
@@ -260,6 +264,11 @@ fn planned(
     let mut plan = catalog.plan_with(file, &check)?;
     for view in &plan.resolved.views {
         identity::check(replica, &catalog, view)?;
+        let name = view.to_string();
+        let mut changes = plan.changes.iter_mut();
+        if let Some(change) = changes.find(|change| change.what == "view" && change.name == name) {
+            change.details.extend(serving_memory::describe(replica, view, cache_bytes));
+        }
     }
     // A service without any rows is not live yet: definitions are often changed until the first rows come.
     let rows = replica.rows();

@@ -152,6 +152,7 @@ impl DefinitionsHandle<'_> {
         let applying = Applying {
             replica: self.node.inner.replica.clone(),
             fills: self.node.inner.background.copy_filler.fills.clone(),
+            cache_bytes: self.node.lookups().cache_stats().capacity_bytes,
             requester,
             file: Arc::new(file),
             intent,
