@@ -33,7 +33,17 @@ def with_features(
     `keys` maps the keys of the view to columns of the labels. `ttl` is an interval, such as "3 HOURS". `mode` is that
     of `lineate dataset create`, and by default that of the view. For a `--snapshot`, leave out the rows with a later
     `__commit_time` first. For a service with several views, add the features of one after the other.
+
+    Aggregates over windows are not computed here: only `lineate dataset create` has their exact values.
     """
+    for column in keys.values():
+        alias, _, feature = column.partition(".")
+        if feature and not {column, alias} & set(labels.columns):
+            advice = f"add the features of `{alias}` first, and then name the column `{alias}__{feature}`"
+            raise ValueError(f"the key `{column}` comes from a feature; {advice}")
+    for feature in features:
+        if feature not in rows.columns:
+            raise ValueError(f"the rows have no `{feature}`; if it is an aggregate, use `lineate dataset create`")
     default = "known" if created_time else "event"
     mode = mode or default
     if mode not in MODES:

@@ -12,7 +12,23 @@ store.training_set(labels, "delay_model").to_pandas()
 from . import aio
 from ._client import DataWarning
 from ._infer import infer
-from .definitions import Entity, Feature, Service, View
+from .definitions import (
+    Aggregate,
+    Aggregates,
+    Avg,
+    Count,
+    Distinct,
+    Entity,
+    Feature,
+    LastK,
+    Max,
+    Min,
+    Percentile,
+    Service,
+    Sum,
+    Variance,
+    View,
+)
 from .errors import (
     AlreadyExistsError,
     ConflictError,
@@ -41,6 +57,7 @@ from .lineage import Diff, Lineage
 from .models import Model
 from .plan import Plan
 from .predictions import PredictionLog
+from .refreshes import Refresh
 from .report import VerifyReport
 from .rows import Rows
 from .runs import Run
@@ -49,18 +66,26 @@ from .store import open_store as open
 from .training_set import TrainingSet
 
 __all__ = [
+    "Aggregate",
+    "Aggregates",
     "AlreadyExistsError",
+    "Avg",
     "ConflictError",
     "CorruptError",
+    "Count",
     "DataWarning",
     "Diff",
+    "Distinct",
     "Entity",
     "Feature",
     "Features",
     "InternalError",
     "InvalidError",
+    "LastK",
     "Lineage",
     "LineateError",
+    "Max",
+    "Min",
     "MissingColumnError",
     "MissingKeyError",
     "MissingLibraryError",
@@ -68,21 +93,25 @@ __all__ = [
     "Model",
     "NotFoundError",
     "NotLeaderError",
+    "Percentile",
     "PermissionDeniedError",
     "Plan",
     "PredictionLog",
+    "Refresh",
     "ResourceExhaustedError",
     "Rows",
     "Run",
     "ServerTooOldError",
     "Service",
     "Store",
+    "Sum",
     "TimedOutError",
     "TooManyEntitiesError",
     "TrainingSet",
     "UnauthenticatedError",
     "UnavailableError",
     "UnsupportedError",
+    "Variance",
     "VerifyReport",
     "View",
     "WrongTypeError",

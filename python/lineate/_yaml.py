@@ -12,6 +12,7 @@ from .definitions import Definition, definitions_document
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_./@-]*( [A-Za-z0-9_./@-]+)*|[0-9]+(w|d|h|m|s|ms|us)+")
 _RESERVED = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 _WIDTH = 118
+_ON_ONE_LINE = {"identity", "over"}
 
 
 def definitions_yaml(definitions: Iterable[Definition], project: str) -> str:
@@ -20,14 +21,14 @@ def definitions_yaml(definitions: Iterable[Definition], project: str) -> str:
 
 
 def definition_yaml(definition: Definition) -> str:
-    """One definition, with the entity of a view, as in a file."""
+    """One definition, with the entity and the events of a view, as in a file."""
     document = definitions_document([definition], "")
     return "\n".join(_lines({part: found for part, found in document.items() if part != "project"}, ""))
 
 
 def _lines(document: Mapping[str, Any], indent: str) -> Iterator[str]:
     for key, value in document.items():
-        if not isinstance(value, list):
+        if not isinstance(value, list) or key in _ON_ONE_LINE:
             line = f"{indent}{_flow(key)}: {_flow(value)}"
             if len(line) > _WIDTH and isinstance(value, dict):
                 yield f"{indent}{_flow(key)}:"
@@ -38,7 +39,8 @@ def _lines(document: Mapping[str, Any], indent: str) -> Iterator[str]:
         yield f"{indent}{key}:"
         for item in value:
             line = f"{indent}  - {_flow(item)}"
-            if isinstance(item, dict) and (len(line) > _WIDTH or "features" in item) and "view" not in item:
+            has_parts = isinstance(item, dict) and ("features" in item or "aggregates" in item or "sql" in item)
+            if isinstance(item, dict) and (len(line) > _WIDTH or has_parts) and "view" not in item:
                 first, *others = _lines(item, f"{indent}    ")
                 yield f"{indent}  - {first.lstrip()}"
                 yield from others

@@ -189,6 +189,7 @@ class AsyncStore(_Async[Store]):
     plan = _awaited(Store.plan)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
+    refresh = _awaited(Store.refresh)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)
     services = _awaited(Store.services)

@@ -1,4 +1,4 @@
-"""Definitions of entities, feature views and feature services.
+"""Definitions of entities, feature views, aggregates of events and feature services.
 
 They say the same as a YAML file, whose fields `lineate apply --help` explains.
 """
@@ -8,14 +8,16 @@ from __future__ import annotations
 import datetime
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Any, ClassVar
 
 from . import _html
+from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
 
 Duration = str | datetime.timedelta
 """`3h`, `1d12h`, or a `timedelta`."""
+_EVENT_TIME = "event_timestamp"
 
 
 @dataclass(frozen=True)
@@ -61,14 +63,39 @@ class Feature:
         return _without_empty(fields)
 
 
+class _Usable:
+    """Has features that a service can use."""
+
+    name: str
+
+    def use(
+        self,
+        *features: str,
+        exclude: Sequence[str] = (),
+        alias: str | None = None,
+        keys: Mapping[str, str] | None = None,
+    ) -> dict[str, Any]:
+        """Features of this view for a service. If none is named, all of them but those of `exclude`. `alias` is the
+        prefix of their columns, and `keys` maps keys of the view to columns of a request, or to features of another
+        view of the service: `{"merchant_id": "cards.home_merchant"}`."""
+        fields = {
+            "view": self.name,
+            "features": list(features),
+            "exclude": list(exclude),
+            "as": alias,
+            "keys": dict(keys or {}),
+        }
+        return _without_empty(fields)
+
+
 @dataclass(frozen=True)
-class View:
+class View(_Usable):
     """Rows with features of an entity: `View("weather", airport, {"temp": "float64"}, ttl="3h")`."""
 
     name: str
     entity: Entity | str
-    features: Mapping[str, str | Feature]
-    event_time: str = "event_timestamp"
+    features: Mapping[str, str | Feature] = field(default_factory=dict)
+    event_time: str = _EVENT_TIME
     """The column that says when it happened."""
     created_time: str | None = None
     """When it was known: a column, or so long after the event time, such as `date + 1d`."""
@@ -83,27 +110,17 @@ class View:
     owner: str | None = None
     description: str | None = None
     tags: Mapping[str, str] = field(default_factory=dict)
+    _: KW_ONLY
+    identity: Sequence[str] | None = None
+    """Makes the rows events, for `Aggregates`. Rows with the same keys, event time and values of these features are
+    versions of one event. With `"row"`, every row is an event."""
+    sql: str | None = None
+    """Makes it a derived view, whose rows and features are those of this query. It returns one row for each key."""
+    refresh: Duration | Mapping[str, Duration | TimeLike] | None = None
+    """How often the query runs: `"1d"`, or `{"every": "1d", "since": "2026-01-01"}`. Also see `Store.refresh`."""
 
     def __post_init__(self) -> None:
         _check_types(f"features of view `{self.name}`", self.features, or_feature=True)
-
-    def use(
-        self,
-        *features: str,
-        exclude: Sequence[str] = (),
-        alias: str | None = None,
-        keys: Mapping[str, str] | None = None,
-    ) -> dict[str, Any]:
-        """Features of this view for a service. If none is named, all of them but those of `exclude`. `alias` is the
-        prefix of their columns, and `keys` maps keys of the view to columns of a request."""
-        fields = {
-            "view": self.name,
-            "features": list(features),
-            "exclude": list(exclude),
-            "as": alias,
-            "keys": dict(keys or {}),
-        }
-        return _without_empty(fields)
 
     def document(self) -> dict[str, Any]:
         """The view as in a YAML file."""
@@ -113,8 +130,10 @@ class View:
         ]
         fields = {
             "name": self.name,
-            "entity": self.entity.name if isinstance(self.entity, Entity) else self.entity,
-            "event_time": self.event_time,
+            "entity": _name(self.entity),
+            "sql": self.sql,
+            "refresh": _schedule(self.refresh),
+            "event_time": None if self.sql and self.event_time == _EVENT_TIME else self.event_time,
             "created_time": self.created_time,
             "ttl": duration_text(self.ttl),
             "retention": duration_text(self.retention),
@@ -124,17 +143,168 @@ class View:
             "description": self.description,
             "tags": dict(self.tags),
         }
-        return _without_empty(fields) | {"features": features}
+        document = _without_empty(fields)
+        if self.identity is not None:
+            document["identity"] = self.identity if isinstance(self.identity, str) else list(self.identity)
+        return document if self.sql and not features else document | {"features": features}
 
     def __str__(self) -> str:
         return _yaml_text(self)
 
     def _repr_html_(self) -> str:
         document = self.document()
-        features = document.pop("features")
+        features = document.pop("features", [])
         facts = [(name, _flat(value)) for name, value in document.items() if name != "name"]
         rows = [[feature["name"], feature["type"], feature.get("description", "")] for feature in features]
         return _html.section(f"View {self.name}", facts, _html.table(["Feature", "Type", "Description"], rows))
+
+
+@dataclass(frozen=True)
+class Aggregate:
+    """A function of the events in some windows, such as `Sum`. Events whose value is null are skipped."""
+
+    _FUNCTION: ClassVar[str]
+
+    value: str
+    """A column of the events, or an expression in SQL over their columns."""
+    _: KW_ONLY
+    over: Duration | Sequence[Duration]
+    """The windows. Each is a feature, such as `spent_1h`. At a time, it has the events of so long before it."""
+    where: str | None = None
+    """A condition in SQL that events must meet."""
+    for_each: Mapping[str, Sequence[str | int | bool]] = field(default_factory=dict)
+    """Values of columns that get features of their own: `{"channel": ["web"]}` makes `spent_web_1h`."""
+    description: str | None = None
+
+    def __post_init__(self) -> None:
+        if type(self) is Aggregate:
+            raise WrongTypeError("an `Aggregate` has no function; use `Count`, `Sum` or another one")
+        if not isinstance(self.for_each, Mapping) or any(isinstance(one, str) for one in self.for_each.values()):
+            raise WrongTypeError('`for_each` is a dictionary of lists, such as {"channel": ["web", "shop"]}')
+
+    def document(self, name: str) -> dict[str, Any]:
+        """The aggregate as in a YAML file."""
+        windows = [self.over] if isinstance(self.over, Duration) else self.over
+        fields = {
+            "name": name,
+            self._FUNCTION: self.value,
+            **{parameter: getattr(self, parameter, None) for parameter in ("at", "k")},
+            "over": [duration_text(window) for window in windows],
+            "where": self.where,
+            "for_each": {column: list(values) for column, values in self.for_each.items()},
+            "description": self.description,
+        }
+        return _without_empty(fields)
+
+
+@dataclass(frozen=True)
+class Count(Aggregate):
+    """The number of events, or of those with a value: `Count(over=["1h"])`."""
+
+    _FUNCTION = "count"
+    value: str = "*"
+
+
+class Sum(Aggregate):
+    """The exact sum, rounded once: `Sum("amount", over=["1h", "30d"])`. It is 0 without events."""
+
+    _FUNCTION = "sum"
+
+
+class Avg(Aggregate):
+    """The exact sum, divided by the count."""
+
+    _FUNCTION = "avg"
+
+
+class Min(Aggregate):
+    """The least value."""
+
+    _FUNCTION = "min"
+
+
+class Max(Aggregate):
+    """The greatest value."""
+
+    _FUNCTION = "max"
+
+
+class Variance(Aggregate):
+    """The population variance."""
+
+    _FUNCTION = "variance"
+
+
+class Distinct(Aggregate):
+    """The exact number of distinct values."""
+
+    _FUNCTION = "distinct"
+
+
+@dataclass(frozen=True)
+class Percentile(Aggregate):
+    """The value with the nearest rank, to eight significant bits: `Percentile("amount", at=0.95, over=["7d"])`."""
+
+    _FUNCTION = "percentile"
+    at: float
+    """From 0 to 1."""
+
+
+@dataclass(frozen=True)
+class LastK(Aggregate):
+    """A list of the latest values, the latest first: `LastK("amount", k=3, over=["1d"])`."""
+
+    _FUNCTION = "last_k"
+    k: int
+
+
+@dataclass(frozen=True)
+class Aggregates(_Usable):
+    """A view whose features the store computes from events, whenever they are read:
+    `Aggregates("card_stats", card, events=payments, features={"spent": Sum("amount", over=["1h", "30d"])})`."""
+
+    name: str
+    entity: Entity | str
+    """That of the events, or another one whose keys are among their features."""
+    events: View | str
+    """A view with an `identity`, which is then applied with this one, or the name of one."""
+    features: Mapping[str, Aggregate]
+    """The aggregates, by the start of the names of their features."""
+    owner: str | None = None
+    description: str | None = None
+    tags: Mapping[str, str] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        found = self.features
+        if not isinstance(found, Mapping) or not all(isinstance(one, Aggregate) for one in found.values()):
+            example = '{"spent": lineate.Sum("amount", over=["1h"])}'
+            raise WrongTypeError(f"the features of `{self.name}` must be a dictionary of aggregates, such as {example}")
+
+    def document(self) -> dict[str, Any]:
+        """The view as in a YAML file."""
+        fields = {
+            "name": self.name,
+            "entity": _name(self.entity),
+            "events": _name(self.events),
+            "owner": self.owner,
+            "description": self.description,
+            "tags": dict(self.tags),
+        }
+        return _without_empty(fields) | {"aggregates": [one.document(name) for name, one in self.features.items()]}
+
+    def __str__(self) -> str:
+        return _yaml_text(self)
+
+    def _repr_html_(self) -> str:
+        document = self.document()
+        aggregates = document.pop("aggregates")
+        facts = [(name, _flat(value)) for name, value in document.items() if name != "name"]
+        rows = []
+        for one in aggregates:
+            name, windows, description = one.pop("name"), one.pop("over", []), one.pop("description", "")
+            rows.append([name, _flat(one), ", ".join(windows), description])
+        table = _html.table(["Aggregate", "Function", "Windows", "Description"], rows)
+        return _html.section(f"Aggregates {self.name}", facts, table)
 
 
 @dataclass(frozen=True)
@@ -142,7 +312,7 @@ class Service:
     """The features that a model reads: `Service("delay_model", [weather, "route.delay"])`."""
 
     name: str
-    features: Sequence[View | str | Mapping[str, Any]]
+    features: Sequence[View | Aggregates | str | Mapping[str, Any]]
     """Views with all their features, `view.feature`, or what `View.use` returns."""
     request: Mapping[str, str] = field(default_factory=dict)
     """What requests and labels have beside the keys, with their types: `{"amount": "float64"}`."""
@@ -154,14 +324,14 @@ class Service:
 
     def __post_init__(self) -> None:
         _check_types(f"request data of service `{self.name}`", self.request)
-        if isinstance(self.features, str | View) or not isinstance(self.features, Sequence):
+        if isinstance(self.features, str) or not isinstance(self.features, Sequence):
             found = type(self.features).__name__
             expected = "expected a list, such as [view]"
             raise WrongTypeError(f"the features of service `{self.name}` are a {found}; {expected}")
 
     def document(self) -> dict[str, Any]:
         """The service as in a YAML file."""
-        features = [f"{used.name}.*" if isinstance(used, View) else used for used in self.features]
+        features = [f"{used.name}.*" if isinstance(used, _Usable) else used for used in self.features]
         fields = {
             "request": [{"name": name, "type": data_type} for name, data_type in self.request.items()],
             "on_demand": [{"name": name, "expression": text} for name, text in self.on_demand.items()],
@@ -179,17 +349,18 @@ class Service:
         facts = [(name, _flat(document[name])) for name in ("owner", "description", "tags") if name in document]
         rows = []
         for used in self.features:
-            if isinstance(used, View):
+            if isinstance(used, View) and not used.sql:
                 features = used.document()["features"]
                 rows += [[f"{used.name}__{feature['name']}", feature["type"]] for feature in features]
             else:
-                rows.append([_flat(used), ""])
+                # Only the store knows the types of what it computes.
+                rows.append([f"{used.name}.*" if isinstance(used, _Usable) else _flat(used), ""])
         rows += [[name, f"= {expression}"] for name, expression in self.on_demand.items()]
         rows += [[name, f"{data_type}, sent with the keys"] for name, data_type in self.request.items()]
         return _html.section(f"Service {self.name}", facts, _html.table(["Feature", "Type"], rows))
 
 
-Definition = Entity | View | Service
+Definition = Entity | View | Aggregates | Service
 
 
 def _yaml_text(definition: Definition) -> str:
@@ -199,12 +370,14 @@ def _yaml_text(definition: Definition) -> str:
 
 
 def definitions_document(definitions: Iterable[Definition], project: str) -> dict[str, Any]:
-    """The content of a definition file with these definitions, and the entities of the views among them."""
-    found = list(definitions)
-    used = (view.entity for view in found if isinstance(view, View))
+    """The content of a definition file with these definitions, and the entities and events of the views among them."""
+    given = list(definitions)
+    events = (view.events for view in given if isinstance(view, Aggregates))
+    found = [*(view for view in events if isinstance(view, View)), *given]
+    used = (view.entity for view in found if isinstance(view, View | Aggregates))
     named: list[Definition] = [entity for entity in used if isinstance(entity, Entity)]
     document: dict[str, Any] = {"project": project}
-    for key, kind in (("entities", Entity), ("views", View), ("services", Service)):
+    for key, kind in (("entities", Entity), ("views", _Usable), ("services", Service)):
         chosen = {one.name: one.document() for one in named + found if isinstance(one, kind)}
         if chosen:
             document[key] = list(chosen.values())
@@ -264,6 +437,18 @@ def _check_types(what: str, types: Any, *, or_feature: bool = False) -> None:
             raise WrongTypeError(
                 f'the {what}: the type of `{name}` is {data_type!r}; write it as text, such as "{wanted}"'
             )
+
+
+def _name(definition: Entity | View | str) -> str:
+    return definition.name if isinstance(definition, Entity | View) else definition
+
+
+def _schedule(refresh: Any) -> dict[str, Any]:
+    """When a derived view is refreshed, as in a YAML file."""
+    schedule = dict(refresh) if isinstance(refresh, Mapping) else {"every": refresh}
+    since_us = to_us(schedule.get("since"))
+    since = None if since_us is None else from_us(since_us).isoformat()
+    return _without_empty(schedule | {"every": duration_text(schedule.get("every")), "since": since})
 
 
 def _without_empty(fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -177,7 +177,7 @@ _IN_PYTHON = [
     (re.compile(r"`?--key\b`?"), "`keys`"),
     (re.compile(r"`lineate apply --yes`"), "`yes=True`"),
     (re.compile(r"`lineate apply FILE`"), "`store.apply`"),
-    (re.compile(r"`lineate (fill|remove) ([^` ]+)`"), r'`store.\1("\2")`'),
+    (re.compile(r"`lineate (fill|refresh|remove) ([^` ]+)`"), r'`store.\1("\2")`'),
     (re.compile(r"`lineate fill ([^` ]+) --from ([^` ]+)`"), r'`store.fill("\1", from_view="\2")`'),
     (re.compile(r"`lineate (ingest|push)`"), r"`store.\1`"),
     (re.compile(r"`--from VIEW`"), "`from_view`"),

@@ -17,6 +17,7 @@ import pyarrow as pa
 from . import _wire, flight, lineage, runs
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
+from ._described import aggregates_of, view_of
 from ._frames import advising
 from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
@@ -27,23 +28,22 @@ from ._rows import Data, RowsLike, labels_source, source
 from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
-from .definitions import (
-    Definition,
-    Duration,
-    Entity,
-    Feature,
-    Service,
-    View,
-    definitions_document,
-    duration_s,
-    duration_us,
+from .definitions import Aggregates, Definition, Duration, Service, View, definitions_document, duration_s, duration_us
+from .errors import (
+    ConflictError,
+    InvalidError,
+    MissingColumnError,
+    ServerTooOldError,
+    WrongTypeError,
+    check_texts,
+    unexpected,
 )
-from .errors import ConflictError, InvalidError, MissingColumnError, WrongTypeError, check_texts, unexpected
 from .features import Features, column_names, read_schema, typed_columns
 from .features import request as features_request
 from .models import Model
 from .plan import Plan, is_confirmed
 from .predictions import PredictionLog
+from .refreshes import Refresh
 from .report import VerifyReport
 from .runs import Files, Run
 from .training_set import TrainingSet, TrainingSetFacts
@@ -62,7 +62,7 @@ class Recorded(Protocol):
         """Its node in the lineage graph."""
 
 
-Thing = str | View | Service | Recorded
+Thing = str | View | Aggregates | Service | Recorded
 """A node of the lineage graph, such as `model:churn@v1`, or the object for it."""
 
 _opened: weakref.WeakValueDictionary[int, Store] = weakref.WeakValueDictionary()
@@ -111,12 +111,19 @@ class Store:
         request = _wire.ApplyRequest(files=self._definition_files(definitions), plan_only=True)
         return Plan.of(self._client.connection.read("Catalog.Apply", request))
 
-    def apply(self, *definitions: Definition | str | os.PathLike[str], yes: bool = False, quiet: bool = False) -> Plan:
+    def apply(
+        self,
+        *definitions: Definition | str | os.PathLike[str],
+        yes: bool = False,
+        quiet: bool = False,
+        on_progress: Progress | None = None,
+    ) -> Plan:
         """Applies definitions as one change, after printing what they change.
 
-        Each is an `Entity`, `View` or `Service`, the path of a YAML file, or YAML. If callers of a service would get
-        other answers, or rows would be removed, this asks on the terminal or in the notebook; `yes` confirms it before.
-        `quiet` prints only a plan that has to be confirmed.
+        Each is an `Entity`, `View`, `Aggregates` or `Service`, the path of a YAML file, or YAML. If callers of a
+        service would get other answers, or rows would be removed, this asks on the terminal or in the notebook; `yes`
+        confirms it before. `quiet` prints only a plan that has to be confirmed. New aggregates by another entity than
+        that of their events take until the store has copied the events.
 
         Raises:
             ConflictError: It was not confirmed.
@@ -131,14 +138,17 @@ class Store:
         if plan.confirmations and (yes or is_confirmed("Apply this?")):
             request.confirmed_version = plan.catalog_version
         # Without a confirmation the server refuses, and says why.
-        applied = self._client.change("Catalog.Apply", request)
+        try:
+            applied = self._client.change("Catalog.ApplyWithProgress", request, on_progress=on_progress)
+        except ServerTooOldError:
+            applied = self._client.change("Catalog.Apply", request)
         if applied.repeated:
             applied.changes.extend(planned.changes)
         return Plan.of(applied)
 
     def _definition_files(self, definitions: Sequence[Definition | str | os.PathLike[str]]) -> list[Any]:
-        objects = [one for one in definitions if isinstance(one, Entity | View | Service)]
-        files = [_definition_file(one) for one in definitions if not isinstance(one, Entity | View | Service)]
+        objects = [one for one in definitions if isinstance(one, Definition)]
+        files = [_definition_file(one) for one in definitions if not isinstance(one, Definition)]
         if objects:
             project = self._client.project or self._default_project()
             try:
@@ -153,36 +163,13 @@ class Store:
         listing = self._client.connection.read("Catalog.List", _wire.ListCatalogRequest())
         return listing.default_project or PROJECT
 
-    def view(self, name: str) -> View:
-        """The definition of a view, such as `weather` or `weather@v1`."""
+    # `Any` stands for `Aggregates`, so that callers who know their views need no cast.
+    def view(self, name: str) -> View | Any:
+        """The definition of a view, such as `weather` or `weather@v1`: a `View`, or `Aggregates`."""
         found = self._describe("view", name).view
-        times = {"ttl": found.ttl_us, "retention": found.retention_us}
-        durations = {key: _duration(us) for key, us in times.items() if found.HasField(f"{key}_us")}
-        sources = dict(found.sources)
-        created_time = found.created_time or None
-        if sources.get(created_time, "").startswith(f"{found.event_time} + "):
-            # It follows from the event time, as in `date + 1d`.
-            created_time = sources.pop(created_time)
-        descriptions = dict(found.annotations.columns)
-        features = {
-            column.name: Feature(
-                column.type, sources.pop(column.name, None), description=descriptions.get(column.name)
-            )
-            for column in found.features
-        }
-        return View(
-            found.name,
-            Entity(found.entity, {column.name: column.type for column in found.keys}),
-            {name: feature.type if feature == Feature(feature.type) else feature for name, feature in features.items()},
-            event_time=found.event_time,
-            created_time=created_time,
-            naive_times="utc" if found.naive_times_are_utc else None,
-            sources=sources,
-            owner=found.annotations.owner or None,
-            description=found.annotations.description or None,
-            tags=dict(found.annotations.tags),
-            **durations,
-        )
+        if found.events:
+            return aggregates_of(found, self._describe("view", f"{found.project}/{found.events}").view)
+        return view_of(found)
 
     def views(self) -> list[str]:
         """The names of all views, with their versions."""
@@ -262,7 +249,8 @@ class Store:
         """Writes rows at once, and returns their number. Takes one dictionary, or the same as `ingest` except for
         files.
 
-        Batches of up to 10,000 rows are atomic. Rows have every column of the view.
+        Batches of up to 10,000 rows are atomic. Rows have every column of the view; events can leave out their created
+        time. A row with `__deleted` removes the event that has its other values.
         """
         _check_columns(columns)
         opening = _wire.PushOpen(view=self._client.reference(_name(view)), columns=columns, strict=bool(strict))
@@ -285,6 +273,18 @@ class Store:
         report = self._client.connection.follow_again("Store.Fill", request, on_progress, Retry.PATIENT_ATTEMPTS)
         warn(report.notices)
         return sum(source.rows for source in report.sources)
+
+    def refresh(
+        self, view: str | View, *, at: TimeLike | None = None, again: bool = False, on_progress: Progress | None = None
+    ) -> list[Refresh]:
+        """Runs the query of a derived view for the periods that are due and for now, or for the time `at`. Returns what
+        was written; derived views that it reads come first.
+
+        If the view already has rows for `at`, nothing happens, unless `again` is set, for inputs that came late.
+        """
+        request = _wire.RefreshRequest(view=self._client.reference(_name(view)), at_us=to_us(at), again=bool(again))
+        report = self._client.connection.follow_again("Store.Refresh", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        return [Refresh.of(one) for one in report.refreshes]
 
     # Features out.
 
@@ -616,7 +616,7 @@ def _client(
 def _definition_file(definition: str | os.PathLike[str]) -> Any:
     """YAML, or a file with it."""
     if not isinstance(definition, str | os.PathLike):
-        expected = "an `Entity`, `View` or `Service`, the path of a YAML file, or YAML; a list needs `*` before it"
+        expected = "a definition such as a `View`, the path of a YAML file, or YAML; a list needs `*` before it"
         raise unexpected(definition, expected)
     text = os.fspath(definition)
     if "\n" in text or ": " in text:
@@ -640,8 +640,8 @@ def _check_columns(columns: object) -> None:
         raise WrongTypeError('`columns` is a dictionary of names, such as {"amount": "Total Amount"}')
 
 
-def _name(definition: str | View | Service) -> str:
-    if not isinstance(definition, str | View | Service):
+def _name(definition: str | View | Aggregates | Service) -> str:
+    if not isinstance(definition, str | View | Aggregates | Service):
         raise unexpected(definition, "a view or a service, or its name")
     return definition if isinstance(definition, str) else definition.name
 
@@ -651,15 +651,9 @@ def _versioned(message: Any) -> str:
 
 
 def _node(thing: Thing) -> str:
-    if isinstance(thing, View | Service):
-        return f"{'view' if isinstance(thing, View) else 'service'}:{thing.name}"
+    if isinstance(thing, View | Aggregates | Service):
+        return f"{'service' if isinstance(thing, Service) else 'view'}:{thing.name}"
     node = thing if isinstance(thing, str) else getattr(thing, "node", None)
     if not isinstance(node, str):
         raise unexpected(thing, "a definition, training set, model or run, or text such as `model:churn@v1`")
     return node
-
-
-def _duration(duration_us: int) -> Any:
-    import datetime
-
-    return datetime.timedelta(microseconds=duration_us)

@@ -1,13 +1,15 @@
 """Reads the YAML that `lineate apply` reads: entities, views, services."""
 
+import itertools
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pyarrow as pa
 import yaml
 
 _SECONDS = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
+FUNCTIONS = ("count", "sum", "avg", "min", "max", "variance", "distinct", "percentile", "last_k")
 _DURATION = re.compile(r"(?:\d+(?:ms|us|[dhms]))+")
 _DURATION_PART = re.compile(r"(\d+)(ms|us|[dhms])")
 
@@ -23,6 +25,22 @@ class Column:
 
 
 @dataclass(frozen=True)
+class Aggregate:
+    """One feature of a view of aggregates. Its type follows from its values."""
+
+    name: str
+    function: str
+    value: str
+    """A column, an expression, or `*`."""
+    window_us: int
+    where: str | None = None
+    bucket: tuple[tuple[str, object], ...] = ()
+    """Columns, each with the value that it must have."""
+    at: float | None = None
+    k: int | None = None
+
+
+@dataclass(frozen=True)
 class View:
     name: str
     keys: tuple[Column, ...]
@@ -30,7 +48,11 @@ class View:
     created_time: str | None
     ttl_us: int | None
     naive_utc: bool
-    features: tuple[Column, ...]
+    features: tuple[Column, ...] | tuple[Aggregate, ...]
+    identity: tuple[str, ...] | None = None
+    """The features that identify an event. None if every row is one, or if the rows are not events."""
+    events: "View | None" = None
+    """The view that it aggregates, if it does."""
 
     @property
     def default_mode(self) -> str:
@@ -39,7 +61,10 @@ class View:
 
 @dataclass(frozen=True)
 class Use:
-    """One view as a service uses it: under an alias, with its keys taken from these spine columns, in order."""
+    """One view as a service uses it: under an alias, with its keys taken from these spine columns, in order.
+
+    A key that comes from a feature has `alias.feature` instead of a column.
+    """
 
     view: View
     alias: str
@@ -68,7 +93,10 @@ def load(path: str | Path, service_name: str) -> Service:
     """The service of this name with everything it uses."""
     document = yaml.safe_load(Path(path).read_text())
     entities = {entity["name"]: entity for entity in document.get("entities", [])}
-    views = {view["name"]: _view(view, entities) for view in document.get("views", [])}
+    # The rows of a derived view are not in any file.
+    written = [view for view in document.get("views", []) if "sql" not in view]
+    views = {view["name"]: _view(view, entities) for view in written if "events" not in view}
+    views |= {view["name"]: _aggregates(view, entities, views) for view in written if "events" in view}
     services = {service["name"]: service for service in document.get("services", [])}
     return _service(_known(services, service_name, "service"), views)
 
@@ -90,7 +118,42 @@ def _view(raw: dict, entities: dict) -> View:
         ttl_us=duration_us(raw["ttl"]) if raw.get("ttl") is not None else None,
         naive_utc=raw.get("naive_times") == "utc",
         features=tuple(_column(feature) for feature in raw["features"]),
+        identity=tuple(raw["identity"]) if isinstance(raw.get("identity"), list) else None,
     )
+
+
+def _aggregates(raw: dict, entities: dict, views: dict[str, View]) -> View:
+    events = _known(views, raw["events"], "view of events")
+    keys = tuple(_column(key) for key in _known(entities, raw["entity"], "entity")["keys"])
+    features = tuple(feature for aggregate in raw["aggregates"] for feature in _expanded(aggregate))
+    return replace(events, name=raw["name"], keys=keys, ttl_us=None, features=features, identity=None, events=events)
+
+
+def _expanded(raw: dict) -> list[Aggregate]:
+    """A feature for each bucket and window."""
+    functions = [function for function in FUNCTIONS if function in raw]
+    if len(functions) != 1:
+        raise InputError(f"aggregate `{raw['name']}` needs exactly one of {', '.join(FUNCTIONS)}")
+    columns = sorted(raw.get("for_each", {}))
+    return [
+        Aggregate(
+            name="_".join([raw["name"].rstrip("_"), *map(_in_name, values), window]),
+            function=functions[0],
+            value=raw[functions[0]].strip(),
+            window_us=duration_us(window),
+            where=raw.get("where"),
+            bucket=tuple(zip(columns, values, strict=True)),
+            at=raw.get("at"),
+            k=raw.get("k"),
+        )
+        for values in itertools.product(*(raw["for_each"][column] for column in columns))
+        for window in raw["over"]
+    ]
+
+
+def _in_name(value: object) -> str:
+    sign = ["minus"] if re.fullmatch(r"-0*[1-9]\d*", str(value)) else []
+    return "_".join(sign + re.findall("[a-z0-9]+", str(value).lower()))
 
 
 def _column(raw: dict) -> Column:

@@ -43,7 +43,7 @@ def rows(store: lineate.Store) -> int:
     return store.history(VIEW).to_arrow().num_rows
 
 
-CHANGES = ("Catalog.Apply", "Store.Upload", "Store.Ingest", "Store.Push", "Datasets.Create", "Runs.Start")
+CHANGES = ("Catalog.ApplyWithProgress", "Store.Upload", "Store.Ingest", "Store.Push", "Datasets.Create", "Runs.Start")
 CHANGES += ("Runs.RecordEvent", "Models.Register", "Models.Promote", "Store.OpenSession", "Datasets.Download")
 
 

@@ -145,6 +145,11 @@ class _Reader:
         if source is None or not source.timestamp_field:
             self._leave_out("view", view.name, "it has no source with a time")
             return
+        if getattr(view, "aggregations", None):
+            # Its source has events, so loading it would put single values where Feast has aggregates.
+            advice = "Feast aggregates it; define a view of its events with `identity`, and a view of `aggregates`"
+            self._leave_out("view", view.name, advice)
+            return
         schema = self._schema(source)
         entity = self._entity(view, schema)
         renamed = {feature: column for column, feature in source.field_mapping.items()}

@@ -1,12 +1,13 @@
 """Checks that no value of a training set comes from after the time of its label. Needs duckdb, pyarrow, what verify.py needs, and datafusion
-if features are computed on demand.
+if features are computed on demand, or aggregates have expressions.
 
 usage: python leaks.py [VKEY]
 
 `lineate dataset certify` wrote everything that it needs beside it. First it checks that the rows in views/ are those whose hashes the ledger
 got when they arrived. Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
-other value in the training set is named. Rows without a created time are assumed to be known at their event time. What is computed on demand
-is computed again. VKEY is the public key that you trust, as for verify.py.
+other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates are computed again
+from the events that were known, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
+VKEY is the public key that you trust, as for verify.py.
 """
 
 import pathlib
@@ -20,6 +21,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import verify
+import windows
 from cryptography.exceptions import InvalidSignature
 from hashes import KEYS, column_hash, table_hash, type_text
 from verify import expect
@@ -31,6 +33,10 @@ KNOWN_SINCE = {
     "known": "greatest(event, coalesce(created, committed))",
     "served": "greatest(event, created, committed)",
 }
+# The newest rules for training sets that this script knows, and how many fields of a view.
+CONTRACT, VIEW_FIELDS = 2, 16
+# Types of expressions that Arrow does not know by their names.
+ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
 
 
 class Evidence:
@@ -61,6 +67,11 @@ class Evidence:
 def history(view: list) -> tuple:
     """What the versions of a view that share their rows have in common."""
     return (view[0], view[1], view[10])
+
+
+def optional(form: list, position: int):
+    """A field that is left out at the end of a form if it has no value."""
+    return form[position] if position < len(form) else None
 
 
 def columns(view: list) -> list[tuple[str, str]]:
@@ -124,6 +135,8 @@ def mode_of(dataset: dict, view: list) -> str:
 
 def right(dataset: dict, view: list) -> str:
     """What is certain if all values of a column are right."""
+    if optional(view, 15):
+        return "every value is from the right refresh (not checked: that its query saw only earlier rows)"
     if mode_of(dataset, view) != "event":
         return "every value was known at the time of its label"
     why = "mode event ignores created times" if view[6] else "no created time"
@@ -168,6 +181,116 @@ def on_demand(labels: pa.Table, expression: str, kind: pa.DataType) -> pa.Chunke
     return pa.chunked_array([chunk for part in parts for chunk in part.chunks], kind)
 
 
+def arrow_type(form: list) -> pa.DataType:
+    """The type of a single value."""
+    text = type_text(form)
+    if text.startswith("decimal"):
+        return pa.decimal128(*form[1])
+    return ARROW_TYPES[text] if text in ARROW_TYPES else pa.type_for_alias(text)
+
+
+class Events:
+    """The rows of a view of events, as one view of aggregates reads them."""
+
+    def __init__(self, view: list, rows: pa.Table):
+        self.view, self.rows, self.computed = view, rows, {}
+        self.stored = {name: name for name, _ in columns(view)} | {feature: column for feature, _, column in view[9]}
+
+    def column(self, name: str) -> pa.Array:
+        return windows.plain(self.rows[self.stored[name]])
+
+    def timelines(self, dataset: dict, labels: pa.Table, keys: list) -> list[windows.Timeline]:
+        """`keys` are those of the aggregates, which can be features of the events."""
+        view, rows = self.view, self.rows
+        kind, details = view[13]
+        expect(kind in (0, 1), f"the identity of {view[1]} is newer than this script")
+        identifying = [*(key for key, _ in view[4]), *details[0]] if kind == 0 else ["__row"]
+        rows = numbered(rows, "__row")
+        created = rows[view[6]] if view[6] else pa.nulls(len(rows), rows[view[5]].type)
+        events = {"number": rows["__row"], "event": rows[view[5]], "created": created, "committed": rows["__commit_time"]}
+        events |= {"ordinal": rows["__ordinal"], "deleted": rows["__deleted"]}
+        events |= {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
+        events |= {f"key{place}": rows[self.stored[key]] for place, (key, _) in enumerate(keys)}
+        asked = {"time": labels[dataset[5][2]]} | {f"key{place}": labels[column] for place, (_, column) in enumerate(keys)}
+        return windows.timelines(pa.table(events), numbered(pa.table(asked), "number"), KNOWN_SINCE[mode_of(dataset, view)], dataset[7])
+
+    def evaluate(self, expression: list, is_only_counted: bool = False) -> pa.Array:
+        text, kind, inputs = expression
+        if inputs == [text]:
+            return self.column(text)
+        # What is counted can have any type.
+        text, kind = (f"CASE WHEN ({text}) IS NOT NULL THEN true END", pa.bool_()) if is_only_counted else (text, arrow_type(kind))
+        if text not in self.computed:
+            rows = pa.table({"__row": np.arange(len(self.rows))} | {name: self.column(name) for name in inputs})
+            on_demand(rows[:0], text, kind)
+            self.computed[text] = windows.plain(on_demand(rows, text, kind))
+        return self.computed[text]
+
+    def aggregate(self, form: list, timelines: list[windows.Timeline], labels: int) -> pa.Array:
+        function, value, condition, bucket, length = form
+        values = self.evaluate(value, windows.FUNCTIONS[function[0]] == "count") if value else self.column(self.view[5])
+        is_counted = values.is_valid()
+        if condition:
+            is_counted = pc.and_(is_counted, self.evaluate(condition))
+        for column, text in bucket:
+            is_counted = pc.and_(is_counted, pc.equal(self.column(column).cast(pa.string()), text))
+        return windows.aggregate(function, values, windows.Windows(timelines, labels, length, is_counted.fill_null(False).to_pylist()))
+
+
+class Expected:
+    """The values that the features of a training set must have."""
+
+    def __init__(self, evidence: Evidence, labels: pa.Table, service: list):
+        self.evidence, self.labels = evidence, labels
+        self.views = {(form[1], form[2]): form for record, form in evidence.forms.items() if evidence.records[record][0] == "view"}
+        self.uses = {alias: (self.views[name, version], keys) for name, version, alias, _, keys in service[3]}
+        self.checked, self.matched = {}, {}
+
+    def rows(self, view: list) -> pa.Table:
+        """The rows of a view, which are those that the ledger recorded."""
+        name = f"{view[1]}@v{view[2]}"
+        if name not in self.checked:
+            rows = pq.read_table(HERE / "views" / f"{name}.parquet")
+            print(f"{name}: {check_rows(self.evidence, view, rows)} rows are those that the ledger recorded")
+            self.checked[name] = rows
+        return self.checked[name]
+
+    def certain(self, alias: str) -> str:
+        """What is certain if all values of a column are right. Less may be certain of a view that its keys come from."""
+        dataset, (view, keys) = self.evidence.dataset, self.uses[alias]
+        sources = dict.fromkeys(source[0] for key in keys if (source := optional(key, 2)))
+        said = {source: right(dataset, self.uses[source][0]) for source in sources}
+        own = right(dataset, view)
+        return "; ".join([own, *(f"of its key from {source}, {text}" for source, text in said.items() if text != own)])
+
+    def with_keys(self, keys: list) -> tuple[pa.Table, list]:
+        """The labels, with the keys that come from features. Also returns the column of each key."""
+        labels, found = self.labels, []
+        for key, column, *source in keys:
+            if source and source[0]:
+                column = f"__key_{key}"
+                labels = labels.append_column(column, self.values(*source[0]))
+            found.append((key, column))
+        return labels, found
+
+    def values(self, alias: str, feature: str) -> pa.Array | pa.ChunkedArray:
+        dataset, (view, keys) = self.evidence.dataset, self.uses[alias]
+        expect(len(view) <= VIEW_FIELDS, f"the definition of {view[1]} is newer than this script")
+        place = [name for name, _, _ in view[9]].index(feature)
+        if aggregates := optional(view, 14):
+            name, version, forms = aggregates
+            if alias not in self.matched:
+                events = Events(self.views[name, version], self.rows(self.views[name, version]))
+                self.matched[alias] = events, events.timelines(dataset, *self.with_keys(keys))
+            events, timelines = self.matched[alias]
+            return events.aggregate(forms[place], timelines, len(self.labels))
+        rows = self.rows(view)
+        if alias not in self.matched:
+            labels, keys = self.with_keys(keys)
+            self.matched[alias] = known_rows(dataset, labels, view, keys, rows)
+        return rows[view[9][place][2]].take(self.matched[alias])
+
+
 def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> str:
     """Says which values differ from the expected ones."""
     pairs = enumerate(zip(column.to_pylist(), expected.to_pylist()), start=1)
@@ -178,6 +301,7 @@ def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> 
 def check(evidence: Evidence) -> int:
     """Prints what is found in each column. Returns how many of them have wrong values."""
     dataset, wrong = evidence.dataset, 0
+    expect(dataset[8] <= CONTRACT, f"the training set follows version {dataset[8]} of the rules, which is newer than this script")
     labels, service = pq.read_table(HERE / "rows.parquet"), evidence.form(dataset[3])
     types = {column[0]: column[1] for column in dataset[11]}
     # The first ones are those of the labels themselves.
@@ -187,20 +311,13 @@ def check(evidence: Evidence) -> int:
         if digests[name] != recorded:
             print(f"{name}: is not the recorded column")
             wrong += 1
-    views = {(form[1], form[2]): form for record, form in evidence.forms.items() if evidence.records[record][0] == "view"}
-    for name, version in dict.fromkeys((feature[0], feature[1]) for feature in service[3]):
-        view, known = views[name, version], {}
-        rows = pq.read_table(HERE / "views" / f"{name}@v{version}.parquet")
-        print(f"{name}@v{version}: {check_rows(evidence, view, rows)} rows are those that the ledger recorded")
-        stored = {feature: column for feature, _, column in view[9]}
-        for _, _, alias, feature, keys in (feature for feature in service[3] if feature[:2] == [name, version]):
-            if alias not in known:
-                known[alias] = known_rows(dataset, labels, view, keys, rows)
-            column, values = f"{alias}__{feature}", rows[stored[feature]].take(known[alias])
-            is_right = column_hash(types[column], values) == digests[column]
-            print(f"{column}: {right(dataset, view) if is_right else differing(labels[column], values, 'what was known then')}")
-            unchecked.discard(column)
-            wrong += not is_right
+    expected = Expected(evidence, labels, service)
+    for _, _, alias, feature, _ in service[3]:
+        column, values = f"{alias}__{feature}", expected.values(alias, feature)
+        is_right = column_hash(types[column], values) == digests[column]
+        print(f"{column}: {expected.certain(alias) if is_right else differing(labels[column], values, 'what was known then')}")
+        unchecked.discard(column)
+        wrong += not is_right
     for name, expression, _, inputs in service[4][1] if len(service) > 4 else ():
         kind, rows = getattr(labels[name].type, "storage_type", labels[name].type), numbered(labels.select(inputs), "__label")
         on_demand(rows[:0], expression, kind)

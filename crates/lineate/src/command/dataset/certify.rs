@@ -7,7 +7,10 @@ use std::{
 };
 
 use clap::Args;
-use lineate_client::{Client, v1::Dataset};
+use lineate_client::{
+    Client,
+    v1::{Dataset, definition::Definition},
+};
 use lineate_evidence::archive::LEAK_SCRIPTS;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -52,6 +55,7 @@ pub(crate) async fn run(
     let part = begin(&directory)?;
     let Dataset { project, name, version, rows, views, .. } = client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
+    let views = views_with_rows(client, &project, views).await?;
     write_evidence(client, &dataset, part.path()).await?;
     pull::into_file(
         client,
@@ -68,6 +72,21 @@ pub(crate) async fn run(
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
     output.report(&Certified { dataset, directory, rows, views, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
+}
+
+/// Replaces each view of aggregates with the view of its events.
+async fn views_with_rows(client: &Client, project: &str, views: Vec<String>) -> Result<Vec<String>, Error> {
+    let mut found = Vec::new();
+    for view in views {
+        let view = match client.describe(&format!("view:{project}/{view}")).await?.definition {
+            Some(Definition::View(described)) if !described.events.is_empty() => described.events,
+            _ => view,
+        };
+        if !found.contains(&view) {
+            found.push(view);
+        }
+    }
+    Ok(found)
 }
 
 /// A temporary directory next to the target. It is removed unless it is renamed to the target.
@@ -132,12 +151,12 @@ mod tests {
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
-        let own = ["pathlib", "struct", "sys", "verify", "hashes"];
+        let own = "bisect collections dataclasses decimal fractions math pathlib struct sys typing verify hashes windows";
         let lines = LEAK_SCRIPTS.iter().flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));
         let missing: Vec<&str> = modules
-            .filter(|module| !own.contains(module) && PACKAGES.split(' ').all(|package| package != *module))
+            .filter(|module| own.split(' ').chain(PACKAGES.split(' ')).all(|known| known != *module))
             .collect();
         assert_eq!(missing, [""; 0]);
     }

@@ -1,0 +1,219 @@
+"""Aggregates over windows of events, with exact arithmetic: docs/design/windows.md written again. A part of leaks.py.
+
+Every row of events counts during one span of time. The labels of a key are visited in the order of their times, and
+rows enter and leave a sorted list on the way.
+"""
+
+import bisect
+import collections
+import decimal
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from fractions import Fraction
+from typing import Any
+
+import duckdb
+import numpy as np
+import pyarrow as pa
+
+FUNCTIONS = "count sum avg min max variance distinct percentile last_k".split()
+# Every finite float is a multiple of one over this.
+FLOAT_UNITS = 2**1074
+
+
+@dataclass
+class Timeline:
+    """The rows and the labels of one key. Times are microseconds."""
+
+    rows: list[tuple[int, int, int, int | None]]
+    """By rank: the number, the event time, since when it is known, and since when a higher version of it is."""
+    labels: list[tuple[int, int]]
+    """By time: the time and the number."""
+
+
+def plain(column: pa.ChunkedArray) -> pa.Array:
+    values = column.combine_chunks()
+    return values.storage if isinstance(values, pa.ExtensionArray) else values
+
+
+def comparable(values: pa.Array) -> pa.Array:
+    """Floats as integers in their total order, which are equal if their bits are. Times and dates as integers."""
+    if pa.types.is_temporal(values.type):
+        return values.view(f"int{values.type.bit_width}")
+    if not pa.types.is_floating(values.type):
+        return values
+    bits = values.view(f"int{values.type.bit_width}").fill_null(0).to_numpy()
+    is_null = values.is_null().to_numpy(zero_copy_only=False)
+    return pa.array(np.where(bits < 0, bits ^ np.iinfo(bits.dtype).max, bits), mask=is_null)
+
+
+def timelines(events: pa.Table, labels: pa.Table, known_since: str, snapshot: int) -> list[Timeline]:
+    """Returns a timeline for each key of the labels, except null ones.
+
+    Both tables have the columns `key0`, `key1` and so on, and `number`. Labels have `time`. Events have `event`,
+    `created`, `committed`, `ordinal` and `deleted`, and `id0`, `id1` and so on, which versions of an event share.
+    """
+    keys = [name for name in labels.column_names if name.startswith("key")]
+    ids = [name for name in events.column_names if name.startswith("id")]
+    names, has_key = ", ".join(keys), " AND ".join(f"{key} IS NOT NULL" for key in keys)
+    is_alone = " OR ".join(["false", *(f"{name} IS NULL" for name in ids)])
+    same_event = ", ".join([*keys, *ids, "event", f"CASE WHEN {is_alone} THEN number END"])
+    with duckdb.connect() as db:
+        db.register("events", events)
+        db.register("labels", labels)
+        found = db.sql(f"""
+            WITH ranked AS (
+                SELECT *, epoch_us({known_since}) AS since,
+                    row_number() OVER (ORDER BY event, created NULLS FIRST, committed, ordinal) AS rank
+                FROM events WHERE epoch_us(committed) <= {snapshot}),
+            versions AS (
+                SELECT *, min(since) OVER (
+                    PARTITION BY {same_event} ORDER BY rank ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING) AS until
+                FROM ranked),
+            rows_of_keys AS (
+                SELECT {names}, list((number, epoch_us(event), since, until) ORDER BY rank) AS found
+                FROM versions WHERE deleted IS NOT TRUE GROUP BY {names}),
+            labels_of_keys AS (
+                SELECT {names}, list((epoch_us(time), number) ORDER BY time) AS asked
+                FROM labels WHERE {has_key} GROUP BY {names})
+            SELECT found, asked FROM labels_of_keys LEFT JOIN rows_of_keys USING ({names})""").fetchall()
+    return [Timeline(rows or [], asked) for rows, asked in found]
+
+
+def nearest(exact: Fraction) -> float:
+    try:
+        return float(exact)
+    except OverflowError:
+        return math.inf if exact > 0 else -math.inf
+
+
+def rounded(number: float) -> float:
+    """With eight significant bits; ties go to the even one."""
+    if number == 0 or not math.isfinite(number):
+        return number
+    # Below the normal floats, the steps stay as they are.
+    step = Fraction(2) ** (max(math.frexp(number)[1], -1021) - 8)
+    return math.copysign(nearest(round(Fraction(number) / step) * step), number)
+
+
+class Sums:
+    """The exact sums of some numbers and of their squares."""
+
+    def __init__(self, numbers: list[Any], units: int) -> None:
+        self.numbers, self.units = numbers, units
+        self.count = self.total = self.squares = 0
+        self.not_finite: collections.Counter[str] = collections.Counter()
+
+    def change(self, row: int, _rank: int, by: int) -> None:
+        number = self.numbers[row]
+        self.count += by
+        if not math.isfinite(number):
+            self.not_finite[repr(number)] += by
+            return
+        numerator, denominator = number.as_integer_ratio()
+        exact = numerator * (self.units // denominator)
+        self.total += by * exact
+        self.squares += by * exact * exact
+
+    def sum(self) -> float:
+        others = [float(text) for text in +self.not_finite]
+        if others:
+            return others[0] if len(others) == 1 else math.nan
+        return nearest(Fraction(self.total, self.units))
+
+    def avg(self) -> float | None:
+        return self.sum() / self.count if self.count else None
+
+    def variance(self) -> float | None:
+        if not self.count:
+            return None
+        spread = Fraction(self.count * self.squares - self.total**2, self.units**2)
+        return math.nan if +self.not_finite else nearest(spread) / self.count**2
+
+
+class Sorted:
+    """Some rows, in the order of their values, or of their ranks if there are no values."""
+
+    def __init__(self, values: list[Any] | None) -> None:
+        self.values = values
+        self.rows: list[tuple[Any, int]] = []
+        self.counts: dict[Any, int] = {}
+
+    def change(self, row: int, rank: int, by: int) -> None:
+        value = rank if self.values is None else self.values[row]
+        if by > 0:
+            bisect.insort(self.rows, (value, row))
+        else:
+            del self.rows[bisect.bisect_left(self.rows, (value, row))]
+        if count := self.counts.pop(value, 0) + by:
+            self.counts[value] = count
+
+    def at(self, millionths: int) -> int | None:
+        """The row with the nearest rank."""
+        rank = max(1, math.ceil(Fraction(millionths * len(self.rows), 1_000_000)))
+        return self.rows[rank - 1][1] if self.rows else None
+
+
+@dataclass
+class Windows:
+    """The windows of one feature, at the times of all labels."""
+
+    timelines: list[Timeline]
+    labels: int
+    length: int
+    is_counted: list[bool]
+    """For each row, whether it has a value and passes the filters."""
+
+    def results(self, state: Sums | Sorted, result: Any) -> list[Any]:
+        """For each label, what a function returns while the state has the rows of its window."""
+        found: list[Any] = [None] * self.labels
+        for timeline in self.timelines:
+            steps = [*self.changes(timeline), *((time, 2, label, 0) for time, label in timeline.labels)]
+            for _, by, number, rank in sorted(steps):
+                if by == 2:
+                    found[number] = result()
+                else:
+                    state.change(number, rank, by)
+        return found
+
+    def changes(self, timeline: Timeline) -> Iterator[tuple[int, int, int, int]]:
+        """When each row enters and leaves. All of them leave, so the state is empty for the next key."""
+        for rank, (row, event, since, until) in enumerate(timeline.rows):
+            start, end = max(event + 1, since), event + self.length + 1
+            end = end if until is None else min(end, until)
+            if self.is_counted[row] and start < end:
+                yield start, 1, row, rank
+                yield end, -1, row, rank
+
+
+def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Array:
+    """Computes a feature for all labels. `function` is its form in the definition."""
+    name, details = FUNCTIONS[function[0]], function[1]
+    if name in ("sum", "avg", "variance"):
+        return arithmetic(name, values, windows)
+    if name == "percentile":
+        numbers = values.to_pylist()
+        values = pa.array([None if number is None else rounded(float(number)) for number in numbers], pa.float64())
+    state = Sorted(None if name in ("count", "last_k") else comparable(values).to_pylist())
+    if name in ("count", "distinct"):
+        return pa.array(windows.results(state, lambda: len(state.counts)), pa.int64())
+    if name == "last_k":
+        latest = windows.results(state, lambda: [row for _, row in state.rows[: -details[0] - 1 : -1]] or None)
+        rows = pa.array(latest, pa.list_(pa.int64()))
+        return pa.ListArray.from_arrays(rows.offsets, values.take(rows.values), mask=rows.is_null())
+    millionths = details[0] if name == "percentile" else {"min": 0, "max": 1_000_000}[name]
+    return values.take(pa.array(windows.results(state, lambda: state.at(millionths)), pa.int64()))
+
+
+def arithmetic(name: str, values: pa.Array, windows: Windows) -> pa.Array:
+    kind = values.type
+    if pa.types.is_decimal(kind):
+        state = Sums(values.to_pylist(), 10**kind.scale)
+        sums = windows.results(state, lambda: decimal.Decimal(f"{state.total}e{-kind.scale}"))
+        return pa.array(sums, pa.decimal128(38, kind.scale))
+    state = Sums(values.to_pylist(), FLOAT_UNITS if pa.types.is_floating(kind) else 1)
+    if name == "sum" and pa.types.is_integer(kind):
+        sums = windows.results(state, lambda: state.total if -(2**63) <= state.total < 2**63 else None)
+        return pa.array(sums, pa.int64())
+    return pa.array(windows.results(state, getattr(state, name)), pa.float64())

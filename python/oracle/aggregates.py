@@ -1,0 +1,193 @@
+"""The contract of aggregates read aloud: for every label, look at every event of its key. For small inputs.
+
+At time T, the rows that the mode admits are grouped into events: by the keys of both views, the event time and the
+identity. A row with a null id is an event of its own. The row of greatest rank stands for its event, which counts if
+that row is no tombstone and `T - window <= event_time < T`.
+
+DuckDB evaluates expressions, so they must mean the same there as in DataFusion. Its integer literals are narrower, and
+it takes -0.0 for 0.0 in comparisons.
+"""
+
+import decimal
+import math
+import struct
+from collections import defaultdict
+from fractions import Fraction
+from typing import Any
+
+import duckdb
+import pyarrow as pa
+
+from .definitions import Aggregate, InputError, View
+from .tables import Log, key_column
+
+_TIME = pa.timestamp("us", "UTC")
+
+
+class Windows:
+    """The events that each label sees."""
+
+    def __init__(
+        self, view: View, log: Log, keys: list[pa.Array], times_us: list[int], mode: str, snapshot_us: int | None
+    ) -> None:
+        assert view.events is not None
+        self._view, self._events, self._times_us = view, view.events, times_us
+        self._columns = _columns(view.events, log)
+        self._event_us = log.event_us.to_pylist()
+        self._created_us, self._commit_us = log.created_us.to_pylist(), log.commit_us.to_pylist()
+        self._deleted = log.deleted.to_pylist()
+        self._identities = self._identify()
+        ordinals = log.ordinal.to_pylist()
+
+        def rank(row: int) -> tuple[int, ...]:
+            created = self._created_us[row]
+            return (self._event_us[row], created is not None, created or 0, self._commit_us[row], ordinals[row])
+
+        own_keys = [key_column(self._columns[key.name], key.type, key.name).to_pylist() for key in view.keys]
+        rows_of_key = defaultdict(list)
+        for row in sorted(range(len(ordinals)), key=rank, reverse=True):
+            if snapshot_us is None or self._commit_us[row] <= snapshot_us:
+                rows_of_key[tuple(column[row] for column in own_keys)].append(row)
+        asked = zip(times_us, zip(*(key.to_pylist() for key in keys), strict=True), strict=True)
+        self._seen = [None if None in key else self._standing(rows_of_key[key], time, mode) for time, key in asked]
+
+    def feature(self, name: str) -> pa.Array:
+        """The values of a feature for all labels."""
+        aggregate = next(one for one in self._view.features if isinstance(one, Aggregate) and one.name == name)
+        column = self._evaluate(self._events.event_time if aggregate.value == "*" else aggregate.value)
+        values = column.to_pylist()
+        conditions = [[value is not None for value in values]]
+        conditions += [self._evaluate(aggregate.where).to_pylist()] if aggregate.where else []
+        conditions += [[one == wanted for one in self._columns[by].to_pylist()] for by, wanted in aggregate.bucket]
+        is_counted = [all(of_row) for of_row in zip(*conditions, strict=True)]
+
+        def result(time_us: int, rows: list[int]) -> Any:
+            start_us = time_us - aggregate.window_us
+            counted = [values[row] for row in rows if is_counted[row] and self._event_us[row] >= start_us]
+            return compute(aggregate, counted, column.type)
+
+        labels = zip(self._times_us, self._seen, strict=True)
+        found = [None if rows is None else result(time_us, rows) for time_us, rows in labels]
+        return pa.array(found, _result_type(aggregate.function, column.type))
+
+    def _identify(self) -> list[object]:
+        """For each row, what it shares with the other versions of its event."""
+        if self._events.identity is None:
+            return list(range(len(self._event_us)))
+        names = [*(key.name for key in self._events.keys), *self._events.identity]
+        parts = zip(self._event_us, *(self._columns[name].to_pylist() for name in names), strict=True)
+        return [row if None in part else tuple(map(_ordered, part)) for row, part in enumerate(parts)]
+
+    def _standing(self, rows: list[int], time_us: int, mode: str) -> list[int]:
+        """The rows that stand for the events before a time, by falling rank."""
+        winners: dict[object, int] = {}
+        for row in rows:
+            if self._event_us[row] < time_us and self._is_admitted(row, time_us, mode):
+                winners.setdefault(self._identities[row], row)
+        return [row for row in winners.values() if not self._deleted[row]]
+
+    def _is_admitted(self, row: int, time_us: int, mode: str) -> bool:
+        created, commit = self._created_us[row], self._commit_us[row]
+        if mode == "served":
+            return bool(commit <= time_us) and self._is_admitted(row, time_us, self._view.default_mode)
+        return mode == "event" or bool((commit if created is None else created) <= time_us)
+
+    def _evaluate(self, expression: str) -> pa.ChunkedArray:
+        if expression in self._columns.column_names:
+            return self._columns[expression]
+        with duckdb.connect() as db:
+            db.execute("SET integer_division = true; SET preserve_insertion_order = true")
+            db.register("events", self._columns)
+            try:
+                return db.sql(f"SELECT TRY({expression}) AS value FROM events").to_arrow_table()["value"]
+            except duckdb.Error as cause:
+                raise InputError(f"DuckDB cannot evaluate `{expression}`: {cause}") from cause
+
+
+def compute(aggregate: Aggregate, values: list[Any], kind: pa.DataType) -> Any:
+    """The function of the values in a window, of which the latest is first."""
+    count = len(values)
+    match aggregate.function:
+        case "count":
+            return count
+        case "distinct":
+            return len(set(map(_ordered, values)))
+        case "sum" if pa.types.is_integer(kind):
+            return sum(values) if -(2**63) <= sum(values) < 2**63 else None
+        case "sum" if pa.types.is_decimal(kind):
+            with decimal.localcontext(decimal.Context(prec=38)):
+                return sum(values, decimal.Decimal(0))
+        case "sum":
+            return _sum(values)
+        case _ if not values:
+            return None
+        case "avg":
+            return _sum(values) / count
+        case "variance" if not all(map(math.isfinite, values)):
+            return math.nan
+        case "variance":
+            exact = [Fraction(value) for value in values]
+            return _nearest(count * sum(value * value for value in exact) - sum(exact) ** 2) / count**2
+        case "min":
+            return min(values, key=_ordered)
+        case "max":
+            return max(values, key=_ordered)
+        case "percentile":
+            rank = max(1, math.ceil(Fraction(str(aggregate.at)) * count))
+            return sorted((_eight_bits(float(value)) for value in values), key=_ordered)[rank - 1]
+        case _:
+            return values[: aggregate.k]
+
+
+def _sum(values: list[Any]) -> float:
+    if any(map(math.isnan, values)) or (math.inf in values and -math.inf in values):
+        return math.nan
+    if math.inf in values or -math.inf in values:
+        return math.inf if math.inf in values else -math.inf
+    try:
+        # `fsum` would round each integer first. An exact zero has no sign.
+        return (math.fsum(values) if values and isinstance(values[0], float) else float(sum(values))) + 0.0
+    except OverflowError:
+        # Also raised if only a part of the sum is too large.
+        return _nearest(sum(map(Fraction, values)))
+
+
+def _nearest(exact: Fraction | int) -> float:
+    try:
+        return float(exact)
+    except OverflowError:
+        return math.inf if exact > 0 else -math.inf
+
+
+def _eight_bits(value: float) -> float:
+    """Rounds away the last 45 bits of a float, with ties to even."""
+    if not math.isfinite(value):
+        return value
+    (bits,) = struct.unpack("<Q", struct.pack("<d", value))
+    return float(struct.unpack("<d", struct.pack("<Q", round(Fraction(bits, 2**45)) * 2**45))[0])
+
+
+def _ordered(value: Any) -> Any:
+    """A float as its place in the total order, so that -0.0 is below 0.0 and a NaN equals itself."""
+    if not isinstance(value, float):
+        return value
+    (bits,) = struct.unpack("<Q", struct.pack("<d", value))
+    return bits if bits < 2**63 else 2**63 - 1 - bits
+
+
+def _result_type(function: str, values: pa.DataType) -> pa.DataType:
+    if function in ("count", "distinct") or (function == "sum" and pa.types.is_integer(values)):
+        return pa.int64()
+    if function == "sum" and pa.types.is_decimal(values):
+        return pa.decimal128(38, values.scale)
+    return {"min": values, "max": values, "last_k": pa.list_(values)}.get(function, pa.float64())
+
+
+def _columns(events: View, log: Log) -> pa.Table:
+    """The keys, times and features by their names."""
+    columns = {events.event_time: log.event_us.cast(_TIME)}
+    if events.created_time:
+        columns[events.created_time] = log.created_us.cast(_TIME)
+    for key, values in zip(events.keys, log.keys, strict=True):
+        columns[key.name] = (values.cast(pa.int32()) if pa.types.is_date32(key.type) else values).cast(key.type)
+    return pa.table(columns | {name: log.features[name] for name in log.features.column_names})
