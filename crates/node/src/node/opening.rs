@@ -189,7 +189,7 @@ impl Inner {
         };
         let work = Work::default();
         let observe = |meta: &Meta, clock| {
-            let caches = Arc::new(LookupCaches::new(meta, cache_bytes));
+            let caches = Arc::new(LookupCaches::with_expressions(meta, cache_bytes, expressions));
             (caches.observers(clock), caches)
         };
         let (opened, caches) = Replica::open(options, work.stop(), observe, on_progress)?;
