@@ -202,9 +202,10 @@ async fn make_of(
     Ok((worker.node.records().make_version(requester, &texts, command, &blobs, &erased).await?, costs))
 }
 
-/// The distinct histories that a service reads.
+/// The distinct histories that a service reads, and those whose seals are their lineage.
 pub(crate) fn histories(plan: &ServicePlan) -> Vec<HistoryId> {
-    let mut histories: Vec<HistoryId> = plan.views.iter().map(|view| view.view.history).collect();
+    let of_views = plan.views.iter().map(|plan| [plan.view.read_history(), plan.view.recorded_history()]);
+    let mut histories: Vec<HistoryId> = of_views.flatten().collect();
     histories.sort_unstable();
     histories.dedup();
     histories

@@ -18,10 +18,10 @@ pub(crate) struct EntityLabels<T> {
 }
 
 impl<T> EntityLabels<T> {
-    /// `wanted` returns the value for an entity, given its project and name; `None` skips the entity.
+    /// `wanted` returns the value for an entity, given its project and name; `None` skips the entity. So does a key from a feature.
     pub(crate) fn of(plan: &ServicePlan, wanted: impl Fn(&Name, &Name) -> Option<T>) -> Self {
         let mut views: Vec<(ViewPlan, T)> = Vec::new();
-        for view in &plan.views {
+        for view in plan.views.iter().filter(|view| view.key_features.is_empty()) {
             let is_same = |(known, _): &(ViewPlan, T)| {
                 (&known.view.project, &known.view.entity) == (&view.view.project, &view.view.entity)
                     && known.key_columns == view.key_columns

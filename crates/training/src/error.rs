@@ -1,6 +1,6 @@
 //! The errors of creating, reading and verifying training sets.
 
-use lineate_state::meta::CONTRACT_VERSION;
+use lineate_state::meta::COMPUTED_CONTRACT_VERSION;
 use lineate_types::{ErrorKind, ErrorReason, HasKind, TimestampUs};
 
 /// A training set cannot be created, read or verified.
@@ -21,8 +21,8 @@ pub enum Error {
     Output(String),
     /// The training set uses a version of the contract that this release does not support.
     #[error(
-        "dataset {dataset} uses version {found} of the point-in-time contract; this release supports version \
-         {CONTRACT_VERSION}, verify it with the release that created it"
+        "dataset {dataset} uses version {found} of the point-in-time contract; this release supports versions \
+         up to {COMPUTED_CONTRACT_VERSION}, verify it with the release that created it"
     )]
     Contract {
         /// The training set, `project/name@vN`.
@@ -53,6 +53,18 @@ pub enum Error {
         /// The rows with an earlier event time are gone.
         before: TimestampUs,
     },
+    /// Events of other entities were erased, which the aggregates of the training set include.
+    #[error(
+        "dataset {dataset} can be read but not verified: the erasure of {erased_at} removed events that view {view} aggregates"
+    )]
+    EventsErased {
+        /// The training set, `project/name@vN`.
+        dataset: String,
+        /// The view version with the aggregates.
+        view: String,
+        /// When the erasure began.
+        erased_at: TimestampUs,
+    },
     /// The node failed.
     #[error(transparent)]
     Node(#[from] lineate_node::Error),
@@ -65,7 +77,10 @@ impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Invalid(_) | Self::Contract { .. } => ErrorKind::Invalid,
-            Self::HashesErased(_) | Self::RowsErased { .. } | Self::RowsRemoved { .. } => ErrorKind::NotFound,
+            Self::HashesErased(_)
+            | Self::RowsErased { .. }
+            | Self::EventsErased { .. }
+            | Self::RowsRemoved { .. } => ErrorKind::NotFound,
             Self::ResourceExhausted(_) => ErrorKind::ResourceExhausted,
             Self::Spine(_) | Self::Output(_) => ErrorKind::Corrupt,
             Self::Node(error) => error.kind(),

@@ -42,7 +42,8 @@ pub(crate) fn assumed_known(
             column: String::new(),
             message: format!(
                 "labels have exactly the event time of their row of view {view}, which has no created time, so the row may have been \
-                 known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view",
+                 known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view; \
+                 if the rows are events, windows over them (`aggregates`, docs/windows.md) count only earlier ones",
                 ViewDefinition::after(&view.event_time, length)
             ),
             rows: found.at_event_time,

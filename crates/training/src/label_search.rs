@@ -1,7 +1,7 @@
 //! Finds the rows of stored training sets that are about some entities.
 //!
 //! A row is about an entity if
-//! - its label has the key as one of the service;
+//! - its label has the key as one of the service, or got it from a feature;
 //! - its label was joined to a row that has the key in a foreign key, such as a logged prediction;
 //! - it has a copy of such a foreign key: among its features, or in a label that also has the view's own key.
 
@@ -21,9 +21,14 @@ use lineate_node::{
 use lineate_segment::matcher::Visibility;
 use lineate_state::{command::CreateDataset, meta::DatasetState};
 use lineate_storage::blob::BlobStore;
-use lineate_types::{Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{EntityKey, Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
 
-use crate::{Error, Result, entity_labels::EntityLabels, spine::StoredSpine};
+use crate::{
+    Error, Result,
+    entity_labels::EntityLabels,
+    join::{KeySets, LabelJoin, visibility_in},
+    spine::StoredSpine,
+};
 
 /// A search of training sets for some keys.
 pub(crate) struct LabelSearch {
@@ -38,6 +43,10 @@ pub(crate) struct LabelSearch {
 /// What to look for in one training set.
 struct Criteria {
     labels: EntityLabels<WantedEntity>,
+    /// The views of wanted entities whose keys come from features.
+    keyed_by_features: Vec<(ViewPlan, WantedEntity)>,
+    /// Finds those keys again, and has the service. `None` if no view that is searched has any.
+    join: Option<(LabelJoin, Arc<ServicePlan>)>,
     joined: Vec<JoinedView>,
     /// Copies of foreign keys, by the names of their columns in the training set.
     copies: Vec<(ForeignKey, WantedEntity)>,
@@ -64,12 +73,13 @@ impl LabelSearch {
     }
 
     /// Whether a training set was joined with a view that refers to wanted entities. Then it must be searched before the view loses
-    /// its rows, because only these tell which labels they belong to.
+    /// its rows, because only these tell which labels they belong to. The same holds for the source of a key from a feature.
     ///
     /// # Errors
     /// Its service does not exist.
     pub(crate) fn needs_rows(&self, dataset: &DatasetState) -> Result<bool> {
-        let is_referring = |plan: &ViewPlan| !self.foreign_keys(&plan.view).is_empty();
+        let is_referring =
+            |plan: &ViewPlan| !plan.key_features.is_empty() || !self.foreign_keys(&plan.view).is_empty();
         Ok(!self.referring_views.is_empty() && self.plan_of(&dataset.draft)?.views.iter().any(is_referring))
     }
 
@@ -79,13 +89,37 @@ impl LabelSearch {
     /// The training set or a segment is damaged.
     pub(crate) async fn others(&mut self, dataset: &DatasetState) -> Result<Option<BooleanBuffer>> {
         let plan = self.plan_of(&dataset.draft)?;
+        let joined = self.joined_views(&plan, &dataset.draft).await?;
+        let keyed = plan.views.iter().filter(|view| !view.key_features.is_empty());
+        let keyed_by_features: Vec<_> = keyed
+            .filter_map(|plan| {
+                Some((plan.clone(), self.wanted.of_entity(&plan.view.project, &plan.view.entity)?))
+            })
+            .collect();
+        let join = match keyed_by_features.is_empty()
+            && joined.iter().all(|view| view.plan.key_features.is_empty())
+        {
+            true => None,
+            false => Some((self.join_again(&plan, dataset).await?, plan.clone())),
+        };
         let criteria = Criteria {
             labels: EntityLabels::of(&plan, |project, entity| self.wanted.of_entity(project, entity)),
-            joined: self.joined_views(&plan, &dataset.draft).await?,
+            keyed_by_features,
+            join,
+            joined,
             copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
         };
         let (blobs, draft) = (self.node.files().blobs().clone(), dataset.draft.clone());
         spawn_low_priority(move || criteria.others(blobs.as_ref(), &draft)).await?
+    }
+
+    /// Opens the rows that a training set was joined with.
+    async fn join_again(&self, plan: &Arc<ServicePlan>, dataset: &DatasetState) -> Result<LabelJoin> {
+        let CreateDataset { spine, mode, snapshot, .. } = &dataset.draft;
+        let corrections = self.node.time().clock_corrections().recorded_by(dataset.created);
+        let join =
+            LabelJoin::open(&self.node, plan.clone(), &spine.time_column, *snapshot, &Arc::default()).await?;
+        join.seeing(|view| visibility_in(view, *mode, *snapshot, &corrections))
     }
 
     fn plan_of(&self, draft: &CreateDataset) -> Result<Arc<ServicePlan>> {
@@ -181,7 +215,7 @@ impl LabelSearch {
 impl Criteria {
     fn others(&self, blobs: &dyn BlobStore, draft: &CreateDataset) -> Result<Option<BooleanBuffer>> {
         let mut marks = Marks::all(draft.rows);
-        if !self.labels.is_empty() || !self.joined.is_empty() {
+        if !self.labels.is_empty() || !self.joined.is_empty() || self.join.is_some() {
             self.mark_labels(&StoredSpine::open(blobs, &draft.spine.physical)?, draft, &mut marks)?;
         }
         if !self.copies.is_empty() {
@@ -199,15 +233,24 @@ impl Criteria {
             .joined
             .iter()
             .flat_map(|view| view.plan.key_columns.iter().map(|column| column.as_str()).chain([time]));
-        let columns = [self.labels.columns(spine.schema()), positions(spine, of_joined)].concat();
+        let of_join = self.join.iter().flat_map(|(_, plan)| KeySets::of(plan).columns(spine.schema(), time));
+        let columns =
+            [self.labels.columns(spine.schema()), positions(spine, of_joined), of_join.collect()].concat();
         each_batch(spine, columns, 0, |labels, first| {
             let others = self.labels.others(labels, |wanted, key, _| wanted.contains(key.as_bytes()))?;
             (!&others).set_indices().try_for_each(|row| marks.clear(first + row))?;
+            for (plan, wanted) in &self.keyed_by_features {
+                for (row, key) in (first..).zip(self.keys(plan, labels)?) {
+                    if key.is_some_and(|key| wanted.contains(key.as_bytes())) {
+                        marks.clear(row)?;
+                    }
+                }
+            }
             for JoinedView { plan, rows, visibility } in &self.joined {
                 let times = labels.column_by_name(time);
                 let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
                 let times = times.ok_or_else(|| Error::Output(format!("column `{time}` has no times")))?;
-                for ((row, key), at) in (first..).zip(plan.keys(labels)?).zip(times.values()) {
+                for ((row, key), at) in (first..).zip(self.keys(plan, labels)?).zip(times.values()) {
                     if key.is_some_and(|key| rows.has_label(key.as_bytes(), TimestampUs(*at), visibility)) {
                         marks.clear(row)?;
                     }
@@ -216,6 +259,14 @@ impl Criteria {
             Ok(())
         })
         .map(drop)
+    }
+
+    /// The key of each label in a view.
+    fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+        match self.join.as_ref().filter(|_| !view.key_features.is_empty()) {
+            Some((join, _)) => join.keys(view, labels),
+            None => Ok(view.keys(labels)?),
+        }
     }
 
     /// Marks the rows of a file, which begins at a row of the training set. Returns the row after it.

@@ -42,14 +42,14 @@ pub(crate) fn missing_values(
     let views = plan.views.iter().zip(&draft.matches).zip(unanswered);
     for ((of_view, found), unanswered) in views.filter(|((_, found), _)| found.filled == 0) {
         let view = &of_view.view;
-        let first = first_row(rows.history(view.history), draft.snapshot);
+        let first = first_row(rows.history(view.read_history()), draft.snapshot);
         let alias = if of_view.alias == view.name { String::new() } else { format!(" as {}", of_view.alias) };
         let why = match (view.ttl, unanswered) {
             (Some(ttl), _) if found.expired > 0 => format!(", and rows count for {ttl}"),
             (_, Some(unanswered)) if first.is_some() => format!(", but {}", reason(*unanswered)),
             _ => String::new(),
         };
-        let first = first.unwrap_or_else(|| no_rows(view, rows.history(view.history)));
+        let first = first.unwrap_or_else(|| no_rows(view, rows.history(view.read_history())));
         let mode = draft.mode.unwrap_or(view.default_mode());
         notices
             .push(notice(format!("no label found a row of view {view}{alias} in mode {mode}; {first}{why}")));

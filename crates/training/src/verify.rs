@@ -1,12 +1,12 @@
 //! Verifies training sets: repeats the join from the segments and compares every hash.
 
-use lineate_ledger::{Record, merkle::TreeHash};
-use lineate_node::{Cancellation, Node, api::OnProgress};
+use lineate_ledger::{Record, merkle::TreeHash, record};
+use lineate_node::{Cancellation, Node, ViewPlan, api::OnProgress};
 use lineate_state::{
     command::CreateDataset,
-    meta::{CONTRACT_VERSION, DatasetState},
+    meta::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState},
 };
-use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{
     Error, Result,
@@ -88,7 +88,7 @@ pub async fn verify(
 /// Rejects a training set with another version of the contract, because the current rules could return other values.
 pub(crate) fn check_contract(dataset: &DatasetState) -> Result<()> {
     match dataset.contract_version {
-        CONTRACT_VERSION => Ok(()),
+        CONTRACT_VERSION | COMPUTED_CONTRACT_VERSION => Ok(()),
         found => {
             let DatasetState { version, draft: CreateDataset { project, name, .. }, .. } = dataset;
             Err(Error::Contract { dataset: format!("{project}/{name}@v{version}"), found })
@@ -168,34 +168,55 @@ async fn check(
     .await?
 }
 
-/// If a column differs, finds out whether rows of its view were removed since the training set was made.
+/// If a column differs, finds out whether rows of its view were removed or erased since the training set was made.
 ///
 /// # Errors
 /// They were. This explains only the columns of that view, so others must be equal.
 fn check_rows_are_kept(worker: &Worker, dataset: &DatasetState, columns: &[ColumnCheck]) -> Result<()> {
-    let rows = worker.node.rows().read();
-    // The rows were read at some time after the snapshot.
-    let removed = |view: &ViewDefinition| {
-        let removal = rows.history(view.history)?.removal?;
-        (removal.at > dataset.draft.snapshot).then_some(removal.before)
-    };
     let mut reason = None;
     for column in columns.iter().filter(|column| !column.is_equal()) {
         let position = worker.plan.output.fields().iter().position(|field| *field.name() == column.name);
-        let mut views = position.into_iter().flat_map(|position| worker.plan.views_of(position));
-        let found = views.find_map(|plan| Some((plan.view.to_string(), removed(&plan.view)?)));
-        if found.is_none() {
+        let views = position.into_iter().flat_map(|position| worker.plan.views_of(position));
+        let mut views = views.flat_map(ViewPlan::with_key_sources);
+        reason = views.find_map(|plan| lost_rows(&worker.node, dataset, &plan.view));
+        if reason.is_none() {
             return Ok(());
         }
-        reason = found;
     }
-    let DatasetState { version, draft: CreateDataset { project, name, .. }, .. } = dataset;
-    match reason {
-        Some((view, before)) => {
-            Err(Error::RowsRemoved { dataset: format!("{project}/{name}@v{version}"), view, before })
+    reason.map_or(Ok(()), Err)
+}
+
+/// Says how a view has lost rows that a training set may have been made from. They were read at some time after its snapshot.
+fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Option<Error> {
+    let DatasetState { version, draft: CreateDataset { project, name, snapshot, .. }, .. } = dataset;
+    let dataset = format!("{project}/{name}@v{version}");
+    let removal = node.rows().read().history(view.read_history()).and_then(|history| history.removal);
+    if let Some(removal) = removal.filter(|removal| removal.at > *snapshot) {
+        return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
+    }
+    view.aggregates()?;
+    let erased_at = erasure_since(node, view.recorded_history(), *snapshot).transpose()?;
+    Some(erased_at.map_or_else(
+        |error| error,
+        |erased_at| Error::EventsErased { dataset, view: view.to_string(), erased_at },
+    ))
+}
+
+/// Returns the time of the first erasure that has removed rows of a history after a commit time.
+fn erasure_since(node: &Node, history: HistoryId, since: TimestampUs) -> Result<Option<TimestampUs>> {
+    let erasures = node.rows().read().erasures().clone();
+    let meta = node.meta().read();
+    let views = meta.catalog().every_view().filter(|view| view.history == history);
+    let views: Vec<Hash> = views.filter_map(|view| meta.view_record(view.id)).collect();
+    let is_of_history = |record: &Record| matches!(record, Record::Load(record::Load { view, .. }) | Record::Seal(record::Seal { view, .. }) if views.contains(view));
+    for erasure in (0..=erasures.begun()).filter_map(|number| erasures.get(number)) {
+        if erasure.rows_gone.is_none_or(|gone| gone > since)
+            && meta.erased_by(&erasure.order)?.iter().any(|(_, record, _)| is_of_history(record))
+        {
+            return Ok(Some(meta.clock_corrections().time_of(erasure.began)));
         }
-        None => Ok(()),
     }
+    Ok(None)
 }
 
 /// Returns the recorded hashes of the columns and of the stored files. Also checks the hash of the spine.
@@ -246,7 +267,6 @@ impl Worker {
 mod tests {
     use expect_test::expect;
     use lineate_state::command::SpineDraft;
-    use lineate_types::TimestampUs;
 
     use super::*;
 
@@ -280,9 +300,9 @@ mod tests {
         let mut dataset =
             DatasetState { version, record, created, contract_version: CONTRACT_VERSION, draft };
         assert!(check_contract(&dataset).is_ok());
-        dataset.contract_version = 2;
+        dataset.contract_version = 3;
         let refused = check_contract(&dataset).expect_err("unknown").to_string();
-        expect!["dataset flights/delays@v3 uses version 2 of the point-in-time contract; this release supports version 1, verify it with the release that created it"]
+        expect!["dataset flights/delays@v3 uses version 3 of the point-in-time contract; this release supports versions up to 2, verify it with the release that created it"]
             .assert_eq(&refused);
     }
 }

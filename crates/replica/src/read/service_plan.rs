@@ -6,7 +6,7 @@ use std::{
 };
 
 use arrow::{
-    array::RecordBatch,
+    array::{ArrayRef, RecordBatch},
     datatypes::{Field, FieldRef, Schema, SchemaRef},
 };
 use lineate_segment::schema::{EntityKeys, arrow_field};
@@ -59,6 +59,8 @@ pub struct KeyFromFeature {
     pub view: usize,
     /// The feature, with its name and type in storage. The service need not return it.
     pub feature: FieldRef,
+    /// The other view with only this feature, which has no position in the output.
+    pub source: Arc<ViewPlan>,
 }
 
 impl ServicePlan {
@@ -102,7 +104,8 @@ impl ServicePlan {
             plan.columns.push(column);
             fields.push(arrow_field(feature.column.as_str(), &feature.data_type, true));
         }
-        let key_features = views.iter().map(|(plan, _)| key_features(service, plan, &views));
+        let key_features =
+            views.iter().map(|(plan, _)| key_features(catalog, service, plan, &views, compile));
         let key_features = key_features.collect::<Result<Vec<_>>>()?;
         let views = views.into_iter().zip(key_features).map(|((plan, fields), key_features)| {
             let events = event_plan(catalog, service, &plan, compile)?;
@@ -209,24 +212,39 @@ fn event_plan(
 
 /// Resolves the keys of a view that come from features. `views` are all views of the service.
 fn key_features(
+    catalog: &Catalog,
     service: &ServiceDefinition,
     plan: &ViewPlan,
     views: &[(ViewPlan, Vec<Field>)],
+    compile: Option<CompileExpression>,
 ) -> Result<Vec<KeyFromFeature>> {
     let of_view = service.features.iter().find(|feature| feature.alias == plan.alias);
     let keys = of_view.into_iter().flat_map(|feature| feature.keys.iter().enumerate());
-    let resolve = |(key, from): (usize, &KeyFeature)| {
-        let (view, (source, _)) = views.iter().enumerate().find(|(_, (plan, _))| plan.alias == from.alias)?;
-        let (_, feature) = source.view.feature(from.feature.as_str())?;
-        let feature = Arc::new(arrow_field(feature.column.as_str(), &feature.data_type, true));
-        Some(KeyFromFeature { key, view, feature })
-    };
-    let resolved = keys.filter_map(|(key, mapping)| Some((key, mapping.from.as_ref()?))).map(resolve);
     let lacks = || Error::Internal(format!("service `{service}` takes a key from a feature that it lacks"));
-    resolved.collect::<Option<_>>().ok_or_else(lacks)
+    let resolve = |(key, from): (usize, &KeyFeature)| {
+        let source = views.iter().enumerate().find(|(_, (plan, _))| plan.alias == from.alias);
+        let (view, (source, _)) = source.ok_or_else(lacks)?;
+        let (position, feature) = source.view.feature(from.feature.as_str()).ok_or_else(lacks)?;
+        let feature = Arc::new(arrow_field(feature.column.as_str(), &feature.data_type, true));
+        let events =
+            source.view.aggregates().map(|_| EventPlan::of(catalog, &source.view, &[position], compile));
+        let source = ViewPlan {
+            features: Arc::new(Schema::new(vec![feature.clone()])),
+            columns: Vec::new(),
+            events: events.transpose()?.map(Arc::new),
+            ..source.clone()
+        };
+        Ok(KeyFromFeature { key, view, feature, source: Arc::new(source) })
+    };
+    keys.filter_map(|(key, mapping)| Some((key, mapping.from.as_ref()?))).map(resolve).collect()
 }
 
 impl ViewPlan {
+    /// This view, and those that its keys come from.
+    pub fn with_key_sources(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(self.key_features.iter().map(|from| &*from.source))
+    }
+
     /// The keys that callers send, each with its column.
     pub fn sent_keys(&self) -> impl Iterator<Item = (&Name, &KeyColumn)> {
         let keys = self.key_columns.iter().zip(&self.view.keys).enumerate();
@@ -238,9 +256,21 @@ impl ViewPlan {
     /// # Errors
     /// Returns an error if a column is missing, or if a key is too long.
     pub fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+        self.keys_with(rows, &[])
+    }
+
+    /// Like [`Self::keys`], given the values of each of [`Self::key_features`]. A key that these make too long is `None`, since no row has it.
+    ///
+    /// # Errors
+    /// Those of [`Self::keys`].
+    pub fn keys_with(&self, rows: &RecordBatch, features: &[ArrayRef]) -> Result<Vec<Option<EntityKey>>> {
         let mut columns = Vec::with_capacity(self.key_columns.len());
-        for (name, key) in self.key_columns.iter().zip(&self.view.keys) {
-            let column = rows.column_by_name(name.as_str()).ok_or_else(|| {
+        for (position, (name, key)) in self.key_columns.iter().zip(&self.view.keys).enumerate() {
+            let column = match self.key_features.iter().position(|from| from.key == position) {
+                Some(feature) => features.get(feature),
+                None => rows.column_by_name(name.as_str()),
+            };
+            let column = column.ok_or_else(|| {
                 Error::Invalid(format!(
                     "column `{name}` is missing; view `{}` needs it for its key `{}`",
                     self.view, key.name
@@ -249,6 +279,10 @@ impl ViewPlan {
             columns.push((column, key.key_type));
         }
         let keys = EntityKeys::new(&columns)?;
-        (0..rows.num_rows()).map(|row| Ok(keys.key(row)?)).collect()
+        let key = |row| match keys.key(row) {
+            Err(_) if !features.is_empty() => Ok(None),
+            key => Ok(key?),
+        };
+        (0..rows.num_rows()).map(key).collect()
     }
 }

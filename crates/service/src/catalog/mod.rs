@@ -70,7 +70,7 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
     Ok(plan_events(|progress| async move {
         Ok(node
             .definitions()
-            .apply_with_progress(requester, &definitions, confirmed_version, progress)
+            .apply_with_progress(requester, definitions, confirmed_version, progress)
             .await?)
     }))
 }

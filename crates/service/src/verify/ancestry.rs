@@ -77,6 +77,10 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
                 let name = "training sets not compared, rows in them were erased".to_owned();
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
+            Err(lineate_training::Error::EventsErased { .. }) => {
+                let name = "training sets not compared, events of their aggregates were erased".to_owned();
+                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
+            }
             Err(lineate_training::Error::RowsRemoved { .. }) => {
                 let name = "training sets not compared, rows of their views were removed".to_owned();
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);

@@ -8,10 +8,13 @@ use std::{
 use arrow::{
     array::{Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_null_array},
     buffer::{Buffer, NullBuffer},
-    compute::interleave,
+    compute::{concat, interleave},
     datatypes::{ArrowNativeType, SchemaRef},
 };
-use lineate_segment::{row_bytes::RowSizes, run::batch_bytes};
+use lineate_segment::{
+    row_bytes::RowSizes,
+    run::{batch_bytes, column_bytes},
+};
 use lineate_types::limits;
 
 use super::{
@@ -81,6 +84,17 @@ impl Answers {
         }
         buffers.put(column.into_words());
         Ok(())
+    }
+
+    /// Like [`Self::gather`], into one array.
+    pub(super) fn column(&self, feature: &SchemaRef, buffers: &Buffers, room: &Room) -> Result<ArrayRef> {
+        let mut parts: Vec<ArrayRef> = Vec::new();
+        self.gather(feature, buffers, room, &mut |values| {
+            parts.push(values.clone());
+            room.take(column_bytes(values))
+        })?;
+        let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
+        Ok(if parts.is_empty() { new_null_array(feature.field(0).data_type(), 0) } else { concat(&parts)? })
     }
 
     /// Gathers values of four or eight bytes.

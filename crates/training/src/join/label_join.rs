@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     iter, mem,
     ops::Range,
+    slice,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -16,21 +17,22 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_intake::SpineIntake;
-use lineate_node::{Node, OnDemandPlan, ServicePlan, ViewRows, WantedRows};
+use lineate_node::{Node, OnDemandPlan, ServicePlan, ViewPlan, ViewRows, WantedRows};
 use lineate_segment::{
     matcher::{Spine, Visibility},
     row_bytes::least_row_bytes,
     run::column_bytes,
     segment::ReadCounts,
 };
-use lineate_types::{BucketRange, HistoryId, TimestampUs, limits};
+use lineate_types::{BucketRange, EntityKey, HistoryId, TimestampUs, limits};
 
 use super::{
     answers::{Answers, Buffers},
     features,
+    key_features::{Matcher, keys_of, sort_by_features},
     labels::{KeySets, SortedLabels},
-    matches::{RunMatches, match_runs},
-    memory::Room,
+    matches::{RunMatches, held_bytes, match_runs},
+    memory::{Room, aggregate_bytes},
     schedule::{Schedule, Task},
     window::lock,
     workers,
@@ -106,14 +108,17 @@ impl LabelJoin {
         let mut histories: BTreeMap<HistoryId, Arc<ViewRows>> = BTreeMap::new();
         let mut rows = Vec::new();
         for view in &plan.views {
-            let of_view = match histories.get(&view.view.history).cloned() {
+            let of_view = match histories.get(&view.view.read_history()).cloned() {
                 Some(opened) => opened,
                 None => {
-                    let (view, reads) = (view.view.clone(), reads.clone());
+                    // Only the runs are used, so aggregates can stand in for their events.
+                    let mut read = (*view.view).clone();
+                    read.history = read.read_history();
+                    let (view, reads) = (Arc::new(read), reads.clone());
                     Arc::new(node.reads().open_rows(view, up_to, WantedRows::EVERYTHING, reads).await?)
                 }
             };
-            histories.insert(view.view.history, of_view.clone());
+            histories.insert(view.view.read_history(), of_view.clone());
             rows.push(of_view);
         }
         let visibility = plan.views.iter().map(|view| Visibility {
@@ -133,6 +138,25 @@ impl LabelJoin {
         })
     }
 
+    /// The same join, with other rows visible. They must have been committed when it was opened.
+    pub(crate) fn seeing(&self, visibility: impl Fn(&ViewPlan) -> Visibility) -> Result<Self> {
+        Ok(Self {
+            plan: self.plan.clone(),
+            intake: spine_intake(&self.plan, &self.time_column)?,
+            time_column: self.time_column.clone(),
+            features: self.features.clone(),
+            rows: self.rows.clone(),
+            visibility: self.plan.views.iter().map(visibility).collect(),
+        })
+    }
+
+    /// Returns the key of each stored label in a view, also if it comes from features.
+    pub(crate) fn keys(&self, view: &ViewPlan, labels: &RecordBatch) -> Result<Vec<Option<EntityKey>>> {
+        let labels = slice::from_ref(labels);
+        let sorted = KeySets::of(&self.plan).sort(labels, &self.time_column)?;
+        keys_of(view, labels, &sorted, &self.matcher(), &Room::of_fixed_size())
+    }
+
     /// Joins some labels. `wanted` are positions in [`joined_schema`]. `first_row` is the number of labels before them, for
     /// errors. `take` gets all rows in their order, in one batch or, if the features are large, in several. Blocks.
     ///
@@ -148,7 +172,8 @@ impl LabelJoin {
         self.join_converted(&self.intake.convert(labels, first_row)?, wanted, take)
     }
 
-    fn join_converted(
+    /// Like [`Self::join`], for labels that were converted.
+    pub(crate) fn join_converted(
         &self,
         labels: &RecordBatch,
         wanted: &[usize],
@@ -203,7 +228,8 @@ impl LabelJoin {
         is_wanted: impl Fn(usize) -> bool,
         room: &Room,
     ) -> Result<Vec<(usize, ArrayRef)>> {
-        let sorted = self.sort(labels)?;
+        self.check_room_for_aggregates(labels.num_rows(), room)?;
+        let sorted = self.sort(labels, room)?;
         let views = self.plan.views.iter().enumerate().map(|(view, plan)| ViewState {
             shares: shares(sorted.of_view(view)),
             features: plan.columns.iter().copied().filter(|feature| is_wanted(*feature)).collect(),
@@ -217,7 +243,9 @@ impl LabelJoin {
             match task {
                 Task::Match { view, share } => {
                     let buckets = state.shares.get(share).expect(VIEW);
-                    let matches = self.matches(view, sorted.of_view(view), buckets)?;
+                    let plan = self.plan.views.get(view).expect(VIEW);
+                    let matches = self.matches(view, plan, sorted.of_view(view), buckets)?;
+                    room.take(held_bytes(&matches))?;
                     lock(&state.matches).extend(matches);
                 }
                 Task::Place { .. } => {
@@ -241,29 +269,47 @@ impl LabelJoin {
         Ok(gathered.into_inner().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn sort(&self, labels: &RecordBatch) -> Result<SortedLabels> {
+    /// Fails before aggregates are computed if they will probably not fit, because lists can be much larger than their labels.
+    fn check_room_for_aggregates(&self, labels: usize, room: &Room) -> Result<()> {
+        let of_view = |(plan, rows): (&ViewPlan, &Arc<ViewRows>)| {
+            rows.runs().iter().map(|run| aggregate_bytes(plan, run.as_ref())).max().unwrap_or(0) as usize
+        };
+        let bytes = self.plan.views.iter().zip(&self.rows).map(of_view).sum::<usize>().saturating_mul(labels);
+        room.take(bytes).map(|()| room.release(bytes))
+    }
+
+    fn sort(&self, labels: &RecordBatch, room: &Room) -> Result<SortedLabels> {
         let rows = labels.num_rows();
         let starts = (0..rows).step_by(SORTED_LABELS);
         let batches = starts.map(|start| labels.slice(start, SORTED_LABELS.min(rows - start)));
-        KeySets::of(&self.plan).sort(&batches.collect::<Vec<_>>(), &self.time_column)
+        let batches: Vec<RecordBatch> = batches.collect();
+        let mut sorted = KeySets::of(&self.plan).sort(&batches, &self.time_column)?;
+        sort_by_features(&self.plan, &batches, &self.time_column, &mut sorted, &self.matcher(), room)?;
+        Ok(sorted)
+    }
+
+    fn matcher(&self) -> impl Matcher {
+        |view: usize, plan: &ViewPlan, labels: &Spine, range: BucketRange| {
+            self.matches(view, plan, labels, &range.buckets())
+        }
     }
 
     /// Finds the rows of a view that answer the labels in a range of buckets.
-    fn matches(&self, view: usize, labels: &Spine, buckets: &Range<u16>) -> Result<Vec<RunMatches>> {
+    fn matches(
+        &self,
+        view: usize,
+        plan: &ViewPlan,
+        labels: &Spine,
+        buckets: &Range<u16>,
+    ) -> Result<Vec<RunMatches>> {
         let (rows, visibility) = self.rows.get(view).zip(self.visibility.get(view)).expect(VIEW);
-        Ok(match_runs(&rows.runs_in(buckets), &labels.buckets(buckets.clone()), visibility)?.0)
+        Ok(match_runs(plan, &rows.runs_in(buckets), &labels.buckets(buckets.clone()), visibility)?.0)
     }
 
     /// Gathers a feature for all labels.
     fn gather(&self, answers: &Answers, feature: usize, buffers: &Buffers, room: &Room) -> Result<ArrayRef> {
         let feature = self.features.get(feature).expect("invariant: a view has features of its service");
-        let mut parts: Vec<ArrayRef> = Vec::new();
-        answers.gather(feature, buffers, room, &mut |values| {
-            parts.push(values.clone());
-            room.take(column_bytes(values))
-        })?;
-        let parts: Vec<&dyn Array> = parts.iter().map(AsRef::as_ref).collect();
-        Ok(concat(&parts)?)
+        answers.column(feature, buffers, room)
     }
 }
 

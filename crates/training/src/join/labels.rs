@@ -1,7 +1,7 @@
 //! Sorts the labels of a window by their keys, once for all views with the same key columns.
 
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{BTreeMap, HashMap, hash_map::Entry},
     slice, thread,
 };
 
@@ -22,8 +22,10 @@ const HAS_KEYS: &str = "invariant: every view has a set of keys";
 pub(crate) struct KeySets<'a> {
     /// Without duplicates.
     sets: Vec<KeySet<'a>>,
-    /// For each view, the index of its set of keys.
-    of_view: Vec<usize>,
+    /// For each view, the index of its set of keys. It has none if a key comes from a feature.
+    of_view: Vec<Option<usize>>,
+    /// The columns of all keys that labels have.
+    sent: Vec<&'a Name>,
 }
 
 /// Key columns that one or more views use.
@@ -36,7 +38,9 @@ struct KeySet<'a> {
 pub(crate) struct SortedLabels {
     sorted: Vec<Spine>,
     /// For each view, the index of its set of keys.
-    of_view: Vec<usize>,
+    of_view: Vec<Option<usize>>,
+    /// The labels sorted for each view that has keys from features.
+    by_features: BTreeMap<usize, Spine>,
 }
 
 impl<'a> KeySets<'a> {
@@ -46,39 +50,33 @@ impl<'a> KeySets<'a> {
         let of_view = plan.views.iter().map(|view| {
             let types = view.view.keys.iter().map(|key| key.key_type);
             let set = KeySet { columns: view.key_columns.iter().zip(types).collect() };
-            sets.iter().position(|known| *known == set).unwrap_or_else(|| {
-                sets.push(set);
-                sets.len() - 1
+            view.key_features.is_empty().then(|| {
+                sets.iter().position(|known| *known == set).unwrap_or_else(|| {
+                    sets.push(set);
+                    sets.len() - 1
+                })
             })
         });
         let of_view = of_view.collect();
-        Self { sets, of_view }
+        let sent = plan.views.iter().flat_map(|view| view.sent_keys()).map(|(column, _)| column);
+        Self { sets, of_view, sent: sent.collect() }
     }
 
     /// Returns the columns that are needed to sort the labels of a spine: the keys and the time.
     pub(crate) fn columns(&self, spine: &Schema, time: &str) -> Vec<usize> {
-        let is_key = |column: &str| {
-            let mut keys = self.sets.iter().flat_map(|set| &set.columns);
-            keys.any(|(key, _)| key.as_str() == column)
-        };
+        let is_key = |column: &str| self.sent.iter().any(|key| key.as_str() == column);
         let fields = spine.fields().iter().enumerate();
         let wanted = fields.filter(|(_, field)| field.name() == time || is_key(field.name()));
         wanted.map(|(column, _)| column).collect()
     }
 
-    /// Sorts the labels of a window by each set of keys, and then by time.
+    /// Sorts the labels of a window by each set of keys, and then by time. Keys from features are left to `key_features`.
     ///
     /// # Errors
     /// A column is missing, or a key is too long.
     pub(crate) fn sort(&self, labels: &[RecordBatch], time: &str) -> Result<SortedLabels> {
-        let mut times = Vec::new();
-        for batch in labels {
-            let column = batch.column_by_name(time);
-            let column = column.and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
-            let column = column.ok_or_else(|| lacks(time))?;
-            times.extend(column.values().iter().map(|time| TimestampUs(*time)));
-        }
-        Ok(SortedLabels { sorted: sort(&self.sets, labels, &times)?, of_view: self.of_view.clone() })
+        let sorted = sort(&self.sets, labels, &times_of(labels, time)?)?;
+        Ok(SortedLabels { sorted, of_view: self.of_view.clone(), by_features: BTreeMap::new() })
     }
 
     /// Sorts labels by the keys of one view, as if all had this time.
@@ -86,7 +84,7 @@ impl<'a> KeySets<'a> {
     /// # Errors
     /// A column is missing, or a key is too long.
     pub(super) fn sort_at(&self, view: usize, labels: &RecordBatch, time: TimestampUs) -> Result<Spine> {
-        let set = self.of_view.get(view).and_then(|set| self.sets.get(*set)).expect(HAS_KEYS);
+        let set = self.of_view.get(view).and_then(|set| self.sets.get((*set)?)).expect(HAS_KEYS);
         let times = vec![time; labels.num_rows()];
         let mut sorted = sort(slice::from_ref(set), slice::from_ref(labels), &times)?;
         Ok(sorted.pop().expect("invariant: labels are sorted by each set of keys"))
@@ -96,9 +94,26 @@ impl<'a> KeySets<'a> {
 impl SortedLabels {
     /// The labels, sorted by the keys of a view.
     pub(crate) fn of_view(&self, view: usize) -> &Spine {
-        let sorted = self.of_view.get(view).and_then(|set| self.sorted.get(*set));
-        sorted.expect(HAS_KEYS)
+        let sorted = self.of_view.get(view).and_then(|set| self.sorted.get((*set)?));
+        sorted.or_else(|| self.by_features.get(&view)).expect(HAS_KEYS)
     }
+
+    /// Adds the order of a view that has keys from features.
+    pub(super) fn insert(&mut self, view: usize, labels: Spine) {
+        self.by_features.insert(view, labels);
+    }
+}
+
+/// Returns the time of each label.
+pub(super) fn times_of(labels: &[RecordBatch], time: &str) -> Result<Vec<TimestampUs>> {
+    let mut times = Vec::new();
+    for batch in labels {
+        let column = batch.column_by_name(time);
+        let column = column.and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
+        let column = column.ok_or_else(|| lacks(time))?;
+        times.extend(column.values().iter().map(|time| TimestampUs(*time)));
+    }
+    Ok(times)
 }
 
 /// Sorts labels by each set of keys, and then by time.

@@ -12,7 +12,7 @@ use lineate_segment::{
     matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
     run::{RowSource, batch_bytes},
 };
-use lineate_types::{BucketRange, PeriodFinder, TimestampUs};
+use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, TimestampUs};
 
 use crate::{Result, worker::Worker};
 
@@ -20,7 +20,7 @@ use crate::{Result, worker::Worker};
 pub(super) enum MatchedRun {
     /// All rows of a run on this node.
     Stored(Arc<dyn RowSource>),
-    /// Only the rows that answer labels, with their features, as returned by another node.
+    /// Only the rows that answer labels, with their features, as returned by another node or computed from events.
     Received(RecordBatch),
 }
 
@@ -50,13 +50,23 @@ pub(crate) struct Found {
 
 /// Returns which rows of a view are visible to a training set.
 pub(super) fn visibility(worker: &Worker, plan: &ViewPlan) -> Visibility {
+    visibility_in(plan, worker.mode, worker.snapshot.at(), &worker.corrections)
+}
+
+/// Returns which rows of a view are visible in a mode, or else in its own, at a snapshot.
+pub(crate) fn visibility_in(
+    plan: &ViewPlan,
+    mode: Option<MatchMode>,
+    snapshot: TimestampUs,
+    corrections: &ClockCorrections,
+) -> Visibility {
     let default_mode = plan.view.default_mode();
     Visibility {
-        mode: worker.mode.unwrap_or(default_mode),
+        mode: mode.unwrap_or(default_mode),
         default_mode,
-        snapshot: worker.snapshot.at(),
+        snapshot,
         ttl: plan.view.ttl,
-        corrections: worker.corrections.clone(),
+        corrections: corrections.clone(),
     }
 }
 
@@ -75,19 +85,26 @@ pub(super) fn match_range(
     let part = labels.buckets(range.buckets());
     let Some(latest) = part.times().iter().copied().max() else { return Ok((Vec::new(), Found::default())) };
     let runs = snapshot.counted_runs(plan, range, TimestampUs(latest), reads)?;
-    match_runs(&runs, &part, visibility)
+    match_runs(plan, &runs, &part, visibility)
 }
 
-/// Matches some labels with the rows of some runs.
+/// Matches some labels with the rows of some runs. Aggregates have a row for every label.
 ///
 /// # Errors
 /// A segment is damaged.
 pub(super) fn match_runs(
+    plan: &ViewPlan,
     runs: &[Arc<dyn RowSource>],
     part: &SpinePart<'_>,
     visibility: &Visibility,
 ) -> Result<(Vec<RunMatches>, Found)> {
     let mut found = Found::default();
+    if let Some(events) = plan.events.as_ref().filter(|_| !part.rows().is_empty()) {
+        let run = MatchedRun::Received(events.sweep(runs, part, visibility)?);
+        let labels = part.rows().to_vec();
+        found.filled = labels.len() as u64;
+        return Ok((vec![RunMatches { run, rows: (0..labels.len() as u32).collect(), labels }], found));
+    }
     let winners = match_sources(runs, part, visibility)?;
     let of_run = |run: &Arc<dyn RowSource>| RunMatches {
         run: MatchedRun::Stored(run.clone()),
@@ -117,6 +134,15 @@ pub(super) fn match_runs(
     }
     matches.retain(|matches| !matches.rows.is_empty());
     Ok((matches, found))
+}
+
+/// Bytes of the rows that some matches hold in memory.
+pub(super) fn held_bytes(matches: &[RunMatches]) -> usize {
+    let of_run = |matches: &RunMatches| match &matches.run {
+        MatchedRun::Stored(_) => 0,
+        MatchedRun::Received(rows) => batch_bytes(rows),
+    };
+    matches.iter().map(of_run).sum()
 }
 
 impl MatchedRun {

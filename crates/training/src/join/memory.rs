@@ -11,8 +11,11 @@ use std::{
 
 use arrow::datatypes::Schema;
 use lineate_node::{OnDemandPlan, ServicePlan, ViewPlan};
-use lineate_segment::row_bytes::{is_varying, least_row_bytes};
-use lineate_types::{BucketRange, TimestampUs, limits};
+use lineate_segment::{
+    row_bytes::{is_varying, least_row_bytes},
+    run::RowSource,
+};
+use lineate_types::{AggregateFunction, BucketRange, TimestampUs, limits};
 
 use crate::{Error, Result, worker::Worker};
 
@@ -35,8 +38,13 @@ pub(crate) fn label_bytes(worker: &Worker) -> Result<u64> {
     let of_views =
         worker.plan.views.iter().map(|plan| row_bytes(worker, plan)).collect::<Result<Vec<_>>>()?;
     // Two views are worked on at a time.
-    let widest = of_views.iter().copied().max().unwrap_or(0);
-    let waiting = waiting_bytes(&worker.plan, &of_views).saturating_add(widest.saturating_mul(2));
+    let stored = worker.plan.views.iter().zip(&of_views).filter(|(plan, _)| plan.events.is_none());
+    let widest = stored.map(|(_, bytes)| *bytes).max().unwrap_or(0);
+    // Each window sweeps over all events again, so aggregates get no more room than they need.
+    let mut sorted = of_views.clone();
+    sorted.sort_unstable();
+    let worked_on = widest.saturating_mul(2).max(sorted.iter().rev().take(2).sum());
+    let waiting = waiting_bytes(&worker.plan, &of_views).saturating_add(worked_on);
     // Inputs of on-demand features are kept until these are computed.
     let kept = worker.plan.on_demand.as_ref().map_or(0, |on_demand| least_row_bytes(&on_demand.stored));
     Ok(waiting.saturating_add(kept))
@@ -48,12 +56,30 @@ fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
     // The segments are opened only if their metadata says more.
     if is_early(&worker.plan, plan) {
         for range in BucketRange::all() {
-            for run in worker.snapshot.runs(plan.view.history, range, TimestampUs::MAX)? {
-                bytes = bytes.max(run.row_bytes(&plan.features) as u64);
+            for run in worker.snapshot.runs(plan.view.read_history(), range, TimestampUs::MAX)? {
+                bytes = bytes.max(match plan.events {
+                    Some(_) => aggregate_bytes(plan, run.as_ref()),
+                    None => run.row_bytes(&plan.features) as u64,
+                });
             }
         }
     }
     Ok(bytes)
+}
+
+/// Bytes of the aggregates of one label, if all lists are full of values like those in a run. 0 for other views.
+pub(super) fn aggregate_bytes(plan: &ViewPlan, run: &dyn RowSource) -> u64 {
+    let Some(events) = &plan.events else { return 0 };
+    let aggregates =
+        plan.view.features.iter().zip(plan.view.aggregates().into_iter().flat_map(|all| &all.features));
+    let wanted =
+        aggregates.filter(|(feature, _)| plan.features.column_with_name(feature.column.as_str()).is_some());
+    let listed = wanted.map(|(_, aggregate)| match aggregate.function {
+        AggregateFunction::LastK { k } => u64::from(k),
+        _ => 0,
+    });
+    let value_bytes = run.row_bytes(events.columns()).max(size_of::<u64>()) as u64;
+    least_row_bytes(&plan.features).saturating_add(listed.sum::<u64>().saturating_mul(value_bytes))
 }
 
 /// Bytes of the encoded features of one label that wait to be written, at most.

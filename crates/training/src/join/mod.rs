@@ -1,10 +1,11 @@
 //! The point-in-time join of a stored spine with a service.
 //!
 //! Labels are joined one window at a time, so that memory is bounded by the window and not by the size of the set. In a window,
-//! they are sorted once for all views with the same keys. Then threads take tasks from one queue (`schedule`):
+//! they are sorted once for all views with the same keys, which may come from features (`key_features`). Then threads take tasks from
+//! one queue (`schedule`):
 //!
 //! 1. match the labels with the rows of a view, one range of buckets at a time (`matches`). In a cluster, other nodes may do this,
-//!    and return the rows (`elsewhere`);
+//!    and return the rows (`elsewhere`). For aggregates, this sweeps over their events;
 //! 2. determine where the answers of the view go (`placement`, `answers`);
 //! 3. gather, hash and encode one feature at a time;
 //! 4. compute the on-demand features from those that were gathered;
@@ -18,6 +19,7 @@
 mod answers;
 mod cost;
 mod elsewhere;
+mod key_features;
 mod label_join;
 mod labels;
 mod matches;
@@ -35,10 +37,13 @@ use arrow::{
     array::RecordBatch,
     datatypes::{Schema, SchemaRef},
 };
-use lineate_node::ServicePlan;
-use lineate_segment::{logical_hash::ColumnHasher, matcher::Visibility};
+use lineate_node::{ServicePlan, ViewPlan};
+use lineate_segment::{
+    logical_hash::ColumnHasher,
+    matcher::{Spine, Visibility},
+};
 use lineate_state::command::SpineDraft;
-use lineate_types::Hash;
+use lineate_types::{BucketRange, Hash};
 
 use crate::{
     Error, Result,
@@ -47,14 +52,16 @@ use crate::{
     worker::Worker,
 };
 use cost::Cost;
-use matches::visibility;
+use key_features::sort_by_features;
+use matches::{match_range, visibility};
+use memory::Room;
 use window::join_window;
 
 pub use cost::ViewCost;
 pub use elsewhere::match_labels;
 pub use label_join::{LabelJoin, joined_schema, labels_at_once};
 pub(crate) use labels::{KeySets, SortedLabels};
-pub(crate) use matches::Found;
+pub(crate) use matches::{Found, visibility_in};
 pub(crate) use memory::label_bytes;
 pub(crate) use unanswered::Unanswered;
 
@@ -143,7 +150,14 @@ impl<'a> Join<'a> {
         while let Some(window) = waiting.pop() {
             let labels = window.len() as u64;
             let report_share = |share: f64| report(done + (labels as f64 * share) as u64);
-            let sorted = first.take().map_or_else(|| self.sort(&window), Ok)?;
+            let room = Room::of(window.len());
+            let sorted = match first.take().map_or_else(|| self.sort(&window, &room), Ok) {
+                Err(_) if room.is_exceeded() => {
+                    waiting.extend(window.halves().into_iter().rev());
+                    continue;
+                }
+                sorted => sorted?,
+            };
             let table = files.as_mut().map(|files| files.table()).transpose()?;
             match join_window(self, &window, sorted, &hashers, table, report_share)? {
                 Some(joined) => {
@@ -181,10 +195,18 @@ impl<'a> Join<'a> {
     }
 
     /// Reads and sorts the labels of a window.
-    fn sort(&self, window: &Window) -> Result<SortedLabels> {
+    fn sort(&self, window: &Window, room: &Room) -> Result<SortedLabels> {
         let wanted = self.keys.columns(self.spine.schema(), &self.time_column);
         let labels = self.spine.read(window, &wanted)?.collect::<Result<Vec<RecordBatch>>>()?;
-        self.keys.sort(&labels, &self.time_column)
+        let mut sorted = self.keys.sort(&labels, &self.time_column)?;
+        let matcher = |view: usize, plan: &ViewPlan, labels: &Spine, range: BucketRange| {
+            self.worker.cancellation.check()?;
+            let of_view = self.visibility.get(view).zip(self.costs.get(view));
+            let (visibility, cost) = of_view.expect("invariant: keys come from views of the service");
+            Ok(match_range(&self.worker.snapshot, plan, visibility, labels, range, &cost.reads)?.0)
+        };
+        sort_by_features(&self.worker.plan, &labels, &self.time_column, &mut sorted, &matcher, room)?;
+        Ok(sorted)
     }
 
     /// The number of columns that the spine has.

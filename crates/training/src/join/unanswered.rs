@@ -26,11 +26,15 @@ pub(crate) enum Unanswered {
 }
 
 impl Join<'_> {
-    /// Returns why a view answers no label, although none of its rows expired. `None` if there are no labels.
+    /// Returns why a view answers no label, although none of its rows expired. `None` if there are no labels, or if they got no keys from features.
     ///
     /// # Errors
     /// A segment or the spine is damaged.
     pub(crate) fn why_unanswered(&self, view: usize) -> Result<Option<Unanswered>> {
+        let plan = self.worker.plan.views.get(view).expect(VIEW);
+        if plan.events.is_some() || !plan.key_features.is_empty() {
+            return Ok(None);
+        }
         let Some(window) = self.spine.windows().next() else { return Ok(None) };
         let wanted = self.keys.columns(self.spine.schema(), &self.time_column);
         let Some(labels) = self.spine.read(&window, &wanted)?.next().transpose()? else { return Ok(None) };

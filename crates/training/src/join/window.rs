@@ -19,7 +19,7 @@ use super::{
     answers::{Answers, Buffers},
     elsewhere::{Received, match_elsewhere, ranges_elsewhere},
     labels::SortedLabels,
-    matches::{Found, RunMatches, match_range},
+    matches::{Found, RunMatches, held_bytes, match_range},
     memory::{Room, is_early},
     parts::{Parts, next_rows},
     schedule::{Schedule, Task},
@@ -64,7 +64,7 @@ struct ViewState {
     /// Kept until all features are gathered.
     answers: Mutex<Option<Arc<Answers>>>,
     features_left: AtomicUsize,
-    /// Bytes of rows that other nodes returned.
+    /// Bytes of rows that other nodes returned, or that were computed from events.
     received: AtomicUsize,
 }
 
@@ -220,6 +220,9 @@ impl WindowJoin<'_> {
         let visibility = visibility.get(view).expect(VIEW);
         let (labels, cost) = (self.labels.of_view(view), costs.get(view).expect(VIEW));
         let (matches, found) = match_range(&worker.snapshot, plan, visibility, labels, range, &cost.reads)?;
+        let bytes = held_bytes(&matches);
+        self.view(view).received.fetch_add(bytes, Ordering::Relaxed);
+        self.room(plan).take(bytes)?;
         self.view(view).add(matches, found);
         Ok(())
     }

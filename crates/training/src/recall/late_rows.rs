@@ -150,7 +150,7 @@ fn gather(
 }
 
 /// Returns the entities that got rows in a period, and the number of these rows.
-fn late_entities(
+pub(super) fn late_entities(
     rows: &ViewRows,
     (after, up_to): (TimestampUs, TimestampUs),
     progress: &OnProgress,

@@ -8,7 +8,9 @@
 //! So it does not matter whether a load before them had the same value. An on-demand feature is named if one of its inputs is.
 //!
 //! The values of a training set follow from its snapshot. They are only read from its files if the retention of the view removed rows since.
+//! Aggregates and keys from features are compared in another way (`joined_again`).
 
+mod joined_again;
 mod late_rows;
 mod phase;
 mod stored_values;
@@ -18,13 +20,18 @@ use std::{
     sync::Arc,
 };
 
-use arrow::array::RecordBatch;
+use arrow::{array::RecordBatch, compute::concat_batches};
 use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::matcher::{SpinePart, Visibility, Winner, match_runs};
 use lineate_state::meta::DatasetState;
 use lineate_types::{ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
 
-use self::{late_rows::LateRows, phase::Phase, stored_values::StoredValues};
+use self::{
+    joined_again::JoinedAgain,
+    late_rows::{LateRows, late_entities},
+    phase::Phase,
+    stored_values::StoredValues,
+};
 use crate::{
     Result,
     join::KeySets,
@@ -71,8 +78,12 @@ pub struct ChangedDataset {
 /// A training set that reads the view.
 struct Pinned {
     dataset: DatasetState,
-    /// Its service, with no other views.
+    /// Its service, with only the corrected views whose keys and rows are looked up directly.
     plan: ServicePlan,
+    /// The other views that the corrections concern, if there are any.
+    joined_again: Option<JoinedAgain>,
+    /// The corrected view versions that only these read.
+    read_again: Vec<Arc<ViewDefinition>>,
     /// Its snapshot, or the beginning of the corrections if that is later.
     before: TimestampUs,
     /// How commit times were read when it was made.
@@ -121,14 +132,28 @@ async fn find(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<Recall> {
-    let pinned = datasets.into_iter().filter_map(|dataset| pin(&node, &corrections, dataset).transpose());
-    let pinned = pinned.collect::<Result<Vec<Pinned>>>()?;
+    let mut pinned = Vec::new();
+    for dataset in datasets {
+        pinned.extend(pin(&node, &corrections, dataset).await?);
+    }
     let Some(first) = pinned.iter().map(|pinned| pinned.before).min() else { return Ok(Recall::default()) };
     let mut views: BTreeMap<HistoryId, Vec<ViewPlan>> = BTreeMap::new();
     for plan in pinned.iter().flat_map(|pinned| &pinned.plan.views) {
         views.entry(plan.view.history).or_default().push(plan.clone());
     }
     let period = (first, corrections.up_to);
+    let mut counted = BTreeMap::new();
+    for view in pinned.iter().flat_map(|pinned| &pinned.read_again) {
+        if !views.contains_key(&view.history) && !counted.contains_key(&view.history) {
+            let opening = node.reads().open_rows(
+                view.clone(),
+                corrections.up_to,
+                WantedRows::EVERYTHING,
+                Arc::default(),
+            );
+            counted.insert(view.history, opening.await?);
+        }
+    }
     let mut opened = Vec::new();
     for (history, plans) in views {
         let Some(view) = plans.first().map(|plan| plan.view.clone()) else { continue };
@@ -141,7 +166,10 @@ async fn find(
         for (history, rows, plans) in opened {
             late_rows.insert(history, LateRows::read(&rows, period, &plans, &progress, &cancellation)?);
         }
-        let rows = late_rows.values().map(LateRows::count).sum();
+        let mut rows = late_rows.values().map(LateRows::count).sum();
+        for of_history in counted.values() {
+            rows += late_entities(of_history, period, &progress, &cancellation)?.1;
+        }
         let labels = pinned.iter().map(|pinned| pinned.dataset.draft.rows).sum();
         let compared = Phase::begin(&progress, "comparing labels", labels, "rows");
         let comparison = Comparison { node, up_to: corrections.up_to, late_rows, compared, cancellation };
@@ -152,29 +180,49 @@ async fn find(
 }
 
 /// Resolves a training set. Returns `None` if the corrections do not concern it: it reads other views, or was made after them.
-fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> Result<Option<Pinned>> {
+async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> Result<Option<Pinned>> {
     let draft = &dataset.draft;
     if draft.snapshot >= corrections.up_to {
         return Ok(None);
     }
     let service = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
     let plan = node.definitions().service_plan(Some(&draft.project), &service)?;
-    let is_corrected =
+    let is_named =
         |view: &ViewDefinition| view.project == corrections.project && view.name == corrections.view;
-    let views: Vec<ViewPlan> = plan.views.iter().filter(|plan| is_corrected(&plan.view)).cloned().collect();
-    if views.is_empty() {
+    // The view version with the rows of a view of the service, if these are corrected.
+    let corrected = |plan: &ViewPlan| match plan.view.aggregates() {
+        None => is_named(&plan.view).then(|| plan.view.clone()),
+        Some(aggregates) => {
+            let events = node.meta().read().catalog().view_by_id(aggregates.events)?.clone();
+            (is_named(&events) || is_named(&plan.view)).then(|| Arc::new(events))
+        }
+    };
+    let concerned =
+        plan.views.iter().filter(|plan| plan.with_key_sources().any(|read| corrected(read).is_some()));
+    let (views, others): (Vec<ViewPlan>, Vec<ViewPlan>) =
+        concerned.cloned().partition(|plan| plan.events.is_none() && plan.key_features.is_empty());
+    if views.is_empty() && others.is_empty() {
         return Ok(None);
     }
     check_contract(&dataset)?;
+    let before = draft.snapshot.max(corrections.after);
+    let read_again = others.iter().flat_map(ViewPlan::with_key_sources).filter_map(corrected).collect();
+    let joined_again = match others.is_empty() {
+        true => None,
+        false => {
+            let (is_corrected, period) =
+                (|plan: &ViewPlan| corrected(plan).is_some(), (before, corrections.up_to));
+            Some(JoinedAgain::open(node, &dataset, plan.clone(), others, is_corrected, period).await?)
+        }
+    };
     let plan = ServicePlan {
         service: plan.service.clone(),
         views,
         output: plan.output.clone(),
         on_demand: plan.on_demand.clone(),
     };
-    let before = draft.snapshot.max(corrections.after);
     let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
-    Ok(Some(Pinned { dataset, plan, before, clock_corrections }))
+    Ok(Some(Pinned { dataset, plan, joined_again, read_again, before, clock_corrections }))
 }
 
 impl Comparison {
@@ -189,10 +237,18 @@ impl Comparison {
             .iter()
             .map(|plan| StoredValues::if_rows_are_removed(&self.node, &pinned.dataset, &pinned.plan, plan))
             .collect();
+        let again = pinned.joined_again.iter().flat_map(|again| &again.views);
+        let mut stored_again: Vec<StoredValues<'_>> =
+            again.map(|view| StoredValues::new(&self.node, &pinned.dataset, &pinned.plan, view)).collect();
         for window in spine.windows() {
             self.cancellation.check()?;
-            labels += self.changed_labels(pinned, &spine, &window, &mut stored, &mut columns)?;
-            stored.iter_mut().flatten().for_each(|stored| stored.end_window(window.len()));
+            labels +=
+                self.changed_labels(pinned, &spine, &window, &mut stored, &mut stored_again, &mut columns)?;
+            stored
+                .iter_mut()
+                .flatten()
+                .chain(&mut stored_again)
+                .for_each(|stored| stored.end_window(window.len()));
             self.compared.add(window.len());
         }
         if labels == 0 {
@@ -210,6 +266,7 @@ impl Comparison {
         spine: &StoredSpine,
         window: &Window,
         stored: &mut [Option<StoredValues<'_>>],
+        stored_again: &mut [StoredValues<'_>],
         columns: &mut BTreeMap<usize, u64>,
     ) -> Result<u64> {
         let time = &pinned.dataset.draft.spine.time_column;
@@ -217,7 +274,18 @@ impl Comparison {
         let labels = spine.read(window, &keys.columns(spine.schema(), time))?;
         let sorted = keys.sort(&labels.collect::<Result<Vec<RecordBatch>>>()?, time)?;
         let mut is_changed = vec![false; window.len()];
-        let mut computed: BTreeSet<(u32, usize)> = BTreeSet::new();
+        let mut computed: BTreeSet<(usize, usize)> = BTreeSet::new();
+        let mut changed = |label: usize, column: usize| {
+            *columns.entry(column).or_default() += 1;
+            computed.extend(computed_from(&pinned.plan, column).map(|column| (label, column)));
+            *is_changed.get_mut(label).expect("invariant: labels are in the window") = true;
+        };
+        if let Some(again) = &pinned.joined_again {
+            let wanted = KeySets::of(&again.service).columns(spine.schema(), time);
+            let labels = spine.read(window, &wanted)?.collect::<Result<Vec<RecordBatch>>>()?;
+            let labels = concat_batches(&Arc::new(spine.schema().project(&wanted)?), &labels)?;
+            again.compare(&labels, stored_again, &mut changed)?;
+        }
         for (view, (plan, stored)) in pinned.plan.views.iter().zip(stored).enumerate() {
             let late_rows = self.late_rows.get(&plan.view.history);
             let late_rows = late_rows.expect("invariant: the rows of every view were read");
@@ -232,10 +300,7 @@ impl Comparison {
                         None => *late_rows.answer(feature.name(), answer.pinned.as_ref()),
                     };
                     if value != *late_rows.answer(feature.name(), answer.late.as_ref()) {
-                        *columns.entry(*column).or_default() += 1;
-                        computed.extend(computed_from(&pinned.plan, *column).map(|column| (label, column)));
-                        *is_changed.get_mut(label as usize).expect("invariant: labels are in the window") =
-                            true;
+                        changed(label as usize, *column);
                     }
                 }
             }

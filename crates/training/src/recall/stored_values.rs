@@ -32,9 +32,16 @@ impl<'a> StoredValues<'a> {
         view: &'a ViewPlan,
     ) -> Option<Self> {
         let removal = node.rows().read().history(view.view.history)?.removal?;
-        let values =
-            Self { node, dataset, service, view, rows: None, batch: None, batch_start: 0, window_start: 0 };
-        (removal.at > dataset.draft.snapshot).then_some(values)
+        (removal.at > dataset.draft.snapshot).then(|| Self::new(node, dataset, service, view))
+    }
+
+    pub(super) const fn new(
+        node: &'a Node,
+        dataset: &'a DatasetState,
+        service: &'a ServicePlan,
+        view: &'a ViewPlan,
+    ) -> Self {
+        Self { node, dataset, service, view, rows: None, batch: None, batch_start: 0, window_start: 0 }
     }
 
     /// Continues with the next window, after one with so many labels.

@@ -32,7 +32,7 @@ pub(crate) struct NewSpine {
     pub(crate) earliest: TimestampUs,
     /// The number of labels of erased entities, which are not stored.
     pub(crate) left_out: u64,
-    /// The labels, if they are one window.
+    /// The labels, if they are one window and have all keys.
     pub(crate) sorted: Option<SortedLabels>,
 }
 
@@ -91,7 +91,8 @@ pub(crate) fn store_spine(
         group.finish()?;
     }
     let (earliest, left_out) = (labels.earliest, labels.source.left_out);
-    let only_window = (labels.windows == 1).then_some(labels.window);
+    let only_window =
+        (labels.windows == 1 && !worker.plan.service.has_key_features()).then_some(labels.window);
     // The labels are sorted while the spine becomes durable.
     let (finished, sorted) = thread::scope(|scope| {
         let finishing = scope.spawn(|| table.finish());

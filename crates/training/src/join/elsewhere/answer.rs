@@ -97,7 +97,7 @@ fn reuse_or_run(
 /// their content, so the name changes if rows are erased or removed.
 fn output_name(worker: &Worker, plan: &ViewPlan, task: &MatchTask) -> Result<Hash> {
     let latest = task.times.iter().copied().max().unwrap_or(TimestampUs::MAX);
-    let segments = worker.snapshot.segments(plan.view.history, task.range, latest)?;
+    let segments = worker.snapshot.segments(plan.view.read_history(), task.range, latest)?;
     let segments: Vec<_> = segments.iter().map(|info| (info.segment, info.commit_times())).collect();
     // All snapshots after the last commit see the same rows. So a request that is retried later has the same names.
     let last_commit = segments.iter().filter_map(|(_, commits)| commits.map(|commits| commits.max)).max();
@@ -108,7 +108,8 @@ fn output_name(worker: &Worker, plan: &ViewPlan, task: &MatchTask) -> Result<Has
 
     let mut hasher = Hasher::new();
     // Names never leave the process, so this text need not be stable.
-    let inputs = (task.range, visible, features, segments, task.keys.len());
+    let aggregates = plan.view.aggregates().map(|_| plan.view.id);
+    let inputs = (task.range, visible, features, aggregates, segments, task.keys.len());
     hasher.update(format!("{inputs:?}").as_bytes());
     let mut labels = Vec::new();
     for (key, count) in &task.keys {

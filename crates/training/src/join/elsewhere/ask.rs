@@ -38,7 +38,7 @@ pub(in crate::join) fn ranges_elsewhere(worker: &Worker, plan: &ViewPlan, labels
     if worker.corrections.len() != worker.node.time().clock_corrections().len() {
         return BucketRanges::default();
     }
-    worker.snapshot.ranges_elsewhere(plan.view.history, |range| latest(labels, range))
+    worker.snapshot.ranges_elsewhere(plan.view.read_history(), |range| latest(labels, range))
 }
 
 /// Lets other nodes match the labels of some ranges. Those that the result lacks must be matched here.
@@ -49,7 +49,7 @@ pub(in crate::join) fn match_elsewhere(
     ranges: BucketRanges,
 ) -> BTreeMap<BucketRange, Received> {
     worker.snapshot.match_elsewhere(
-        plan.view.history,
+        plan.view.read_history(),
         |range| ranges.contains(range).then(|| latest(labels, range))?,
         |range| task(worker, plan, &labels.buckets(range.buckets()), range),
         |range, output| receive(output, labels.buckets(range.buckets()).rows(), &plan.features),

@@ -1,0 +1,71 @@
+//! Finds the keys that labels get from features, before their views are joined.
+//!
+//! The source of a key is matched for that feature alone, on this node. So the order and the tasks of the join need not know about it.
+
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    compute::concat_batches,
+};
+use lineate_node::{ServicePlan, ViewPlan};
+use lineate_segment::matcher::Spine;
+use lineate_types::{BucketRange, EntityKey};
+
+use super::{
+    answers::{Answers, Buffers},
+    labels::{SortedLabels, times_of},
+    matches::RunMatches,
+    memory::Room,
+};
+use crate::{Result, threads};
+
+/// Matches the labels in a range of buckets with some features of a view, which is also given by its position in the service.
+pub(super) trait Matcher:
+    Fn(usize, &ViewPlan, &Spine, BucketRange) -> Result<Vec<RunMatches>> + Sync
+{
+}
+
+impl<F: Fn(usize, &ViewPlan, &Spine, BucketRange) -> Result<Vec<RunMatches>> + Sync> Matcher for F {}
+
+/// Also sorts the labels for the views that have keys from features.
+///
+/// # Errors
+/// A segment is missing or damaged, or the values exceed the memory budget.
+pub(super) fn sort_by_features(
+    plan: &ServicePlan,
+    labels: &[RecordBatch],
+    time: &str,
+    sorted: &mut SortedLabels,
+    matcher: &impl Matcher,
+    room: &Room,
+) -> Result<()> {
+    for (number, view) in plan.views.iter().enumerate().filter(|(_, view)| !view.key_features.is_empty()) {
+        let keys = keys_of(view, labels, sorted, matcher, room)?;
+        sorted.insert(number, Spine::new(&keys, &times_of(labels, time)?)?);
+    }
+    Ok(())
+}
+
+/// Returns the key of each label in a view. There is none if a source is null, absent or expired.
+///
+/// # Errors
+/// Those of [`sort_by_features`].
+pub(super) fn keys_of(
+    view: &ViewPlan,
+    labels: &[RecordBatch],
+    sorted: &SortedLabels,
+    matcher: &impl Matcher,
+    room: &Room,
+) -> Result<Vec<Option<EntityKey>>> {
+    let Some(first) = labels.first() else { return Ok(Vec::new()) };
+    let labels = concat_batches(first.schema_ref(), labels)?;
+    let ranges: Vec<BucketRange> = BucketRange::all().collect();
+    let mut features: Vec<ArrayRef> = Vec::new();
+    for from in &view.key_features {
+        let of_range =
+            |range: &BucketRange| matcher(from.view, &from.source, sorted.of_view(from.view), *range);
+        let matches = threads::spread(threads::available(), &ranges, of_range)?;
+        let answers = Answers::new(matches.into_iter().flatten().collect(), labels.num_rows());
+        features.push(answers.column(&from.source.features, &Buffers::default(), room)?);
+    }
+    Ok(view.keys_with(&labels, &features)?)
+}
