@@ -4,12 +4,11 @@ import argparse
 import pickle
 from datetime import datetime, timezone
 
+import lineate
 import pandas as pd
 import simulator
 from sklearn.ensemble import RandomForestClassifier
 from sklearn.metrics import average_precision_score
-
-import lineate
 
 card = lineate.Entity("card", {"card_id": "int64"})
 merchant = lineate.Entity("merchant", {"merchant_id": "int64"})

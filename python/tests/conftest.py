@@ -53,6 +53,18 @@ def served(tmp_path_factory):
         yield server
 
 
+@pytest.fixture(scope="module")
+def bank(tmp_path_factory):
+    """A server with events and windows over them, which also answers Redis clients. The tests of a module share it."""
+    from bank import Bank
+
+    import lineate
+
+    with serving(tmp_path_factory.mktemp("bank"), LINEATE_RESP="127.0.0.1:0") as server:
+        with lineate.connect(server.address) as store:
+            yield Bank(server, store)
+
+
 @pytest.fixture
 def wire(messages, served):
     """A channel to the shared server."""

@@ -41,6 +41,19 @@ def test_the_definition_file_of_the_reference_is_applied_and_used(place):
     assert answer["features"]["ratio"]["value"] == 2.0
 
 
+def test_the_definitions_of_windows_are_applied_and_used(opened):
+    (text,) = blocks("docs/windows.md", "yaml")
+    (features,) = blocks("docs/windows.md", "text")
+    cards = "  - {name: cards, entity: card, event_time: at, features: [{name: limit, type: int64}, {name: home_merchant, type: int64}]}\n"
+    opened.apply(text.replace("services:\n", f"{cards}services:\n") + f"  - name: home\n    {features}", quiet=True)
+    paid = {"card_id": "a", "merchant_id": 7, "paid_at": NOW - pd.Timedelta("1min"), "amount": 12.5, "channel": "web"}
+    opened.push("payments", [paid | {"payment_id": one} for one in ("first", "second", "second")])
+    opened.push("cards", {"card_id": "b", "at": NOW, "limit": 100, "home_merchant": 7})
+    (found,) = opened.get("fraud", {"card_id": "a", "merchant_id": 7})
+    assert list(found.values()) == [25.0, 25.0, 2, 0, [12.5, 12.5], 1, 12.5]
+    assert opened.get("home", {"card_id": "b"})[0] == {"cards__limit": 100, "home__cards_1d": 1, "home__p95_7d": 12.5}
+
+
 def test_the_guide_runs_from_its_first_line_to_its_last(names, monkeypatch):
     *most, with_asyncio = blocks("docs/python.md", "python")
     for block in most:

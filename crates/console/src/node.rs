@@ -47,6 +47,16 @@ fn columns(app: &App, page: &mut Page, title: &str) {
     let Ok(definition) = catalog::describe(app, title) else { return };
     let typed = |column: &Column| vec![Cell::Text(column.name.clone()), Cell::Text(column.r#type.clone())];
     match definition.definition {
+        Some(Kind::View(view)) if !view.events.is_empty() => {
+            page.heading("Keys and aggregates");
+            page.quiet(&format!("They are computed from the events of {}.", view.events));
+            let keys = view.keys.iter().map(|key| (key, "key"));
+            let summaries = view.aggregates.iter().map(|aggregate| aggregate.summary.as_str());
+            let row = |(column, from): (&Column, &str)| {
+                typed(column).into_iter().chain([Cell::Text(from.to_owned())]).collect::<Vec<Cell>>()
+            };
+            page.table(&["Column", "Type", "From"], keys.chain(view.features.iter().zip(summaries)).map(row));
+        }
         Some(Kind::View(view)) => {
             page.heading("Keys and features");
             page.table(&["Column", "Type"], view.keys.iter().chain(&view.features).map(typed));

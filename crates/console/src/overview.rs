@@ -51,7 +51,10 @@ fn views(app: &App, page: &mut Page, definitions: &[Definition]) {
     });
     let row = |view: &View| {
         let node = format!("view:{}/{}@v{}", view.project, view.name, view.version);
-        let count = rows.get(&node).copied().unwrap_or(0);
+        let count = match view.events.as_str() {
+            "" => Cell::Number(rows.get(&node).copied().unwrap_or(0)),
+            events => Cell::Text(format!("computed from {events}")),
+        };
         let keys = view.keys.iter().map(|key| key.name.as_str()).collect::<Vec<_>>().join(", ");
         let owner = view.annotations.as_ref().and_then(|beside| beside.owner.clone()).unwrap_or_default();
         let text = format!("{}/{}@v{}", view.project, view.name, view.version);
@@ -59,7 +62,7 @@ fn views(app: &App, page: &mut Page, definitions: &[Definition]) {
             Cell::Node { node, text },
             Cell::Text(keys),
             Cell::Number(view.features.len() as u64),
-            Cell::Number(count),
+            count,
             Cell::Text(owner),
         ]
     };

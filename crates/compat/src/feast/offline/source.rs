@@ -30,7 +30,7 @@ pub(super) struct Column<'a> {
 /// The views of a source, all of one project. The one that was defined or changed last comes first.
 ///
 /// # Errors
-/// There is none, or several projects have some.
+/// There is none with rows, or several projects have some.
 pub(super) async fn views(app: &App, source: &str) -> Result<Vec<ViewDefinition>> {
     let (app, source) = (app.clone(), source.to_owned());
     // Tags are read from files.
@@ -101,7 +101,7 @@ pub(super) fn describe(views: &[ViewDefinition]) -> Result<RowStream> {
 
 fn find_views(app: &App, source: &str) -> Result<Vec<ViewDefinition>> {
     let (mut views, others): (Vec<ViewDefinition>, Vec<ViewDefinition>) =
-        catalog::newest_views(app).into_iter().filter(|view| view.aggregates().is_none()).partition(|view| {
+        catalog::newest_views(app).into_iter().partition(|view| {
             let tags = catalog::tags_of_view(app, view);
             tags.get(TAG).is_some_and(|tag| tag == source)
         });
@@ -115,6 +115,14 @@ fn find_views(app: &App, source: &str) -> Result<Vec<ViewDefinition>> {
              `feast apply` and `feast materialize` with the plug-ins, or give a view the tag `{TAG}: {source}`"
         );
         return Err(refusal(ErrorKind::NotFound, why));
+    }
+    let (aggregated, mut views): (Vec<_>, Vec<_>) =
+        views.into_iter().partition(|view| view.aggregates().is_some());
+    if let Some(view) = aggregated.first().filter(|_| views.is_empty()) {
+        return Err(Error::Invalid(format!(
+            "{view} has no rows, since aggregates are computed for a key and a time; it needs no materialization, \
+             so ask for its online or historical features"
+        )));
     }
     // The view of a deleted feature view keeps its tag and its old rows, but loses its service.
     if views.iter().any(|view| catalog::has_service(app, view)) {
