@@ -30,11 +30,11 @@ views:
     entity: thing
     event_time: event_timestamp
     owner: chaos@example.com
-    features: [{name: value, type: int64}, {name: note, type: string}]
+    features: [{name: value, type: int64}, {name: note, type: string}, {name: shelf_id, type: int64}]
   - name: loaded
     entity: thing
     event_time: event_timestamp
-    features: [{name: value, type: int64}, {name: note, type: string}]
+    features: [{name: value, type: int64}, {name: note, type: string}, {name: shelf_id, type: int64}]
 services:
   - {name: both, features: [\"pushed.*\", \"loaded.*\"]}
 ";
@@ -44,17 +44,24 @@ pub fn definitions() -> Vec<DefinitionFile> {
     vec![DefinitionFile { name: "chaos.yaml".into(), yaml: DEFINITIONS.into() }]
 }
 
+/// Like [`definitions`], but the rows are events, each identified by its key and time.
+pub(crate) fn definitions_of_events() -> Vec<DefinitionFile> {
+    let yaml = DEFINITIONS.replace("    entity: thing\n", "    entity: thing\n    identity: []\n");
+    vec![DefinitionFile { name: "chaos.yaml".into(), yaml }]
+}
+
 /// Rows as an Arrow IPC stream.
 ///
 /// # Errors
 /// Arrow returns an error.
 pub fn arrow(rows: &[Row]) -> Result<Bytes> {
     let times = TimestampMicrosecondArray::from_iter_values(rows.iter().map(|row| row.event_us));
-    let columns: [(&str, ArrayRef); 5] = [
+    let columns: [(&str, ArrayRef); 6] = [
         ("id", Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| row.key)))),
         ("event_timestamp", Arc::new(times.with_timezone("UTC"))),
         ("value", Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| row.value)))),
         ("note", Arc::new(StringArray::from_iter_values(rows.iter().map(Row::note)))),
+        ("shelf_id", Arc::new(Int64Array::from_iter_values(rows.iter().map(Row::shelf)))),
         ("__deleted", Arc::new(BooleanArray::from_iter(rows.iter().map(|row| Some(row.deleted))))),
     ];
     encode(columns)
@@ -65,10 +72,10 @@ pub fn ndjson(rows: &[Row]) -> Bytes {
     let mut text = String::new();
     for row in rows {
         let Row { key, value, deleted, .. } = row;
-        let (time, note) = (TimestampUs(row.event_us), row.note());
+        let (time, note, shelf) = (TimestampUs(row.event_us), row.note(), row.shelf());
         let _ = writeln!(
             text,
-            r#"{{"id":{key},"event_timestamp":"{time}","value":{value},"note":"{note}","__deleted":{deleted}}}"#
+            r#"{{"id":{key},"event_timestamp":"{time}","value":{value},"note":"{note}","shelf_id":{shelf},"__deleted":{deleted}}}"#
         );
     }
     text.into()
@@ -76,10 +83,11 @@ pub fn ndjson(rows: &[Row]) -> Bytes {
 
 /// Rows as CSV.
 pub fn csv(rows: &[Row]) -> Bytes {
-    let mut text = String::from("note,id,event_timestamp,__deleted,value\n");
+    let mut text = String::from("note,id,event_timestamp,__deleted,value,shelf_id\n");
     for row in rows {
         let Row { key, value, deleted, .. } = row;
-        let _ = writeln!(text, "{},{key},{},{deleted},{value}", row.note(), TimestampUs(row.event_us));
+        let (time, note, shelf) = (TimestampUs(row.event_us), row.note(), row.shelf());
+        let _ = writeln!(text, "{note},{key},{time},{deleted},{value},{shelf}");
     }
     text.into()
 }

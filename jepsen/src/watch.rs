@@ -26,6 +26,8 @@ use crate::{Error, Result};
 pub(crate) const LOG_FILTER: &str = "info,lineate_node::background=debug";
 /// The log message for a written run. It is followed by the fields that identify the run.
 const RUN_WRITTEN: &str = "run sealed ";
+/// The histories of the two views of the workload. Later ones are copies of events, whose seals have no records.
+const HISTORIES: [&str; 2] = ["1", "2"];
 /// The interval at which the log is polled.
 const LOG_PAUSE: Duration = Duration::from_millis(1);
 /// The interval at which the status is polled.
@@ -105,7 +107,7 @@ pub fn runs_written(log: &Path) -> Result<RunsWritten> {
 
 fn count(log: &str) -> RunsWritten {
     let mut written: BTreeMap<[&str; 2], u64> = BTreeMap::new();
-    for run in log.lines().filter_map(run_of) {
+    for run in log.lines().filter_map(run_of).filter(|[history, _]| HISTORIES.contains(history)) {
         *written.entry(run).or_default() += 1;
     }
     let lines: u64 = written.values().sum();
@@ -161,7 +163,8 @@ mod tests {
                  run sealed history={history} number={number} rows=7\n"
             )
         };
-        let log = [line(0, 1), line(1, 1), "INFO serving\n".into(), line(1, 1), line(0, 2)].concat();
+        let log =
+            [line(2, 1), line(1, 1), "INFO serving\n".into(), line(1, 1), line(2, 2), line(4, 1)].concat();
         assert_eq!(count(&log), RunsWritten { runs: 3, again: 1 });
     }
 

@@ -2,7 +2,8 @@
 //!
 //! In order: nothing acknowledged is lost and every unknown operation is wholly there or not at all (`rows`);
 //! repeating what was unknown, and some of what was acknowledged, changes nothing twice (`repeats`); training
-//! sets and the ledger are what they were (`trainings`, `ledger`); lookups equal training sets (`online`).
+//! sets and the ledger are what they were (`trainings`, `ledger`); lookups equal training sets (`online`); windows have
+//! the rows that were committed.
 
 mod ledger;
 mod online;
@@ -12,7 +13,13 @@ mod trainings;
 
 use lineate_client::Client;
 
-use crate::{Error, Result, history::Shared, random::Random, request::ask, table};
+use crate::{
+    Error, Result,
+    history::{self, Shared},
+    random::Random,
+    request::ask,
+    workload::{everyone, windows},
+};
 
 pub use ledger::seals;
 
@@ -45,7 +52,8 @@ pub struct Findings {
 /// A guarantee is violated.
 pub async fn check(client: &Client, history: &Shared, random: &mut Random, depth: Depth) -> Result<Findings> {
     let mut findings = Findings::default();
-    let plan = ask("planning", client.plan(table::definitions())).await?;
+    let definitions = windows::definitions(history.lock().windows.stage);
+    let plan = ask("planning", client.plan(definitions)).await?;
     if let Some(change) =
         plan.changes.iter().find(|change| change.kind() != lineate_client::v1::plan::Kind::Unchanged)
     {
@@ -64,9 +72,19 @@ pub async fn check(client: &Client, history: &Shared, random: &mut Random, depth
     rows::count(client, history).await?;
     trainings::unchanged(client, history, random, depth).await?;
     online::equals_served(client, history).await?;
+    all_windows(client, history).await?;
     ledger::unchanged(client, history, random, depth).await?;
     rows::count(client, history).await?;
     Ok(findings)
+}
+
+/// Checks the lookups of windows before the crash, and those of all keys after it: from memory, and as of that time from segments.
+async fn all_windows(client: &Client, history: &Shared) -> Result<()> {
+    if history.lock().present_rows() > 0 && windows::define(client, history).await? {
+        let as_of = windows::look_up(client, history, &everyone(), None).await?;
+        windows::look_up(client, history, &everyone(), Some(as_of)).await?;
+    }
+    history::windows::check(&mut history.lock())
 }
 
 async fn status(client: &Client) -> Result<lineate_client::v1::StatusReply> {

@@ -24,8 +24,8 @@ use crate::{
     nodes,
     random::Random,
     request::ask,
-    table, watch,
-    workload::Workload,
+    watch,
+    workload::{Workload, windows},
 };
 
 pub use upgrade::TOO_EARLY;
@@ -79,6 +79,8 @@ pub struct Summary {
     pub trainings: u64,
     /// Lookups answered.
     pub lookups: u64,
+    /// Totals of windows that were found right.
+    pub windows: u64,
     /// What the checks found out.
     pub findings: Findings,
 }
@@ -201,8 +203,7 @@ impl Run {
         let any = nodes::client(&self.cluster).await?;
         ask("founding", any.found_cluster()).await?;
         let (client, _) = answered("electing a leader", self.leader()).await?;
-        ask("defining", client.apply(table::definitions())).await?;
-        Ok(())
+        windows::define_views(&client, &self.history).await
     }
 
     /// Checks everything on all nodes.
@@ -354,6 +355,7 @@ impl Run {
         summary.trainings =
             history.trainings.iter().filter(|training| training.fate == Fate::Done).count() as u64;
         summary.lookups = history.lookups;
+        summary.windows = history.windows.checked;
         Ok(summary)
     }
 }

@@ -18,10 +18,9 @@ use crate::{
     history::{Fate, Shared},
     lossyfs::Syncs,
     random::Random,
-    request::ask,
-    server, table,
+    server,
     watch::{self, Watch},
-    workload::Workload,
+    workload::{Workload, windows},
 };
 
 /// How long a server may keep running if its disk cannot sync.
@@ -86,6 +85,8 @@ pub struct Summary {
     pub met_compactions: u64,
     /// Lookups answered.
     pub lookups: u64,
+    /// Totals of windows that were found right.
+    pub windows: u64,
     /// What the checks found out.
     pub findings: Findings,
     /// The longest time a server took to come back.
@@ -180,7 +181,7 @@ impl Run {
         let watch = Watch::start(&client, &self.place.log(), self.segments);
         self.let_catch_up(&watch).await;
         if self.summary.crashes == 0 {
-            ask("defining", client.apply(table::definitions())).await?;
+            windows::define_views(&client, &self.history).await?;
         }
         let found = check::check(&client, &self.history, &mut self.random, depth).await?;
         let findings = &mut self.summary.findings;
@@ -361,6 +362,7 @@ impl Run {
         summary.batches = history.pushes.iter().filter(|push| push.fate == Fate::Done).count() as u64;
         summary.loads = history.loads.iter().filter(|load| load.fate == Fate::Done).count() as u64;
         summary.lookups = history.lookups;
+        summary.windows = history.windows.checked;
         summary.cut_seals = watch::runs_written(&self.place.log())?.again;
         Ok(summary)
     }

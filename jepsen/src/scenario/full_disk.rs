@@ -17,7 +17,7 @@ use crate::{
     random::Random,
     request::ask,
     server, table,
-    workload::{Workload, loader, look_up, pusher, raw_store, train},
+    workload::{Workload, loader, look_up, pusher, raw_store, train, windows},
 };
 
 /// The disk: the preallocated file of the log, and some room.
@@ -62,7 +62,7 @@ async fn fill_and_free(seed: u64) -> Result<Summary> {
     let mut node = server::node(&directory, &log)?;
     let server = node.start()?;
     let client = server::connect(&server).await?;
-    ask("defining", client.apply(table::definitions())).await?;
+    windows::define_views(&client, &history).await?;
     warm_up(&server, &client, &history, &mut random).await?;
     expect_health(&server, &client, READY).await?;
 

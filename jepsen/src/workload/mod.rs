@@ -7,6 +7,7 @@ pub(crate) mod loader;
 pub(crate) mod pusher;
 mod reader;
 mod trainer;
+pub(crate) mod windows;
 
 use std::{
     sync::{
@@ -89,6 +90,7 @@ impl Workload {
         }
         clients.spawn(loader::run(context.clone(), random.fork()));
         clients.spawn(trainer::run(context.clone(), random.fork()));
+        clients.spawn(windows::run(context.clone(), random.fork()));
         Self { clients, context }
     }
 

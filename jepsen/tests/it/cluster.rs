@@ -17,6 +17,6 @@ async fn a_cluster_loses_nothing_when_its_nodes_lose_each_other() {
             error.chain()
         ),
     };
-    let counts = [summary.rows, summary.loads, summary.trainings, summary.lookups];
+    let counts = [summary.rows, summary.loads, summary.trainings, summary.lookups, summary.windows];
     assert!(counts.iter().all(|count| *count > 0), "too little happened: {summary:?}");
 }

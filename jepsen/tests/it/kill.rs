@@ -16,6 +16,7 @@ async fn a_killed_server_loses_nothing_acknowledged_and_doubles_nothing() {
             error.chain()
         ),
     };
-    let counts = [summary.rows, summary.batches, summary.loads, summary.trainings, summary.seals];
+    let counts =
+        [summary.rows, summary.batches, summary.loads, summary.trainings, summary.seals, summary.windows];
     assert!(counts.iter().all(|count| *count > 0), "too little happened: {summary:?}");
 }

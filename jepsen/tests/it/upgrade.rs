@@ -15,7 +15,10 @@ async fn nodes_are_upgraded_in_turn_while_clients_work() {
         Ok(summary) => summary,
         Err(error) => panic!("{}\nagain: cargo run -p lineate-jepsen -- upgrade", error.chain()),
     };
-    assert!(summary.rows > 0 && summary.lookups > 0, "too little happened: {summary:?}");
+    assert!(
+        summary.rows > 0 && summary.lookups > 0 && summary.windows > 0,
+        "too little happened: {summary:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

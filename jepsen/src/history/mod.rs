@@ -4,6 +4,8 @@
 //! row has a value and an event time that no other row has, so that an answer names the row it came from. An
 //! operation without an answer is unknown until the store itself says what became of it, never "failed".
 
+pub(crate) mod windows;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
@@ -14,10 +16,13 @@ use bytes::Bytes;
 use lineate_client::v1::{Dataset, LoadReport, PushAck, Session};
 use lineate_types::{TimestampUs, limits};
 
+use self::windows::Windows;
 use crate::random::Random;
 
 /// Entities of the workload.
 pub const ENTITIES: u64 = 300;
+/// Values of the second key.
+pub(crate) const SHELVES: i64 = 31;
 /// Values of lookups that are kept for the next check.
 const SERVED_VALUES: usize = 8_000;
 /// The event time of the first row: 2020-01-01.
@@ -63,6 +68,11 @@ impl Row {
     /// Its text, which follows from its value.
     pub fn note(&self) -> String {
         note(self.value)
+    }
+
+    /// Its second key, which follows from its value.
+    pub fn shelf(&self) -> i64 {
+        self.value % SHELVES
     }
 }
 
@@ -175,6 +185,8 @@ pub struct History {
     pub ledger_entries: u64,
     /// Sessions that were opened again since.
     pub reopened: BTreeSet<u64>,
+    /// The windows over the rows.
+    pub(crate) windows: Windows,
     /// Every row, in the order they were recorded.
     all: Vec<Row>,
     rows: BTreeMap<(View, i64), BTreeMap<i64, Entered>>,
