@@ -1,5 +1,8 @@
 //! `lineate-bench`: makes the report, or tries everything once and tiny.
 
+// The futures of the workloads are deeply nested.
+#![recursion_limit = "256"]
+
 use std::{
     collections::BTreeMap,
     env, fs,
