@@ -8,7 +8,7 @@ use lineate_segment::segment::{SegmentCommit, SegmentInfo, TimeRange};
 use lineate_state::{
     Refusal,
     catalog::{Catalog, authored::Definitions},
-    command::{Command, CopiedRows, Define, Load, Remove, Reply},
+    command::{Command, CopiedRows, Define, Load, Remove, Reply, RowErasureStep},
     level::{Level, RaiseLevel},
 };
 use lineate_types::{DurationUs, HistoryId, TimestampUs, ViewDefinition, ViewId};
@@ -51,7 +51,7 @@ fn fraud() -> Value {
     json!([{"name": "fraud", "features": ["stats.*"]}])
 }
 
-fn upgraded() -> Host {
+pub(crate) fn upgraded() -> Host {
     let mut host = Host::default();
     let level = Level::COMPUTED_FEATURES;
     host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
@@ -181,8 +181,11 @@ fn changed_aggregate_must_be_confirmed_and_added_one_need_not() {
     );
     expect![[r#"
         unchanged entity card
+            keys card_id string
         unchanged entity merchant
+            keys merchant_id int64
         unchanged entity shop
+            keys channel int64
         unchanged view payments@v1
         changed view stats@v2
             spent_1h: sum(amount) over 1h -> max(amount) over 1h
@@ -221,6 +224,22 @@ fn no_service_reads_a_copy_before_it_has_the_earlier_events() {
     assert_eq!(define(&mut host, file(views, fraud())), Reply::Done);
     assert_eq!(host.store.rows.history(copy.history).expect("has rows").sealed.len(), 1);
     assert_eq!(host.store.meta.catalog().kept_for(copy.history), Some(DurationUs(90 * 86_400_000_000)));
+}
+
+#[test]
+fn earlier_events_are_refused_if_an_erasure_has_begun_since_they_were_read() {
+    let mut host = upgraded();
+    define(&mut host, file(json!([payments()]), json!([])));
+    host.load(1, &[1], false);
+    define(&mut host, file(json!([payments(), stats("merchant", spent())]), json!([])));
+    let complete = Command::CompleteCopy(CopiedRows { view: only_copy(&host).id, segments: vec![] });
+    host.apply(Command::EraseRows(RowErasureStep::Begin {
+        keys: [(hash(44), None)].into(),
+        order: hash(25),
+    }));
+    assert_eq!(refusal(host.apply(complete.clone())), Refusal::RowsErased);
+    host.erasures = Some(1);
+    assert_eq!(host.apply(complete), Reply::Done);
 }
 
 #[test]

@@ -28,7 +28,7 @@ use minicbor::{Decode, Encode};
 use crate::host::{hash, in_session, name, segment};
 
 /// Returns the encoding as hex, after checking that it decodes to the same value.
-fn line<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + std::fmt::Debug>(
+pub(crate) fn line<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + std::fmt::Debug>(
     what: &str,
     value: &T,
 ) -> String {

@@ -6,6 +6,7 @@ mod events;
 mod files;
 mod filling;
 mod golden;
+mod golden_events;
 mod host;
 mod inputs;
 mod ledger_files;

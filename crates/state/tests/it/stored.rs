@@ -224,7 +224,7 @@ fn erase_rows(host: &mut Host) {
 }
 
 /// Returns one line per pair: the letter, the rest of the key, and the value.
-fn pairs(kv: &MemKv) -> String {
+pub(crate) fn pairs(kv: &MemKv) -> String {
     let mut lines = String::new();
     kv.scan(TREE, b"", &mut |key, value| {
         let (letter, rest) = key.split_first().expect("no key is empty");
