@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
     FillReport, FillRequest, HoldUploadsRequest, IngestFile, IngestRequest, LoadReport, OpenSessionRequest,
-    Progress, Session, UploadHold, UploadRequest,
+    Progress, RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -254,6 +254,24 @@ impl Client {
             async move { store.fill(request).await }
         };
         follow_again(&self.retry().patient(), fill, on_progress).await
+    }
+
+    /// Computes the rows of a derived view for a time, after those of the derived views that it reads. Can be repeated.
+    ///
+    /// # Errors
+    /// The view has no query, the query fails or its result does not fit, or the server is unavailable.
+    pub async fn refresh(
+        &self,
+        request: RefreshRequest,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<RefreshReport> {
+        let request = RefreshRequest { view: self.reference(&request.view), ..request };
+        let refresh = || {
+            let request = request.clone();
+            let mut store = service!(self, store_client::StoreClient);
+            async move { store.refresh(request).await }
+        };
+        follow_again(&self.retry().patient(), refresh, on_progress).await
     }
 
     /// Opens a session, or starts the next epoch of one. Requests of earlier epochs are then rejected.

@@ -8,7 +8,8 @@
 //! - `write`: pushes and bulk loads;
 //! - `meta`: definitions and records;
 //! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables;
-//! - `node`: the facade and its handles.
+//! - `node`: the facade and its handles;
+//! - `sql`, `refresh`: the interface to the query engine, and the derived views that need it.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing here changes the state directly;
@@ -22,6 +23,7 @@ mod background;
 mod deprecated;
 mod meta;
 mod node;
+pub mod refresh;
 #[cfg(test)]
 mod small_store;
 pub mod sql;

@@ -4,8 +4,9 @@
 //! links a query engine.
 
 use std::{
+    collections::BTreeSet,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -14,7 +15,7 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Node, Result, api::Progress};
@@ -44,6 +45,30 @@ pub struct Query {
     pub cancelled: CancellationToken,
     /// Counts the rows that it reads.
     pub scanned: Arc<ScannedRows>,
+    /// Set if it is the query of a derived view.
+    pub derivation: Option<Arc<Derivation>>,
+}
+
+/// Restricts a query to what a derived view may read: some views, as they were visible at one time. `now()` is that time, and volatile
+/// functions are refused.
+#[derive(Debug)]
+pub struct Derivation {
+    /// The view versions that it can name. A name without a version means the newest of them.
+    pub views: Vec<ViewDefinition>,
+    /// The time.
+    pub at: TimestampUs,
+    found: Mutex<FoundInputs>,
+}
+
+/// What the query engine has found out about the query of a derived view.
+#[derive(Debug, Default)]
+pub struct FoundInputs {
+    /// The views that it names, also those that do not exist.
+    pub named: BTreeSet<Name>,
+    /// The view versions that were opened.
+    pub opened: BTreeSet<ViewId>,
+    /// For each column of the result, the columns of views that it depends on. Only [`SqlEngine::plan`] sets this.
+    pub sources: Vec<BTreeSet<(ViewId, String)>>,
 }
 
 /// The rows that a query has read of views and training sets. Only for display.
@@ -138,7 +163,33 @@ impl Query {
     /// A query about the present, without parameters.
     pub fn new(statement: String, may_read: MayRead) -> Self {
         let (cancelled, scanned) = (CancellationToken::new(), Arc::default());
-        Self { statement, project: None, parameters: None, up_to: None, may_read, cancelled, scanned }
+        Self {
+            statement,
+            project: None,
+            parameters: None,
+            up_to: None,
+            may_read,
+            cancelled,
+            scanned,
+            derivation: None,
+        }
+    }
+
+    /// The query of a derived view of a project. The caller has checked the access to that project, and no other one can be read.
+    pub(crate) fn of_derived_view(project: &Name, sql: &str, derivation: Arc<Derivation>) -> Self {
+        let unrestricted = Self::new(sql.to_owned(), Arc::new(|_| Ok(())));
+        Self { project: Some(project.clone()), derivation: Some(derivation), ..unrestricted }
+    }
+}
+
+impl Derivation {
+    pub(crate) fn new(views: Vec<ViewDefinition>, at: TimestampUs) -> Arc<Self> {
+        Arc::new(Self { views, at, found: Mutex::default() })
+    }
+
+    /// What is known about the query so far.
+    pub fn found(&self) -> MutexGuard<'_, FoundInputs> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

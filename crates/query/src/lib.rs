@@ -9,6 +9,7 @@
 //! - a query only reads. It never seals rows, writes records or opens files that are not the store's;
 //! - all tables of a query are read up to the same commit time, except those about the store, which show its newest state;
 //! - a caller sees a project only if it may read it. The host decides that;
+//! - the query of a derived view sees only its inputs, as they were visible at its time. The host decides that, too;
 //! - the host plans and computes nothing that a statement says. It only recognises a selection by one key;
 //! - an executor has one query at a time, so it can be killed without harm to others;
 //! - a query ends when its result is dropped, it is cancelled, or its time is over.

@@ -83,6 +83,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Store/OpenSession",
     "/lineate.v1.Store/OpenWriter",
     "/lineate.v1.Store/Push",
+    "/lineate.v1.Store/Refresh",
     "/lineate.v1.Store/Upload",
 ];
 pub(crate) const PAGES: &[&str] = &[

@@ -7,7 +7,7 @@ use lineate_training::{Error as TrainingError, finish_row_erasures};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::{App, WeakApp, admin::comparison};
+use crate::{App, WeakApp, access::Admission, admin::comparison, writes::refreshes::refresh_due_views};
 
 /// How often to note how far the log is committed.
 const COMMIT_TIMES_PAUSE: Duration = Duration::from_secs(1);
@@ -23,10 +23,16 @@ const KEY_PAUSE: Duration = Duration::from_secs(1);
 const COMPARISON_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// How often to check whether a comparison is due. So a node that is restarted every day compares, too.
 const DUE_PAUSE: Duration = Duration::from_secs(600);
+/// How often the leader checks whether a derived view is due.
+const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts all tasks.
 pub fn start(app: &App) {
     tokio::spawn(finish_erasures(app.downgrade(), app.stop().clone()));
+    // An embedded store is open for one command, which may only read.
+    if matches!(app.admission(), Admission::Network { .. }) {
+        tokio::spawn(refresh_on_schedules(app.downgrade(), app.stop().clone()));
+    }
     if app.network().is_none() {
         return;
     }
@@ -61,6 +67,16 @@ async fn finish_erasures(app: WeakApp, stop: CancellationToken) {
                 pause = FAILED_ERASURE_PAUSE;
             }
         }
+    }
+}
+
+/// Refreshes the derived views that are due, while this node leads.
+async fn refresh_on_schedules(app: WeakApp, stop: CancellationToken) {
+    let mut pause = REFRESH_PAUSE;
+    while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        let may_have_more = stop.run_until_cancelled(refresh_due_views(&app)).await == Some(true);
+        pause = if may_have_more { Duration::ZERO } else { REFRESH_PAUSE };
     }
 }
 

@@ -11,11 +11,11 @@ use lineate_segment::{
     run::PreparedRows,
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, SessionPosition, TimestampUs, ViewDefinition, ViewId};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{ChangeObjects, Command, Import, Load, Reply, Request, Write},
+    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, Write},
     meta::Meta,
     row_erasure::erase_rows,
     rows::{Rows, copy_part},
@@ -172,7 +172,7 @@ fn imported(parts: &mut impl Parts, command: &Command) -> Option<Hash> {
 
 /// Checks that a command with rows that were not prepared as a [`PreparedWrite`] has no erased ones.
 fn check_erasures(parts: &mut impl Parts, command: &Command, known: u64) -> Result<()> {
-    match command {
+    match command.carried_out() {
         Command::Load(_) | Command::LoadAll(_) | Command::CompleteCopy(_) => {
             parts.rows().erasures().check_begun(known)
         }
@@ -312,8 +312,9 @@ fn execute(
             parts.rows().seal(seal, batch)?;
             Ok(Reply::Done)
         }
-        Command::Load(load) => load_all(parts, at, agent, vec![load], batch),
-        Command::LoadAll(loads) => load_all(parts, at, agent, loads, batch),
+        Command::Load(load) => load_all(parts, at, agent, vec![load], None, batch),
+        Command::LoadAll(loads) => load_all(parts, at, agent, loads, None, batch),
+        Command::Advance(step) => advance(parts, at, agent, step, batch),
         Command::Compact(compact) => parts.rows().compact(compact, batch).map(|()| Reply::Done),
         Command::RemoveOldRows(old) => {
             parts.rows().check_old_rows(&old)?;
@@ -391,16 +392,36 @@ fn change_objects(parts: &mut impl Parts, change: ChangeObjects, batch: &mut KvB
     meta.change_objects(change, &named, batch);
 }
 
-/// Adds the rows of some bulk loads, all or none. Returns the reply for the first.
+/// Adds the rows of a refresh and stores its position, both or neither.
+fn advance(
+    parts: &mut impl Parts,
+    at: Position,
+    agent: Hash,
+    step: Advance,
+    batch: &mut KvBatch,
+) -> Result<Reply> {
+    let (history, refresh) = parts.meta().check_advance(&step)?;
+    let load = match *step.command {
+        Command::Load(load) if load.view == step.view => load,
+        _ => return Err(Error::Invalid("a refresh must be a load into its view".into())),
+    };
+    // The rows come first, so that a view has the rows of its position.
+    let reply = load_all(parts, at, agent, vec![load], Some(refresh.up_to), batch)?;
+    parts.meta().record_refresh(history, refresh, batch);
+    Ok(reply)
+}
+
+/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. A refresh has read its inputs up to `queried_up_to`.
 fn load_all(
     parts: &mut impl Parts,
     at: Position,
     agent: Hash,
     loads: Vec<Load>,
+    queried_up_to: Option<TimestampUs>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
-    let loaded = parts.meta().load_files(at, agent, loads, batch)?;
+    let loaded = parts.meta().load_files(at, agent, loads, queried_up_to, batch)?;
     for (loaded, (segments, copies)) in loaded.iter().zip(segments) {
         parts.rows().load(at, loaded.history, loaded.load, segments, batch);
         for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {

@@ -1,5 +1,6 @@
 //! The commands and replies of a store (`docs/formats/command.md`).
 
+mod advance;
 mod copies;
 mod objects;
 mod reply;
@@ -18,6 +19,7 @@ use minicbor::{
 
 use crate::{RunNumber, access::AccessChange, catalog::Resolved, level::RaiseLevel};
 
+pub use advance::{Advance, RefreshPosition, ViewPosition};
 pub use copies::CopiedRows;
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
@@ -206,14 +208,19 @@ pub enum Command {
     /// Adds the events that are older than their copy to it. From then on, services can read the copy. Since level 2.
     #[n(33)]
     CompleteCopy(#[n(0)] CopiedRows),
+    /// Adds rows to a view if it has an expected position, and stores the next one. Since level 2.
+    #[n(34)]
+    Advance(#[n(0)] Advance),
 }
 
 impl Command {
-    /// The command that is carried out: for an import, the one that records it.
+    /// The command that is carried out: for an import, the one that records it; for an advance, the one with its rows.
     pub fn carried_out(&self) -> &Self {
         let mut command = self;
-        while let Self::Import(import) = command {
-            command = &import.command;
+        while let Self::Import(Import { command: inner, .. })
+        | Self::Advance(Advance { command: inner, .. }) = command
+        {
+            command = inner;
         }
         command
     }
@@ -231,6 +238,7 @@ impl Command {
                 | Seal(_)
                 | Load(_)
                 | LoadAll(_)
+                | Self::Advance(_)
                 | Compact(_)
                 | CompleteCopy(_)
                 | Erase(_)

@@ -158,6 +158,7 @@ impl Command {
             | Self::ChangeAccess(_)
             | Self::CompareStates
             | Self::Import(_)
+            | Self::Advance(_)
             | Self::RecordSource(_)
             | Self::UseSigningKey(_)
             | Self::RaiseLevel(_)
@@ -180,6 +181,7 @@ impl Command {
                 | Self::Load(_)
                 | Self::LoadAll(_)
                 | Self::CompleteCopy(_)
+                | Self::Advance(_)
                 | Self::CreateDataset(_)
                 | Self::RegisterModel(_)
                 | Self::Promote(_)

@@ -141,6 +141,10 @@ pub enum Refusal {
     #[error("rows of some entities were erased in the meantime; nothing was written, send the request again")]
     #[n(14)]
     RowsErased,
+    /// The view has another position than the command expects.
+    #[error("the view was refreshed by another request in the meantime; nothing was changed, try again")]
+    #[n(15)]
+    PositionChanged,
 }
 
 impl Refusal {
@@ -155,6 +159,7 @@ impl Refusal {
             | Self::TextsChanged
             | Self::AgentExists { .. }
             | Self::SigningKeyChanged
+            | Self::PositionChanged
             | Self::RowsErased => true,
             Self::Other { .. }
             | Self::UnknownSession { .. }
@@ -185,6 +190,7 @@ impl HasKind for Refusal {
             | Self::ReplyEvicted { .. }
             | Self::TextsChanged
             | Self::AgentExists { .. }
+            | Self::PositionChanged
             | Self::SigningKeyChanged => ErrorKind::Conflict,
         }
     }

@@ -72,6 +72,9 @@ pub(crate) fn missing_values(
 fn no_rows(view: &ViewDefinition, history: Option<&History>) -> String {
     let advice = match history.and_then(|history| history.sealed.values().next()) {
         Some(_) => String::new(),
+        None if view.derived().is_some() => {
+            format!("; `lineate refresh {view}` computes them, with `--at` for a past time")
+        }
         None if view.version > 1 => {
             format!(
                 "; load some with `lineate ingest`, or those of earlier versions with `lineate fill {view}`"

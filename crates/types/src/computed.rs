@@ -4,7 +4,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-use crate::{DataType, DurationUs, HistoryId, Name, ViewId};
+use crate::{DataType, Derived, DurationUs, HistoryId, Name, ViewId};
 
 /// Which rows of a view are versions of the same event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -28,6 +28,9 @@ pub enum Computation {
     /// The events of another view, by the key of another entity. Such a view is hidden, and has no records.
     #[n(1)]
     Copy(#[n(0)] EventCopy),
+    /// The result of a query over other views. Each refresh stores it as rows.
+    #[n(2)]
+    Derived(#[n(0)] Derived),
 }
 
 /// The aggregates of a view.

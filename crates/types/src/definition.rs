@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, fmt};
 use minicbor::{Decode, Encode};
 
 use crate::{
-    Aggregate, Aggregates, Computation, DataType, DurationUs, EventCopy, EventIdentity, HistoryId, KeyType,
-    KnownAfter, Name, ViewId,
+    Aggregate, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy, EventIdentity, HistoryId,
+    KeyType, KnownAfter, Name, ViewId,
 };
 
 /// One join key of an entity.
@@ -181,7 +181,16 @@ impl ViewDefinition {
 
     /// The view versions that its rows are computed from.
     pub fn inputs(&self) -> Vec<ViewId> {
-        self.aggregates().map(|aggregates| aggregates.events).into_iter().collect()
+        let queried = self.derived().into_iter().flat_map(|derived| &derived.inputs).map(|input| input.view);
+        self.aggregates().map(|aggregates| aggregates.events).into_iter().chain(queried).collect()
+    }
+
+    /// Its query, if it is a derived view.
+    pub fn derived(&self) -> Option<&Derived> {
+        match &self.computation {
+            Some(Computation::Derived(derived)) => Some(derived),
+            _ => None,
+        }
     }
 
     /// Its original, if it is a copy of events.

@@ -15,6 +15,7 @@ mod clock_corrections;
 mod computed;
 mod data_type;
 mod definition;
+mod derived;
 mod error;
 mod hash;
 mod hash_prefix;
@@ -43,6 +44,7 @@ pub use definition::{
     EntityDefinition, Feature, KeyColumn, KeyFeature, KeyMapping, MatchMode, OnDemand, OnDemandFeature,
     RequestColumn, ServiceDefinition, ServiceFeature, ViewDefinition,
 };
+pub use derived::{Derived, DerivedInput, Schedule};
 pub use error::{ErrorCode, ErrorKind, ErrorReason, HasKind};
 pub use hash::{Hash, Hasher, ParseHashError};
 pub use hash_prefix::HashPrefix;

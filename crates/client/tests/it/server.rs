@@ -117,6 +117,7 @@ type Events = Pin<Box<dyn Stream<Item = Result<v1::IngestEvent, Status>> + Send>
 impl store_server::Store for FakeStore {
     type IngestStream = Events;
     type FillStream = Pin<Box<dyn Stream<Item = Result<v1::FillEvent, Status>> + Send>>;
+    type RefreshStream = Pin<Box<dyn Stream<Item = Result<v1::RefreshEvent, Status>> + Send>>;
     type PushStream = Acks;
     type HoldUploadsStream = Pin<Box<dyn Stream<Item = Result<v1::UploadHold, Status>> + Send>>;
 
@@ -172,6 +173,10 @@ impl store_server::Store for FakeStore {
 
     async fn fill(&self, _: Request<v1::FillRequest>) -> Result<Response<Self::FillStream>, Status> {
         Err(Status::unimplemented("no test fills a view"))
+    }
+
+    async fn refresh(&self, _: Request<v1::RefreshRequest>) -> Result<Response<Self::RefreshStream>, Status> {
+        Err(Status::unimplemented("no test refreshes a view"))
     }
 
     async fn count_rows(&self, _: Request<v1::CountRowsRequest>) -> Result<Response<v1::RowCounts>, Status> {

@@ -71,6 +71,9 @@ impl Unfinished {
                 outcome: "nothing was filled",
                 if_recording: "it may have been filled; run it again, which leaves out what is there",
             },
+            Command::Refresh(_) => {
+                always("the refreshes that were complete stay; run it again for the others")
+            }
             Command::Dataset(dataset::Command::Create(_)) => Self {
                 outcome: "no training set was created",
                 if_recording: "the training set may have been created; see `lineate dataset list`",

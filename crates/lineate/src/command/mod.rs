@@ -29,6 +29,7 @@ mod model;
 mod push;
 mod reading;
 mod recall;
+mod refresh;
 mod remove;
 mod restore;
 mod run;
@@ -38,6 +39,7 @@ mod show;
 mod signals;
 mod sql;
 mod trace;
+mod trace_column;
 mod tutorial;
 mod upgrade;
 mod verify;
@@ -88,6 +90,8 @@ pub(crate) enum Command {
     Ingest(ingest::Arguments),
     /// Fill a version of a view with rows that only earlier versions or another view have
     Fill(fill::Arguments),
+    /// Compute the rows of a derived view with its query
+    Refresh(refresh::Arguments),
     /// Stream rows into a feature view
     Push(push::Arguments),
     /// Write the whole history of a view to a file or a Delta table
@@ -278,6 +282,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Ingest(arguments) => ingest::run(arguments, client, output).await,
         Command::Export(arguments) => export::run(arguments, client, output).await,
         Command::Fill(arguments) => fill::run(arguments, client, output).await,
+        Command::Refresh(arguments) => refresh::run(arguments, client, output).await,
         Command::Get(arguments) => get::run(arguments, client, output).await,
         Command::Sql(arguments) => sql::run(arguments, client, output).await,
         Command::Dataset(command) => dataset::run(command, client, output).await,

@@ -14,7 +14,7 @@ use lineate_client::{
 };
 use lineate_types::{Hash, Hasher, TimestampUs};
 
-use super::Outcome;
+use super::{Outcome, trace_column};
 use crate::{
     cli,
     error::Error,
@@ -25,6 +25,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate trace model:late@v2                  everything the model was made from, down to the files
   lineate trace view:weather --down            everything that was made from the view
+  lineate trace view:profile --column largest  the columns that a computed feature depends on
   lineate trace --file weather.csv             loads, training sets and models that used it
   lineate trace agent:local:ada                what a person made, and what came of it
   lineate trace dataset:delays --depth 1       its direct inputs
@@ -50,6 +51,9 @@ pub(crate) struct Arguments {
     /// Start at this file, found by its content, instead of a node; implies --down
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     file: Option<PathBuf>,
+    /// Follow this column of a computed view to those of its inputs, as text or json
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "down", "depth", "at", "agents", "limit", "cursor"])]
+    column: Option<String>,
     /// Show what it was made from (default)
     #[arg(long)]
     up: bool,
@@ -87,6 +91,13 @@ pub(crate) async fn run(
         (Some(file), _) => source(file).await?,
         (None, node) => node.unwrap_or_default(),
     };
+    if let Some(column) = arguments.column {
+        if !matches!(output.format(), Format::Text | Format::Tree | Format::Json) {
+            return Err(Error::Usage("`--column` prints text, or `--format json`".to_owned()));
+        }
+        output.report(&trace_column::trace(client, &node, column).await?)?;
+        return Ok(Outcome::Done);
+    }
     // Files and people have no known inputs.
     let is_origin = from_file || node.starts_with("agent:");
     let down = arguments.down || (is_origin && !arguments.up);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 66] = [
+const COMMANDS: [&str; 67] = [
     "demo",
     "tutorial",
     "init",
@@ -15,6 +15,7 @@ const COMMANDS: [&str; 66] = [
     "show",
     "ingest",
     "fill",
+    "refresh",
     "push",
     "export",
     "get",

@@ -206,6 +206,10 @@ impl Node {
         self.tasks().work(|_| change(node)).await
     }
 
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.inner.replica
+    }
+
     pub(crate) fn sealer(&self) -> &Sealer {
         &self.inner.background.sealer
     }

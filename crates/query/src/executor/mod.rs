@@ -4,6 +4,7 @@
 
 mod asof;
 mod catalog;
+mod derivation;
 mod functions;
 mod host;
 mod memory;

@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::{
+    datatypes::{DataType, Field, Schema, SchemaRef},
+    temporal_conversions::timestamp_us_to_datetime,
+};
 use datafusion::{
     catalog::default_table_source::source_as_provider,
     common::tree_node::TreeNodeRecursion,
@@ -11,9 +14,10 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use super::{catalog::Schemas, functions, session::Session, table::Table, wildcard};
+use super::{catalog::Schemas, derivation, functions, session::Session, table::Table, wildcard};
 use crate::{
     Error, Result, plan_checks,
+    protocol::Sources,
     statement::{self, Parsed},
 };
 
@@ -24,6 +28,8 @@ pub(super) struct Planned {
     plan: LogicalPlan,
     /// How many values the statement needs.
     parameters: usize,
+    /// What each column depends on, if it is the query of a derived view.
+    pub(super) sources: Option<Vec<Sources>>,
 }
 
 impl Planned {
@@ -41,9 +47,22 @@ impl Planned {
         if let Some(now) = &mut state.execution_props_mut().query_execution_start_time {
             *now -= Duration::from_nanos(u64::from(now.timestamp_subsec_nanos() % 1_000));
         }
+        if session.is_derived {
+            if parameters > 0 {
+                return Err(Error::Invalid(
+                    "a derived view has no parameters; `now()` is its time".to_owned(),
+                ));
+            }
+            // The query engine counts nanoseconds. Beyond their range, `now()` would be null.
+            let now = timestamp_us_to_datetime(session.present.0).map(|now| now.and_utc());
+            let now = now.filter(|now| now.timestamp_nanos_opt().is_some());
+            let now = now.ok_or_else(|| Error::Invalid("times in SQL begin in the year 1678".to_owned()))?;
+            state.execution_props_mut().query_execution_start_time = Some(now);
+        }
         let plan = wildcard::plan(&state, statement).await?;
         plan_checks::check(&plan)?;
-        Ok(Self { session, state, plan, parameters })
+        let sources = session.is_derived.then(|| derivation::sources(&plan)).transpose()?;
+        Ok(Self { session, state, plan, parameters, sources })
     }
 
     /// The columns of the result.

@@ -17,11 +17,14 @@ const BATCH_BYTES: usize = 2 * 1024 * 1024;
 /// The longest row. With the padding of its buffers, it fits into a message to a client.
 const ROW_BYTES: usize = 8 * 1024 * 1024;
 
-/// Sends the parameters and the columns of a statement.
+/// Sends the parameters and the columns of a statement. For a derived view, also what they depend on.
 ///
 /// # Errors
 /// It has an error that is only found when it is optimized.
-pub(super) async fn describe(host: &Host, planned: Planned) -> Result<()> {
+pub(super) async fn describe(host: &Host, mut planned: Planned) -> Result<()> {
+    if let Some(sources) = planned.sources.take() {
+        host.send(&ToHost::Sources(sources), None)?;
+    }
     let parameters = planned.parameter_types()?;
     let columns = plain::schema(planned.columns().await?.as_ref());
     send_schema(host, &ToHost::Parameters, parameters)?;

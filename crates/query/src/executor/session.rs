@@ -35,6 +35,8 @@ pub(super) struct Session {
     pub(super) schema: String,
     /// The time of day up to which the query reads.
     pub(super) present: TimestampUs,
+    /// Whether it is the query of a derived view.
+    pub(super) is_derived: bool,
     /// The values of `$1`, `$2` and so on. Empty if there are none yet.
     pub(super) parameters: Vec<ScalarValue>,
     opened: Mutex<HashMap<TableRef, Opened>>,
@@ -49,6 +51,7 @@ impl Session {
             blobs,
             schema,
             present: task.present,
+            is_derived: task.is_derived,
             parameters,
             opened: Mutex::default(),
             key_bytes: AtomicUsize::new(0),

@@ -46,7 +46,7 @@ static ENGINE: LazyLock<SessionState> = LazyLock::new(|| {
 });
 
 /// Functions that are said to be constant, but change with the release.
-const OF_RELEASE: [&str; 1] = ["version"];
+pub(crate) const OF_RELEASE: [&str; 1] = ["version"];
 
 /// Compiles an expression over some columns.
 ///

@@ -39,6 +39,10 @@ impl ByKey {
     /// # Errors
     /// Its parameters are invalid.
     pub(super) fn of(session: &Arc<Session>, query: &Query) -> Result<Option<Self>> {
+        // Only a plan says what the columns of a derived view depend on.
+        if query.derivation.is_some() {
+            return Ok(None);
+        }
         let parameters = values::parameters(query.parameters.as_ref())?;
         let selection = Selection::of(&query.statement, &parameters);
         Ok(selection.and_then(|selection| Self::of_selection(session, selection, parameters)))

@@ -60,6 +60,7 @@ pub(super) fn answer(
         schema: session.schema.clone(),
         present: session.present(),
         disk_bytes: limits::SQL_DISK_BYTES.min(free_bytes / 2),
+        is_derived: session.derivation.is_some(),
     };
     let mut lease = executors.lease(caller.gone.clone())?;
     let (process, receiver) = lease.parts();
@@ -91,6 +92,9 @@ impl Exchange<'_> {
                     ToHost::Parameters => caller.send(Output::Parameters(required(batch)?.schema()))?,
                     ToHost::Columns => caller.send(Output::Columns(required(batch)?.schema()))?,
                     ToHost::Rows => caller.send(Output::Rows(required(batch)?))?,
+                    ToHost::Sources(sources) => {
+                        required(session.derivation.as_ref())?.found().sources = sources
+                    }
                     ToHost::Ended { failure, is_idle } => return Ok(Ended { failure, is_idle }),
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use lineate_node::{
     Node,
     api::Freshness,
-    sql::{MayRead, Query, SYSTEM, ScannedRows},
+    sql::{Derivation, MayRead, Query, SYSTEM, ScannedRows},
 };
 use lineate_state::catalog::Catalog;
 use lineate_types::{ClockCorrections, Name, TimestampUs};
@@ -32,6 +32,8 @@ pub(crate) struct Session {
     /// The schema of tables that are named without one.
     pub(crate) schema: String,
     pub(crate) scanned: Arc<ScannedRows>,
+    /// Set if it is the query of a derived view.
+    pub(crate) derivation: Option<Arc<Derivation>>,
     may_read: MayRead,
 }
 
@@ -104,6 +106,7 @@ impl Session {
             up_to,
             schema,
             scanned: query.scanned.clone(),
+            derivation: query.derivation.clone(),
             may_read: query.may_read.clone(),
         }))
     }
@@ -128,7 +131,7 @@ impl Session {
     /// # Errors
     /// The time is in the future.
     pub(crate) fn commit_time_at(&self, time: TimestampUs) -> Result<TimestampUs> {
-        let now = self.served.node.time().now();
+        let now = self.derived_at().unwrap_or_else(|| self.served.node.time().now());
         if time > now {
             return Err(Error::Invalid(format!("{time} is in the future; the current time is {now}")));
         }
@@ -137,6 +140,11 @@ impl Session {
 
     /// The time of day up to which the query reads.
     pub(crate) fn present(&self) -> TimestampUs {
-        self.corrections.time_of(self.up_to)
+        self.derived_at().unwrap_or_else(|| self.corrections.time_of(self.up_to))
+    }
+
+    /// The time of the refresh, if it is the query of a derived view.
+    pub(crate) fn derived_at(&self) -> Option<TimestampUs> {
+        self.derivation.as_ref().map(|derivation| derivation.at)
     }
 }

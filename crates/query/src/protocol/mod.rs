@@ -5,11 +5,11 @@
 
 mod link;
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use datafusion::common::TableReference;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
-use lineate_types::{EntityKey, ErrorKind, HasKind, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{EntityKey, ErrorKind, HasKind, Name, TimestampUs, ViewDefinition, ViewId, limits};
 pub(crate) use link::{Receiver, Sender, link};
 use minicbor::{Decode, Encode};
 
@@ -28,6 +28,9 @@ pub(crate) const THREADS: &str = "LINEATE_EXECUTOR_THREADS";
 pub(crate) const BATCHES_IN_FLIGHT: usize = 2;
 /// Longer messages of errors are cut. They can quote any value.
 const FAILURE_CHARACTERS: usize = 4_096;
+
+/// Columns of views.
+pub(crate) type Sources = BTreeSet<(ViewId, String)>;
 
 /// A message of the host.
 #[derive(Debug, Encode, Decode)]
@@ -81,6 +84,9 @@ pub(crate) enum ToHost {
         #[n(1)]
         is_idle: bool,
     },
+    /// What each column of a derived view depends on.
+    #[n(8)]
+    Sources(#[n(0)] Vec<Sources>),
 }
 
 /// A statement.
@@ -99,6 +105,9 @@ pub(crate) struct Task {
     /// How much it may write to the disk.
     #[n(4)]
     pub(crate) disk_bytes: u64,
+    /// Whether it is the query of a derived view. Then `now()` is `present`.
+    #[n(5)]
+    pub(crate) is_derived: bool,
 }
 
 /// What is wanted of a statement.

@@ -18,7 +18,7 @@ use lineate_segment::{
     segment::{ReadCounts, Segment, SegmentInfo, TimeRange},
 };
 use lineate_state::rows::History;
-use lineate_types::{Bucket, EntityKey, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
 
 use super::{HistoryRuns, RowRange, history::ShownColumns};
 use crate::{Error, Result, replica::Replica};
@@ -69,6 +69,8 @@ pub struct ViewRows {
     event_times: TimeRange,
     /// Rows with this commit time or an earlier one are not wanted.
     after: TimestampUs,
+    /// Versions that were not visible at this time are not wanted.
+    visible_at: Option<TimestampUs>,
     visibility: Visibility,
     runs: HistoryRuns,
     /// The first runs are these segments.
@@ -152,6 +154,7 @@ impl ViewRows {
             keys,
             event_times,
             after,
+            visible_at: None,
             visibility,
             runs: Vec::new(),
             segments: Vec::new(),
@@ -181,6 +184,17 @@ impl ViewRows {
             opened.in_memory.push(run);
         }
         Ok(opened)
+    }
+
+    /// Leaves out the versions that were not visible at the time of a refresh. The latest rows must be wanted for no later time.
+    ///
+    /// Rows of a derived view count from their event time. They are committed after it, but computed from what was visible then.
+    #[must_use]
+    pub fn for_refresh(mut self, at: TimestampUs) -> Self {
+        if self.view.derived().is_some() {
+            self.visibility.mode = MatchMode::Event;
+        }
+        Self { visible_at: Some(at), ..self }
     }
 
     /// The segments that may have wanted rows.
@@ -353,6 +367,9 @@ impl ViewRows {
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
             && segment.commit_times().is_some_and(is_committed)
+            && self
+                .visible_at
+                .is_none_or(|at| !self.visibility.uses_created_time() && segment.event_times.max <= at)
     }
 
     /// As [`Self::read`], in columns as they are stored.
@@ -410,7 +427,8 @@ impl ViewRows {
             WantedVersions::All => {
                 let is_committed =
                     |rank: &Rank| *after < rank.commit_time && rank.commit_time <= visibility.snapshot;
-                scan.versions(|_, rank| is_committed(rank) && is_in_time(rank), take)
+                let is_visible = |rank: &Rank| self.visible_at.is_none_or(|at| visibility.admits(rank, at));
+                scan.versions(|_, rank| is_committed(rank) && is_in_time(rank) && is_visible(rank), take)
             }
             WantedVersions::LatestAt(at) => scan.latest(at, visibility, is_in_time, take),
         }

@@ -115,6 +115,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Store/OpenSession", WRITE),
     ("/lineate.v1.Store/OpenWriter", WRITE),
     ("/lineate.v1.Store/Push", WRITE),
+    ("/lineate.v1.Store/Refresh", WRITE),
     ("/lineate.v1.Store/Upload", WRITE),
     ("/metrics", READ),
     ("/node", READ),

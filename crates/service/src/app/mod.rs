@@ -4,6 +4,7 @@ mod admission;
 mod checks;
 mod login;
 mod queries;
+mod refreshes;
 mod watch;
 
 use std::{
@@ -32,6 +33,7 @@ use crate::{
     network::ClusterNetwork,
 };
 use queries::Sql;
+use refreshes::Refreshes;
 
 pub use login::Login;
 pub use queries::RunningQueries;
@@ -66,6 +68,7 @@ struct Shared {
     heavy: Arc<Semaphore>,
     reading: Arc<Semaphore>,
     sql: Sql,
+    refreshes: Refreshes,
     started: TimestampUs,
     bounds: Bounds,
     stop: CancellationToken,
@@ -128,6 +131,7 @@ impl App {
             heavy,
             reading,
             sql: Sql::new(sql.map(|plugin| plugin.start)),
+            refreshes: Refreshes::default(),
             started,
             bounds,
             stop,
@@ -306,6 +310,11 @@ impl App {
     /// The queries in SQL.
     pub(crate) fn sql(&self) -> &Sql {
         &self.shared.sql
+    }
+
+    /// The refreshes of derived views.
+    pub(crate) fn refreshes(&self) -> &Refreshes {
+        &self.shared.refreshes
     }
 
     /// Converts a commit time to the time of day, which messages contain.

@@ -4,16 +4,23 @@ mod events;
 mod resolve;
 mod yaml;
 
-use lineate_ledger::graph::At;
-use lineate_node::api::{DefinitionChanges, OnProgress};
+use lineate_ledger::{graph::At, record::ColumnLink};
+use lineate_node::{
+    api::{DefinitionChanges, OnProgress},
+    refresh::plan_queries,
+};
 use lineate_proto::v1::{
-    Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, Entity, Plan, PlanEvent,
-    Service as ServiceMessage, SetDefaultProjectRequest, View, definition,
+    Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, DefinitionFile, Entity,
+    Plan, PlanEvent, Service as ServiceMessage, SetDefaultProjectRequest, View, definition,
     plan::{self, Change, Kind},
     plan_event::Event,
     service::Feature,
+    view::ColumnSource,
 };
-use lineate_state::catalog::{Catalog as Definitions, ChangeKind, ChangedAnswers, authored};
+use lineate_state::{
+    catalog::{Catalog as Definitions, ChangeKind, ChangedAnswers, authored},
+    meta::column_links,
+};
 use lineate_types::{
     EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition,
 };
@@ -35,8 +42,7 @@ pub use resolve::{
 pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
     let ApplyRequest { files, plan_only, position, confirmed_version } = request;
     let requester = parse::requester(app.principal(), position)?;
-    let definitions = blocking(move || yaml::read(&files)).await?;
-    app.check_project(&definitions.project)?;
+    let definitions = read(app, files).await?;
     let applied = match confirmed_version.filter(|_| !plan_only) {
         Some(version) => app.node().definitions().apply_confirmed(requester, &definitions, version).await?,
         None => app.node().definitions().apply(requester, &definitions, plan_only).await?,
@@ -64,8 +70,7 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
     }
     let ApplyRequest { files, position, confirmed_version, .. } = request;
     let requester = parse::requester(app.principal(), position)?;
-    let definitions = blocking(move || yaml::read(&files)).await?;
-    app.check_project(&definitions.project)?;
+    let definitions = read(app, files).await?;
     let node = app.node().clone();
     Ok(plan_events(|progress| async move {
         Ok(node
@@ -78,12 +83,21 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
 /// Plans definitions. Streams progress, then the plan.
 pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
     let requester = parse::requester(app.principal(), None)?;
-    let definitions = blocking(move || yaml::read(&request.files)).await?;
-    app.check_project(&definitions.project)?;
+    let definitions = read(app, request.files).await?;
     let node = app.node().clone();
     Ok(plan_events(|progress| async move {
         Ok(node.definitions().plan_with_progress(requester, definitions, progress).await?)
     }))
+}
+
+/// Reads definition files for a caller, and plans their queries.
+async fn read(app: &App, files: Vec<DefinitionFile>) -> Result<authored::Definitions> {
+    let definitions = blocking(move || yaml::read(&files)).await?;
+    app.check_project(&definitions.project)?;
+    if definitions.views.iter().all(|view| view.derived().is_none()) {
+        return Ok(definitions);
+    }
+    Ok(plan_queries(app.node(), app.sql_engine().await?, definitions).await?)
 }
 
 /// Streams the progress of some work, and then its plan.
@@ -243,6 +257,9 @@ impl<'a> Describer<'a> {
         let record = self.app.node().meta().read().view_record(view.id);
         let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
         let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
+        let schedule = view.derived().and_then(|derived| derived.schedule);
+        let refreshed_at =
+            self.app.node().meta().read().refreshes(view.history).and_then(|done| done.times.last().copied());
         View {
             project: view.project.to_string(),
             name: view.name.to_string(),
@@ -276,7 +293,23 @@ impl<'a> Describer<'a> {
             identity: events::identity(view),
             events: events.map(ToString::to_string).unwrap_or_default(),
             aggregates: events::aggregates(view),
+            sql: view.derived().map(|derived| derived.sql.clone()),
+            refresh_every_us: schedule.map(|schedule| schedule.every.0),
+            refresh_since_us: schedule.and_then(|schedule| schedule.since).map(|since| since.0),
+            refreshed_at_us: refreshed_at.map(|at| at.0),
+            refresh_error: self.app.refreshes().error(view.id),
+            column_sources: self.column_sources(view),
         }
+    }
+
+    fn column_sources(&self, view: &ViewDefinition) -> Vec<ColumnSource> {
+        let mut sources = Vec::new();
+        for (input, links) in column_links(view) {
+            let input = self.catalog.view_by_id(input).map(ToString::to_string).unwrap_or_default();
+            let of = |ColumnLink { column, source }| ColumnSource { column, view: input.clone(), source };
+            sources.extend(links.into_iter().map(of));
+        }
+        sources
     }
 
     fn service(&self, service: &ServiceDefinition) -> Result<ServiceMessage> {

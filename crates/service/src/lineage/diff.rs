@@ -314,6 +314,10 @@ fn view_facts(view: &ViewDefinition) -> Facts {
         (about("identity"), view.written_identity().unwrap_or_default()),
         (about("naive times"), if view.naive_times_are_utc { "utc".to_owned() } else { String::new() }),
     ]);
+    if let Some(derived) = view.derived() {
+        facts.insert(about("query"), derived.sql.lines().map(str::trim).collect::<Vec<_>>().join(" "));
+        facts.extend(derived.schedule.map(|schedule| (about("refresh"), schedule.to_string())));
+    }
     // The source of a derived created time is reported as the created time.
     let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
     let sources = view.sources.iter().flatten().filter(|(name, _)| Some(*name) != derived);

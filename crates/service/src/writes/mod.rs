@@ -1,7 +1,8 @@
-//! How rows arrive: pushed in batches, or uploaded as files and then loaded.
+//! How rows arrive: pushed in batches, uploaded as files and then loaded, or computed by a query.
 
 pub mod labels;
 pub mod loads;
 pub mod push;
+pub mod refreshes;
 pub mod sessions;
 pub mod uploads;

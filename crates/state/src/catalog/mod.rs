@@ -5,6 +5,7 @@ mod answers;
 pub mod authored;
 mod column_descriptions;
 mod copies;
+mod derived;
 mod history;
 mod on_demand;
 mod plan;
@@ -25,7 +26,7 @@ pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use history::{AlsoWritten, MovedWrites};
 pub use on_demand::{CheckExpression, CheckedExpression};
-pub use plan::{Change, ChangeKind, Note, Plan, Resolved};
+pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
 
 /// Names that no project can have: in SQL, a project is a schema, and these schemas are about the store itself.
@@ -229,6 +230,12 @@ impl Catalog {
     /// # Errors
     /// The store computes it.
     pub fn check_writable(&self, view: &ViewDefinition) -> Result<(), Error> {
+        if view.derived().is_some() {
+            return Err(Error::Invalid(format!(
+                "the rows of {view} are the result of its query; write to the views that it reads, then run `lineate refresh {}`",
+                view.name
+            )));
+        }
         match view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events)) {
             Some(events) => Err(Error::Invalid(format!(
                 "{view} has no rows of its own, but aggregates those of `{}`; write to that view",

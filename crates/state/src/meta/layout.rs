@@ -1,7 +1,7 @@
 //! The keys of stored definitions and records (`docs/formats/state.md`): one letter for the kind, then big-endian
 //! numbers or bytes.
 
-use lineate_types::{Hash, HistoryId, Name, ViewId};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
 
 use crate::{
     Error, LoadId, Result, RunNumber,
@@ -48,6 +48,10 @@ pub(super) const CORRECTION: u8 = b'T';
 
 /// `C` history → a copy of events, and the commit time before which it lacks them.
 pub(super) const INCOMPLETE_COPY: u8 = b'C';
+/// `P` history → the position of a view.
+pub(super) const POSITION: u8 = b'P';
+/// `R` history, time → a time for which a derived view was refreshed.
+pub(super) const REFRESH: u8 = b'R';
 /// `L` → the level of the store, and a release that supports it.
 pub(super) const LEVEL: u8 = b'L';
 /// `E` → the log index of the last erasure or removal.
@@ -71,6 +75,16 @@ pub(super) fn service(project: &Name, name: &Name, version: u32) -> Vec<u8> {
 
 pub(super) fn incomplete_copy(copy: HistoryId) -> Vec<u8> {
     number(INCOMPLETE_COPY, &copy.0.to_be_bytes())
+}
+
+pub(super) fn position(history: HistoryId) -> Vec<u8> {
+    number(POSITION, &history.0.to_be_bytes())
+}
+
+pub(super) fn refresh(history: HistoryId, at: TimestampUs) -> Vec<u8> {
+    let mut key = number(REFRESH, &history.0.to_be_bytes());
+    key.extend(at.0.to_be_bytes());
+    key
 }
 
 pub(super) fn load(load: LoadId) -> Vec<u8> {

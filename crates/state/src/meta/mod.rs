@@ -9,6 +9,7 @@ mod ledger;
 mod level;
 mod lineage;
 mod objects;
+mod refreshes;
 mod removal;
 mod restore;
 mod texts;
@@ -33,6 +34,7 @@ use crate::{
     command::{FilledFrom, RunKey},
 };
 pub use agents::agent_tag;
+pub use definitions::computed::column_links;
 use definitions::definition_hash;
 pub use ledger::ledger_files::{LedgerFile, LedgerFileWriter, NewLedgerFile, stored_files};
 pub use ledger::ledger_state::LedgerState;
@@ -43,6 +45,7 @@ pub use lineage::load::LoadState;
 pub use lineage::runs::RunFacts;
 pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, ModelState};
 pub use objects::{Objects, StoredObject};
+pub use refreshes::Refreshes;
 pub use removal::erase::Text;
 pub use texts::{SpillFile, SpillWriter, Texts};
 
@@ -59,6 +62,7 @@ pub struct Meta {
     fills: BTreeSet<(HistoryId, LoadId)>,
     /// The record and the first commit time of each sealed run.
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
+    refreshes: BTreeMap<HistoryId, Refreshes>,
     datasets: BTreeMap<(Name, Name), Vec<DatasetState>>,
     models: BTreeMap<(Name, Name), Vec<ModelState>>,
     /// The record of the last promotion of each alias, by project and model.

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use expect_test::expect_file;
+use expect_test::{expect, expect_file};
 use lineate_ledger::{
     Commitment,
     record::{Certainty, ColumnLink, Foreign, Input, InputRole, Role, RunState},
@@ -25,7 +25,10 @@ use lineate_state::{
 use lineate_types::{AccessRole, HistoryId, MatchMode, SessionId, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
-use crate::host::{hash, in_session, name, segment};
+use crate::{
+    derived::refresh,
+    host::{hash, in_session, name, segment},
+};
 
 /// Returns the encoding as hex, after checking that it decodes to the same value.
 pub(crate) fn line<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + std::fmt::Debug>(
@@ -341,4 +344,11 @@ fn golden_bytes_of_commands_and_replies() {
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata/commands-v4.txt");
     expect_file![path].assert_eq(&text);
+}
+
+#[test]
+fn golden_bytes_of_a_refresh() {
+    let text =
+        line("command", &refresh(Some(1), 2)) + &line("reply", &Reply::Refused(Refusal::PositionChanged));
+    expect![[""]].assert_eq(&text);
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod contracts;
+mod derived;
 mod events;
 mod files;
 mod filling;

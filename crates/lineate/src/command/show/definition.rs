@@ -110,6 +110,8 @@ fn show_view(page: &mut Page, view: &View) {
         view.sources.iter().map(|(column, source)| format!("{column} from `{source}`")).collect();
     let removed = view.removed_before_us.map(|before| format!("rows from before {}", number::time(before)));
     let no_ttl = if view.aggregates.is_empty() { "no limit" } else { "" };
+    let never = || format!("no time yet; run `lineate refresh {}`", view.name);
+    let refreshed = view.refreshed_at_us.map_or_else(never, number::time);
     let facts = [
         ("entity", view.entity.clone()),
         ("keys", columns(&view.keys)),
@@ -117,6 +119,10 @@ fn show_view(page: &mut Page, view: &View) {
         ("created time", view.created_time.clone().unwrap_or_default()),
         ("identity", view.identity.as_ref().map(identity).unwrap_or_default()),
         ("events", view.events.clone()),
+        ("query", view.sql.iter().flat_map(|sql| sql.lines()).map(str::trim).collect::<Vec<_>>().join(" ")),
+        ("refresh", schedule(view).unwrap_or_default()),
+        ("refreshed for", view.sql.as_ref().map(|_| refreshed).unwrap_or_default()),
+        ("refresh failed", view.refresh_error.clone().unwrap_or_default()),
         ("time to live", view.ttl_us.map_or_else(|| no_ttl.to_owned(), duration)),
         ("retention", view.retention_us.map(duration).unwrap_or_default()),
         ("removed", removed.unwrap_or_default()),
@@ -137,6 +143,11 @@ fn show_view(page: &mut Page, view: &View) {
         table.row(cells.chain([description(said, &feature.name)]));
     }
     page.table(&table);
+}
+
+fn schedule(view: &View) -> Option<String> {
+    let since = view.refresh_since_us.map(|since| format!(" since {}", number::time(since)));
+    Some(format!("every {}{}", duration(view.refresh_every_us?), since.unwrap_or_default()))
 }
 
 fn identity(identity: &Identity) -> String {
@@ -243,6 +254,12 @@ fn view_document(view: &View) -> Value {
             false => json!(identity.features),
         }),
         "events": number::text_or_null(&view.events),
+        "sql": view.sql,
+        "refresh": view.refresh_every_us.map(|every| {
+            json!({"every": duration(every), "since": view.refresh_since_us.map(number::time)})
+        }),
+        "refreshed_at": view.refreshed_at_us.map(number::time),
+        "refresh_error": view.refresh_error,
         "names_in_data": view.sources,
         "record": view.record,
     });

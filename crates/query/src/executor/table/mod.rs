@@ -18,6 +18,7 @@ use datafusion::{
 use filter::RowFilter;
 use futures::{FutureExt, future::BoxFuture};
 use labels::Labels;
+use lineate_types::ViewId;
 pub(super) use scan::ScanExec;
 use source::Source;
 
@@ -59,6 +60,12 @@ impl Table {
 
     pub(super) fn is_view(&self) -> bool {
         matches!(self.info.kind, TableKind::View(_))
+    }
+
+    /// `None` if it is not a view or a history.
+    pub(super) fn view_id(&self) -> Option<ViewId> {
+        let TableKind::View(view) = &self.info.kind else { return None };
+        Some(view.id)
     }
 
     /// `None` if conditions do not narrow what is read of this table.

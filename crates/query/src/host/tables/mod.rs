@@ -3,6 +3,7 @@
 //! There is one catalog. Each project is a schema in it. Everything here blocks.
 
 mod dataset;
+mod inputs;
 mod joined_labels;
 mod system;
 mod table_name;
@@ -78,6 +79,9 @@ pub(super) fn open(
     wanted: &TableRef,
     labels: Option<SchemaRef>,
 ) -> Result<Box<dyn Table>> {
+    if session.derivation.is_some() {
+        inputs::check(wanted, &session.schema)?;
+    }
     Ok(match wanted {
         TableRef::Named(table) if table.schema == SYSTEM => Box::new(system::open(session, &table.name)?),
         TableRef::Named(table) => open_stored(session, table)?,

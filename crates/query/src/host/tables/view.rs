@@ -9,7 +9,7 @@ use arrow::{
 use lineate_node::{WantedRows, WantedVersions, history_schema};
 use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
 
-use super::{Shows, Source, Table, TableName, Take, versioned, view_source::ViewSource};
+use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
 use crate::{
     Error, Result,
     host::session::Session,
@@ -44,7 +44,11 @@ impl ViewTable {
                 return Err(Error::Invalid(format!("`{name}` is a training set, which never changes")));
             }
         };
-        let view = Arc::new(session.catalog.view(&project, &name.of)?.clone());
+        let view = match &session.derivation {
+            Some(derivation) => inputs::find(derivation, &name.of)?,
+            None => session.catalog.view(&project, &name.of)?,
+        };
+        let view = Arc::new(view.clone());
         session.catalog.check_has_rows(&view)?;
         let schema = match versions {
             WantedVersions::All => history_schema(&view),
@@ -141,6 +145,7 @@ impl Table for ViewTable {
         // Only the number of all stored rows is known, and not how many of them are the latest ones or meet a condition.
         let reads_all = *versions == WantedVersions::All
             && *up_to == session.up_to
+            && session.derivation.is_none()
             && narrowed.is_none()
             && limit.is_none();
         let wanted = match narrowed {

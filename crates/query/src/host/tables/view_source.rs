@@ -56,7 +56,12 @@ impl ViewSource {
             let served = &self.session.served;
             let (view, wanted, reads) = (self.view.clone(), self.wanted.clone(), self.reads.clone());
             let (node, up_to) = (served.node.clone(), self.up_to);
-            Ok(served.wait(async move { node.reads().open_rows(view, up_to, wanted, reads).await })??)
+            let rows =
+                served.wait(async move { node.reads().open_rows(view, up_to, wanted, reads).await })??;
+            Ok(match self.session.derived_at() {
+                Some(at) => rows.for_refresh(at),
+                None => rows,
+            })
         })
     }
 }

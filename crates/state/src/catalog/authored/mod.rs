@@ -1,6 +1,7 @@
 //! The content of a definition file, before names are resolved.
 
 mod aggregates;
+mod derived;
 mod view_fields;
 
 use std::{collections::BTreeMap, fmt};
@@ -12,6 +13,7 @@ use serde::{
 };
 
 pub use aggregates::{Aggregate, Aggregates, BucketValue, Fraction, Identity};
+pub use derived::{Derived, QueryColumn, QueryPlan, Refresh};
 use view_fields::ViewFields;
 
 /// One definition file.
@@ -160,6 +162,18 @@ pub struct View {
 pub enum Computation {
     /// Over windows of events. Of the other fields of the view, only the name, the entity and the annotations count.
     Aggregates(Aggregates),
+    /// With a query over other views. Of the other fields of the view, the TTL and the retention count, too.
+    Derived(Derived),
+}
+
+impl View {
+    /// Its query, if it is a derived view.
+    pub fn derived(&self) -> Option<&Derived> {
+        match &self.computation {
+            Some(Computation::Derived(derived)) => Some(derived),
+            _ => None,
+        }
+    }
 }
 
 /// A feature service.

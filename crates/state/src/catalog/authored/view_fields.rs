@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use lineate_types::Name;
 use serde::Deserialize;
 
-use super::{Aggregate, Aggregates, Computation, CreatedTime, Feature, Identity, NaiveTimes, View};
+use super::{
+    Aggregate, Aggregates, Computation, CreatedTime, Derived, Feature, Identity, NaiveTimes, Refresh, View,
+};
 
 /// The event time of a computed view that names none.
 const EVENT_TIME: &str = "event_time";
@@ -30,6 +32,8 @@ pub(super) struct ViewFields {
     identity: Option<Identity>,
     events: Option<String>,
     aggregates: Option<Vec<Aggregate>>,
+    sql: Option<String>,
+    refresh: Option<Refresh>,
 }
 
 impl TryFrom<ViewFields> for View {
@@ -62,6 +66,12 @@ impl TryFrom<ViewFields> for View {
 impl ViewFields {
     /// Checks that the view has the fields of one kind of view. Returns how its rows are computed, if they are.
     fn take_computation(&mut self) -> Result<Option<Computation>, String> {
+        if let Some(sql) = self.sql.take() {
+            return self.take_query(sql).map(Some);
+        }
+        if self.refresh.is_some() {
+            return Err("`refresh` says when the query in `sql` runs; add one, or remove `refresh`".into());
+        }
         match (self.events.take(), self.aggregates.take()) {
             (None, None) if self.event_time.is_none() => Err("missing field `event_time`".into()),
             (None, None) if self.features.is_none() => Err("missing field `features`".into()),
@@ -76,6 +86,26 @@ impl ViewFields {
                 )),
                 None => Ok(Some(Computation::Aggregates(Aggregates { events, aggregates }))),
             },
+        }
+    }
+
+    /// Checks that a derived view has no field that follows from its query.
+    fn take_query(&mut self, sql: String) -> Result<Computation, String> {
+        let fields = [
+            ("features", self.features.is_some()),
+            ("event_time", self.event_time.is_some()),
+            ("created_time", self.created_time.is_some()),
+            ("naive_times", self.naive_times.is_some()),
+            ("from", !self.from.is_empty()),
+            ("identity", self.identity.is_some()),
+            ("events", self.events.is_some()),
+            ("aggregates", self.aggregates.is_some()),
+        ];
+        match fields.into_iter().find(|(_, is_given)| *is_given) {
+            Some((field, _)) => Err(format!(
+                "a view with `sql` gets its features from the query, and one row for each key from each refresh; remove `{field}`"
+            )),
+            None => Ok(Computation::Derived(Derived { sql, refresh: self.refresh.take(), plan: None })),
         }
     }
 

@@ -2,7 +2,9 @@
 //! change breaks, and which resolved definitions to add.
 
 mod aggregates;
+mod derived;
 mod entity;
+mod queries;
 mod service;
 mod view;
 mod view_change;
@@ -25,6 +27,7 @@ use super::{
     retention,
 };
 use crate::{Error, level::Level};
+pub use queries::{PlanQuery, QueryOutcome};
 
 /// The effect of applying a definition file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,38 +147,12 @@ impl Catalog {
         file: &authored::Definitions,
         check: &CheckExpression<'_>,
     ) -> Result<Plan, Error> {
-        if RESERVED_PROJECTS.contains(&file.project.as_str()) {
-            return Err(Error::Invalid(format!(
-                "project `{}` is reserved, since tables about the store have this name in SQL; choose another one",
-                file.project
-            )));
-        }
-        let mut planner = Planner {
-            catalog: self.clone(),
-            before: self,
-            check,
-            file,
-            project: file.project.clone(),
-            changes: Vec::new(),
-            changed_answers: Vec::new(),
-            resolved: Resolved::default(),
-            notes: Vec::new(),
-        };
-        check_unique("entity", file.entities.iter().map(|entity| &entity.name))?;
-        check_unique("view", file.views.iter().map(|view| &view.name))?;
-        check_unique("service", file.services.iter().map(|service| &service.name))?;
-        for entity in &file.entities {
-            planner.entity(entity)?;
-        }
+        let mut planner = Planner::begin(self, file, check)?;
         // Computed views come last, so that a file can have them before their inputs.
         let (written, computed): (Vec<_>, Vec<_>) =
             file.views.iter().partition(|view| view.computation.is_none());
         for view in written.into_iter().chain(computed) {
-            let planned = planner.check_kind(view).and_then(|()| match &view.computation {
-                None => planner.view(view),
-                Some(authored::Computation::Aggregates(aggregates)) => planner.aggregates(view, aggregates),
-            });
-            planned.map_err(|error| error.within(&format!("view `{}`", view.name)))?;
+            planner.any_view(view)?;
         }
         for service in &file.services {
             planner.service(service).map_err(|error| error.within(&format!("service `{}`", service.name)))?;
@@ -210,19 +187,69 @@ struct Planner<'a> {
     notes: Vec<Note>,
 }
 
+impl<'a> Planner<'a> {
+    /// Checks the names in a file, and plans its entities.
+    fn begin(
+        before: &'a Catalog,
+        file: &'a authored::Definitions,
+        check: &'a CheckExpression<'a>,
+    ) -> Result<Self, Error> {
+        if RESERVED_PROJECTS.contains(&file.project.as_str()) {
+            return Err(Error::Invalid(format!(
+                "project `{}` is reserved, since tables about the store have this name in SQL; choose another one",
+                file.project
+            )));
+        }
+        let mut planner = Self {
+            catalog: before.clone(),
+            before,
+            check,
+            file,
+            project: file.project.clone(),
+            changes: Vec::new(),
+            changed_answers: Vec::new(),
+            resolved: Resolved::default(),
+            notes: Vec::new(),
+        };
+        check_unique("entity", file.entities.iter().map(|entity| &entity.name))?;
+        check_unique("view", file.views.iter().map(|view| &view.name))?;
+        check_unique("service", file.services.iter().map(|service| &service.name))?;
+        for entity in &file.entities {
+            planner.entity(entity)?;
+        }
+        Ok(planner)
+    }
+}
+
 impl Planner<'_> {
+    fn any_view(&mut self, view: &authored::View) -> Result<(), Error> {
+        let planned = self.check_kind(view).and_then(|()| match &view.computation {
+            None => self.view(view),
+            Some(authored::Computation::Aggregates(aggregates)) => self.aggregates(view, aggregates),
+            Some(authored::Computation::Derived(derived)) => self.derived(view, derived),
+        });
+        planned.map_err(|error| error.within(&format!("view `{}`", view.name)))
+    }
+
     /// Checks that a view does not become another kind of view, whose writers and readers would fail.
     fn check_kind(&self, authored: &authored::View) -> Result<(), Error> {
         let wanted = VersionedName { name: authored.name.clone(), version: None };
         let Ok(present) = self.catalog.view(&self.project, &wanted) else { return Ok(()) };
-        let has_aggregates = matches!(authored.computation, Some(authored::Computation::Aggregates(_)));
-        let kind = match (present.aggregates().is_some(), has_aggregates) {
-            (true, false) => "aggregates, and cannot get rows",
-            (false, true) => "rows, and cannot get aggregates",
-            _ => return Ok(()),
+        let has = match (present.aggregates(), present.derived()) {
+            (Some(_), _) => "aggregates",
+            (_, Some(_)) => "a query",
+            _ => "rows",
         };
+        let gets = match &authored.computation {
+            Some(authored::Computation::Aggregates(_)) => "aggregates",
+            Some(authored::Computation::Derived(_)) => "a query",
+            None => "rows",
+        };
+        if has == gets {
+            return Ok(());
+        }
         Err(Error::Invalid(format!(
-            "{present} has {kind} instead; choose another name, or remove the view first"
+            "{present} has {has}, and cannot get {gets} instead; choose another name, or remove the view first"
         )))
     }
 

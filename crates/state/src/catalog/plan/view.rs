@@ -172,7 +172,7 @@ impl Planner<'_> {
     }
 }
 
-fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error> {
+pub(super) fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error> {
     let duration = text.map(str::parse::<DurationUs>).transpose();
     duration.map_err(|cause| Error::Invalid(format!("{what}: {cause}")))
 }

@@ -129,7 +129,7 @@ impl Meta {
 }
 
 /// For each view that a view is computed from, the columns that depend on each other.
-fn column_links(view: &ViewDefinition) -> BTreeMap<ViewId, BTreeSet<ColumnLink>> {
+pub fn column_links(view: &ViewDefinition) -> BTreeMap<ViewId, BTreeSet<ColumnLink>> {
     let mut links: BTreeMap<ViewId, BTreeSet<ColumnLink>> = BTreeMap::new();
     if let Some(aggregates) = view.aggregates() {
         for (feature, aggregate) in view.features.iter().zip(&aggregates.features) {
@@ -138,6 +138,12 @@ fn column_links(view: &ViewDefinition) -> BTreeMap<ViewId, BTreeSet<ColumnLink>>
             // The event time decides whether an event is in the window.
             let sources = columns_of(aggregate).chain([&view.event_time]);
             links.entry(aggregates.events).or_default().extend(sources.map(link));
+        }
+    }
+    for input in view.derived().into_iter().flat_map(|derived| &derived.inputs) {
+        for (column, source) in &input.columns {
+            let link = ColumnLink { column: column.to_string(), source: source.clone() };
+            links.entry(input.view).or_default().insert(link);
         }
     }
     links

@@ -48,6 +48,20 @@ struct ViewForm<'a> {
     /// Absent in the form if there are none.
     #[n(14)]
     aggregates: Option<AggregatesForm<'a>>,
+    /// Absent in the form if there is no query.
+    #[n(15)]
+    derived: Option<DerivedForm<'a>>,
+}
+
+#[derive(Encode)]
+struct DerivedForm<'a> {
+    #[n(0)]
+    sql: &'a str,
+    /// Their names and versions.
+    #[n(1)]
+    inputs: Vec<(&'a Name, u32)>,
+    #[n(2)]
+    schedule: Option<lineate_types::Schedule>,
 }
 
 #[derive(Encode)]
@@ -125,6 +139,14 @@ pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) ->
                 events_version: events.version,
                 features: &aggregates.features,
             }
+        }),
+        derived: view.derived().map(|derived| {
+            let inputs = derived.inputs.iter().map(|input| {
+                let input = catalog.view_by_id(input.view);
+                let input = input.expect("invariant: a derived view is defined after its inputs");
+                (&input.name, input.version)
+            });
+            DerivedForm { sql: &derived.sql, inputs: inputs.collect(), schedule: derived.schedule }
         }),
     };
     codec::encode_as(FORM_VERSION, &form)

@@ -1,5 +1,5 @@
 //! Applies definitions to the catalog, and records their versions.
 
-mod computed;
+pub(super) mod computed;
 pub(super) mod define;
 pub(super) mod definition_hash;

@@ -68,22 +68,32 @@ pub(crate) struct Loaded {
 }
 
 impl Meta {
-    /// Records some loads, all or none: of files, unless another load brought one of them before, or of the rows of an earlier version.
+    /// Records some loads, all or none: of files, unless another load brought one of them before, or of the rows of an earlier version,
+    /// or of the result of a query that has read its inputs up to `queried_up_to`.
     pub(crate) fn load_files(
         &mut self,
         at: Position,
         agent: Hash,
         loads: Vec<Load>,
+        queried_up_to: Option<TimestampUs>,
         batch: &mut KvBatch,
     ) -> Result<Vec<Loaded>> {
         let next = self.loads.keys().next_back().map_or(1, |last| last.0 + 1);
         // Check everything before appending anything.
-        let checked = (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load));
+        let checked =
+            (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load, queried_up_to));
         let checked: Vec<CheckedLoad> = checked.collect::<Result<_>>()?;
         checked.into_iter().map(|load| self.record_load(at, load, batch)).collect()
     }
 
-    fn check_load(&self, at: Position, agent: Hash, id: LoadId, load: Load) -> Result<CheckedLoad> {
+    fn check_load(
+        &self,
+        at: Position,
+        agent: Hash,
+        id: LoadId,
+        load: Load,
+        queried_up_to: Option<TimestampUs>,
+    ) -> Result<CheckedLoad> {
         let (project, view_record) = self.project_and_record(load.view)?;
         let history = self
             .catalog
@@ -98,14 +108,15 @@ impl Meta {
         }
         let rows = load.segments.iter().map(|segment| segment.rows).sum();
         let in_files: u64 = load.sources.iter().map(|source| source.rows).sum();
-        let inputs = match &load.filled_from {
-            Some(from) if load.sources.is_empty() => self.filled_inputs(&project, load.view, from)?,
+        let inputs = match (self.queried_inputs(&load, queried_up_to)?, &load.filled_from) {
+            (Some(inputs), _) => inputs,
+            (None, Some(from)) if load.sources.is_empty() => self.filled_inputs(&project, load.view, from)?,
             _ if load.sources.is_empty() => {
                 return Err(Error::Invalid("a load without files was asked for".into()));
             }
             _ => Inputs::default(),
         };
-        if load.filled_from.is_none() && rows != in_files {
+        if load.filled_from.is_none() && queried_up_to.is_none() && rows != in_files {
             return Err(Error::Invalid(format!(
                 "the files of the load have {in_files} rows, but its segments have {rows}"
             )));
@@ -162,6 +173,17 @@ impl Meta {
         let (to, other) = (find(view)?, find(from.view)?);
         check_source(other, to)?;
         self.inputs_at(project, &[other.history].into(), from.up_to)
+    }
+
+    /// Returns the loads and sealed runs that a refresh has read. `None` for another load, whose view must not be derived.
+    fn queried_inputs(&self, load: &Load, up_to: Option<TimestampUs>) -> Result<Option<Inputs>> {
+        let view = self.catalog.view_by_id(load.view).ok_or_else(|| Error::no_view(load.view))?;
+        let Some(up_to) = up_to else { return self.catalog.check_writable(view).map(|()| None) };
+        if !load.sources.is_empty() || load.filled_from.is_some() {
+            return Err(Error::Invalid("a refresh has no other rows than the result of its query".into()));
+        }
+        let inputs = view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input));
+        self.inputs_at(&view.project, &inputs.map(|input| input.history).collect(), up_to).map(Some)
     }
 
     /// Adds the state of a new or restored load. If several loads have the same file, `loaded_files` contains the first

@@ -121,6 +121,7 @@ impl Meta {
             self.forget(record, batch)?;
         }
         unread.iter().for_each(|history| self.end_copy(*history, batch));
+        unread.iter().for_each(|history| self.forget_refreshes(*history, batch));
         if records.is_empty() {
             for entity in self.catalog.remove_project(&project) {
                 batch.delete(layout::entity(&project, &entity));

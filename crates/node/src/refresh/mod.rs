@@ -1,0 +1,178 @@
+//! Derived views: plans their queries, and refreshes them (`docs/derived-views.md`).
+//!
+//! A refresh is a bulk load whose rows come from a query. Invariants:
+//! - it reads only what was visible at its time, and its derived inputs are refreshed before it;
+//! - its one command expects the position that was read before the query, so no refresh is committed twice.
+//!
+//! Deliberately absent: incremental maintenance, which would be a second query engine.
+
+mod load;
+mod queries;
+mod rows;
+mod steps;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use lineate_state::{Refusal, meta::Meta};
+use lineate_types::{ErrorKind, HasKind, HistoryId, TimestampUs, ViewDefinition};
+use parking_lot::Mutex;
+
+use crate::{Error, Node, Result, api::Freshness};
+pub use load::{RefreshContext, Refreshed};
+pub use queries::plan_queries;
+use steps::{KnownFrom, Step, is_refreshed, next_period};
+
+/// How often a refresh is computed before giving up, if keys are erased or it is refreshed elsewhere in the meantime.
+const ATTEMPTS: usize = 3;
+
+/// The times for which a view is to be refreshed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefreshTime {
+    /// All periods that are due, and then the present.
+    Now,
+    /// The first period that is due, if there is one.
+    NextPeriod,
+    /// A time, unless the view was refreshed for it.
+    At(TimestampUs),
+    /// A time, also if the view or its derived inputs were refreshed for it.
+    Again(TimestampUs),
+}
+
+/// Refreshes derived views, each one once at a time.
+#[derive(Debug, Default)]
+pub struct Refresher {
+    /// Of two concurrent refreshes of a history, one would be computed in vain.
+    locks: Mutex<BTreeMap<HistoryId, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// The refreshes of one request.
+struct Refreshing<'a> {
+    refresher: &'a Refresher,
+    context: &'a RefreshContext,
+    now: TimestampUs,
+    done: Vec<Refreshed>,
+}
+
+/// The derived views whose next period has begun.
+pub fn due_views(node: &Node) -> Vec<ViewDefinition> {
+    let now = node.time().now();
+    let meta = node.meta().read();
+    let is_due = |view: &&ViewDefinition| next_period(&meta, view.history, now).is_some_and(|at| at <= now);
+    meta.catalog().scheduled_views().into_iter().filter(is_due).cloned().collect()
+}
+
+impl Refresher {
+    /// Refreshes a derived view, and before that its derived inputs. Returns what was committed, in order.
+    ///
+    /// # Errors
+    /// The view is not derived, the time is in the future, or a refresh fails. Those before it stay.
+    pub async fn refresh(
+        &self,
+        context: &RefreshContext,
+        view: &ViewDefinition,
+        time: RefreshTime,
+    ) -> Result<Vec<Refreshed>> {
+        if view.derived().is_none() {
+            return Err(Error::Invalid(format!(
+                "{view} has no `sql`, so it is always up to date; only derived views are refreshed"
+            )));
+        }
+        let node = &context.node;
+        let now =
+            node.time().time_of(node.lookups().lookup_time(None, Freshness::default()).await?.read_point());
+        let mut refreshing = Refreshing { refresher: self, context, now, done: Vec::new() };
+        match time {
+            RefreshTime::At(at) | RefreshTime::Again(at) if at > now => {
+                return Err(Error::Invalid(format!(
+                    "{at} is in the future, so its rows are not known yet; the current time is {now}"
+                )));
+            }
+            RefreshTime::Now => {
+                while refreshing.next_period(view).await? {}
+                refreshing.run(Step { view: view.clone(), at: now, known: KnownFrom::Commit }).await?;
+            }
+            RefreshTime::NextPeriod => drop(refreshing.next_period(view).await?),
+            RefreshTime::At(at) => {
+                refreshing.run(Step { view: view.clone(), at, known: KnownFrom::EventTime }).await?
+            }
+            RefreshTime::Again(at) => {
+                for step in refreshing.read(|meta| repeated_steps(meta, view, at)) {
+                    refreshing.run(step).await?;
+                }
+            }
+        }
+        Ok(refreshing.done)
+    }
+
+    fn lock_of(&self, history: HistoryId) -> Arc<tokio::sync::Mutex<()>> {
+        self.locks.lock().entry(history).or_default().clone()
+    }
+}
+
+impl Refreshing<'_> {
+    /// Refreshes the first period that is due. Returns whether there was one.
+    async fn next_period(&mut self, view: &ViewDefinition) -> Result<bool> {
+        let Some(step) = self.read(|meta| Step::due(meta, view, self.now, self.now))? else {
+            return Ok(false);
+        };
+        self.run(step).await.map(|()| true)
+    }
+
+    /// Carries out a step after those of its inputs, unless it is done.
+    async fn run(&mut self, step: Step) -> Result<()> {
+        if self.read(|meta| step.is_done(meta)) {
+            return Ok(());
+        }
+        while let Some(input) = self.read(|meta| step.first_of_inputs(meta, self.now))? {
+            self.run_alone(input).await?;
+        }
+        self.run_alone(step).await
+    }
+
+    async fn run_alone(&mut self, step: Step) -> Result<()> {
+        let _alone = self.refresher.lock_of(step.view.history).lock_owned().await;
+        let mut attempt = 1;
+        while !self.read(|meta| step.is_done(meta)) {
+            match load::run(self.context, step.clone(), self.now).await {
+                Ok(refreshed) => {
+                    self.done.push(refreshed);
+                    break;
+                }
+                Err(Error::Refused(Refusal::PositionChanged | Refusal::RowsErased)) if attempt < ATTEMPTS => {
+                    attempt += 1
+                }
+                Err(error) => return Err(explain(&step, error)),
+            }
+        }
+        Ok(())
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Meta) -> T) -> T {
+        read(&self.context.node.meta().read())
+    }
+}
+
+/// The steps that compute a view again for a time: first those of its inputs that were refreshed for it, which late rows change, too.
+fn repeated_steps(meta: &Meta, view: &ViewDefinition, at: TimestampUs) -> Vec<Step> {
+    let mut seen = BTreeSet::new();
+    let views = meta.catalog().with_inputs(view).into_iter().filter(|read| seen.insert(read.history));
+    let step = |read: &ViewDefinition| match is_refreshed(meta, read.history, at) {
+        true => Some(Step { view: read.clone(), at, known: KnownFrom::Now }),
+        false => (read.id == view.id).then(|| Step { view: read.clone(), at, known: KnownFrom::EventTime }),
+    };
+    views.filter_map(step).collect()
+}
+
+/// Names the refresh in an error that its query or its result has caused.
+fn explain(step: &Step, error: Error) -> Error {
+    match matches!(error, Error::Query { .. }) || error.kind() == ErrorKind::Invalid {
+        true => Error::Query {
+            kind: error.kind(),
+            why: format!("{} was not refreshed for {}: {error}", step.view, step.at),
+        },
+        false => error,
+    }
+}

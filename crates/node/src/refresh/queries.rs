@@ -1,0 +1,91 @@
+//! Plans the queries of the derived views in a definition file.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use arrow::datatypes::{DataType as ArrowType, Field};
+use lineate_segment::schema::lineate_type;
+use lineate_state::{
+    Error as StateError,
+    catalog::{
+        Catalog, QueryOutcome,
+        authored::{Definitions, QueryColumn, QueryPlan},
+    },
+};
+use lineate_types::{DataType, ErrorKind, HasKind, Name, ViewDefinition, ViewId};
+use tokio::{runtime::Handle, task::spawn_blocking};
+
+use crate::{
+    Error, Node, Result,
+    sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine},
+};
+
+/// Returns a definition file with the plans of its queries, ready to be planned or applied.
+///
+/// # Errors
+/// A query or one of its inputs is invalid, views read each other, or no executor can be started.
+pub async fn plan_queries(
+    node: &Node,
+    engine: &Arc<dyn SqlEngine>,
+    file: Definitions,
+) -> Result<Definitions> {
+    let (node, engine, runtime) = (node.clone(), engine.clone(), Handle::current());
+    let planning = move || {
+        let plan_query = |catalog: &Catalog, project: &Name, sql: &str| {
+            let views = catalog.views().filter(|view| view.project == *project).cloned().collect();
+            let derivation = Derivation::new(views, node.time().now());
+            let planned =
+                runtime.block_on(engine.plan(Query::of_derived_view(project, sql, derivation.clone())));
+            let found = derivation.found();
+            let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
+            QueryOutcome { named: found.named.clone(), plan: plan.map_err(state_error) }
+        };
+        Ok(node.catalog().plan_queries(&file, &plan_query)?)
+    };
+    spawn_blocking(planning).await?
+}
+
+fn query_plan(planned: &PlannedQuery, views: &[ViewDefinition], found: &FoundInputs) -> QueryPlan {
+    let inputs: Vec<ViewDefinition> =
+        views.iter().filter(|view| found.opened.contains(&view.id)).cloned().collect();
+    let source = |(view, column): &(ViewId, String)| {
+        Some((inputs.iter().position(|input| input.id == *view)?, column.clone()))
+    };
+    let columns = planned.columns.fields().iter().enumerate().map(|(position, field)| QueryColumn {
+        name: field.name().clone(),
+        data_type: feature_type(field).ok_or_else(|| field.data_type().to_string()),
+        sources: found
+            .sources
+            .get(position)
+            .into_iter()
+            .flatten()
+            .filter_map(source)
+            .collect::<BTreeSet<_>>(),
+    });
+    QueryPlan { columns: columns.collect(), inputs }
+}
+
+/// The type of the feature that stores a column of a result. `None` if there is none.
+fn feature_type(field: &Field) -> Option<DataType> {
+    Some(match field.data_type() {
+        ArrowType::Int8 | ArrowType::Int16 | ArrowType::UInt8 | ArrowType::UInt16 => DataType::Int32,
+        ArrowType::UInt32 | ArrowType::UInt64 => DataType::Int64,
+        ArrowType::Float16 => DataType::Float32,
+        ArrowType::LargeUtf8 => DataType::String,
+        ArrowType::LargeBinary => DataType::Bytes,
+        ArrowType::FixedSizeBinary(16) => DataType::Uuid,
+        ArrowType::Timestamp(..) => DataType::Timestamp,
+        ArrowType::Date64 => DataType::Date,
+        ArrowType::List(item) | ArrowType::LargeList(item) => DataType::List(Box::new(feature_type(item)?)),
+        _ => lineate_type(field)?,
+    })
+}
+
+/// Only a mistake in the query is one in the definition. After other errors, the same file can be applied again.
+fn state_error(error: Error) -> StateError {
+    match error.kind() {
+        ErrorKind::Invalid | ErrorKind::NotFound => StateError::Invalid(error.to_string()),
+        kind => {
+            lineate_state::Refusal::Other { kind: kind.as_str().into(), message: error.to_string() }.into()
+        }
+    }
+}

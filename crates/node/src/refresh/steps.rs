@@ -1,0 +1,102 @@
+//! Decides which view is refreshed next, and for which time.
+
+use lineate_state::meta::Meta;
+use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+
+use crate::{Error, Result};
+
+/// The most periods that are caught up. More are due only if a schedule has a mistake.
+const DUE_PERIODS: i64 = 100_000;
+
+/// One refresh.
+#[derive(Debug, Clone)]
+pub(super) struct Step {
+    pub(super) view: ViewDefinition,
+    /// The event time of its rows.
+    pub(super) at: TimestampUs,
+    pub(super) known: KnownFrom,
+}
+
+/// When the rows of a refresh count as known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KnownFrom {
+    /// From their commit, when lookups first return them. For the present, and the present period.
+    Commit,
+    /// From their event time, as if the view had been refreshed then. For the past.
+    EventTime,
+    /// From now on. They replace rows with the same event time, which labels from before now keep.
+    Now,
+}
+
+impl Step {
+    /// The first period of a view that has begun by `until` and has no rows. `None` if there is none, or no schedule.
+    ///
+    /// # Errors
+    /// Too many periods are due.
+    pub(super) fn due(
+        meta: &Meta,
+        view: &ViewDefinition,
+        until: TimestampUs,
+        now: TimestampUs,
+    ) -> Result<Option<Self>> {
+        let Some(schedule) = meta.catalog().schedule_of(view.history) else { return Ok(None) };
+        let Some(at) = next_period(meta, view.history, now).filter(|at| *at <= until) else {
+            return Ok(None);
+        };
+        let periods = now.0.saturating_sub(at.0).checked_div(schedule.every.0).unwrap_or(0);
+        if periods > DUE_PERIODS {
+            return Err(Error::Invalid(format!(
+                "{periods} periods of {view} are due, but at most {DUE_PERIODS} are caught up; give its `refresh` a later `since`"
+            )));
+        }
+        let known = if periods == 0 { KnownFrom::Commit } else { KnownFrom::EventTime };
+        Ok(Some(Self { view: view.clone(), at, known }))
+    }
+
+    /// Whether nothing is left to do.
+    pub(super) fn is_done(&self, meta: &Meta) -> bool {
+        self.known != KnownFrom::Now && is_refreshed(meta, self.view.history, self.at)
+    }
+
+    /// A refresh of a derived input that must come before this one, and needs no other. An input with a schedule catches up with it, and
+    /// any other is refreshed for the same time.
+    ///
+    /// # Errors
+    /// Too many periods are due.
+    pub(super) fn first_of_inputs(&self, meta: &Meta, now: TimestampUs) -> Result<Option<Self>> {
+        let mut deepest: Option<Self> = None;
+        while let Some(input) = deepest.as_ref().unwrap_or(self).of_an_input(meta, now)? {
+            deepest = Some(input);
+        }
+        Ok(deepest)
+    }
+
+    fn of_an_input(&self, meta: &Meta, now: TimestampUs) -> Result<Option<Self>> {
+        let inputs = self.view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input));
+        for input in inputs.filter(|input| input.derived().is_some()) {
+            if let Some(due) = Self::due(meta, input, self.at, now)? {
+                return Ok(Some(due));
+            }
+            if meta.catalog().schedule_of(input.history).is_none()
+                && !is_refreshed(meta, input.history, self.at)
+            {
+                let known = if self.known == KnownFrom::Commit { self.known } else { KnownFrom::EventTime };
+                return Ok(Some(Self { view: input.clone(), at: self.at, known }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+pub(super) fn is_refreshed(meta: &Meta, history: HistoryId, at: TimestampUs) -> bool {
+    meta.refreshes(history).is_some_and(|refreshes| refreshes.times.contains(&at))
+}
+
+/// The start of the next period of a schedule. Those that a caller has refreshed are skipped.
+pub(super) fn next_period(meta: &Meta, history: HistoryId, now: TimestampUs) -> Option<TimestampUs> {
+    let schedule = meta.catalog().schedule_of(history)?;
+    let last = meta.refreshes(history).and_then(|refreshes| refreshes.position.period);
+    let following = |at: &TimestampUs| at.0.checked_add(schedule.every.0).map(TimestampUs);
+    std::iter::successors(Some(schedule.next(last, now)), following)
+        .find(|at| !is_refreshed(meta, history, *at))
+}

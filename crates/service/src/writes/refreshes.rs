@@ -1,0 +1,93 @@
+//! Refreshes derived views: for a caller, and on their schedules.
+
+use std::time::Instant;
+
+use lineate_node::refresh::{RefreshContext, RefreshTime, Refreshed, due_views};
+use lineate_proto::v1::{RefreshEvent, RefreshReport, RefreshRequest, refresh_event::Event, refresh_report};
+use lineate_types::{TimestampUs, ViewDefinition};
+
+use crate::{
+    App, Error, Result, blocking, catalog,
+    streams::{Events, work},
+    trace,
+};
+
+/// Refreshes a derived view. Streams progress, then the report.
+///
+/// # Errors
+/// The view does not exist, the caller lacks the role in its project, or `again` comes without a time.
+pub fn refresh(app: &App, request: RefreshRequest) -> Result<Events<RefreshEvent>> {
+    let RefreshRequest { view, at_us, again } = request;
+    trace::about("view", &view);
+    let view = catalog::view_named(app, &view)?;
+    let time = match (at_us.map(TimestampUs), again) {
+        (None, false) => RefreshTime::Now,
+        (Some(at), false) => RefreshTime::At(at),
+        (Some(at), true) => RefreshTime::Again(at),
+        (None, true) => {
+            return Err(Error::Invalid("`again` repeats the refresh for a time; name it with `at`".into()));
+        }
+    };
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let (node, principal) = (worker.node().clone(), worker.principal().clone());
+            let engine = worker.sql_engine().await?.clone();
+            let done =
+                run(&worker, &RefreshContext { node, engine, principal, progress }, &view, time).await?;
+            let refreshes = done.into_iter().map(|refreshed| message(&worker, refreshed)).collect();
+            Ok(RefreshReport { view: view.to_string(), refreshes })
+        },
+        |progress| RefreshEvent { event: Some(Event::Progress(progress)) },
+        |report| RefreshEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Refreshes one period of each view that is due, if this node leads. So a view with many past periods does not keep others waiting.
+/// Returns whether any was refreshed.
+pub(crate) async fn refresh_due_views(app: &App) -> bool {
+    let (refreshes, node) = (app.refreshes(), app.node().clone());
+    let due = match app.leads() {
+        true => blocking(move || Ok(due_views(&node))).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    refreshes.forget(|failed| due.iter().all(|view| view.id != failed));
+    let mut is_any_refreshed = false;
+    for view in due.iter().filter(|view| !refreshes.is_paused(view.id, Instant::now())) {
+        match next_period(app, view).await {
+            Ok(done) => {
+                refreshes.forget(|failed| failed == view.id);
+                is_any_refreshed |= !done.is_empty();
+            }
+            Err(error) => {
+                let pause = refreshes.fail(view.id, error.to_string(), Instant::now());
+                // The error can quote rows, so only callers that may read the view get it.
+                tracing::warn!(project = %view.project, %view, ?pause, "failed to refresh a view, will retry; `lineate show` says why");
+            }
+        }
+    }
+    is_any_refreshed
+}
+
+async fn next_period(app: &App, view: &ViewDefinition) -> Result<Vec<Refreshed>> {
+    let context = RefreshContext::of_schedule(app.node().clone(), app.sql_engine().await?.clone());
+    run(app, &context, view, RefreshTime::NextPeriod).await
+}
+
+async fn run(
+    app: &App,
+    context: &RefreshContext,
+    view: &ViewDefinition,
+    time: RefreshTime,
+) -> Result<Vec<Refreshed>> {
+    let done = app.refreshes().refresher.refresh(context, view, time).await?;
+    app.metrics().rows_written(done.iter().map(|refreshed| refreshed.rows + refreshed.vanished).sum());
+    Ok(done)
+}
+
+fn message(app: &App, refreshed: Refreshed) -> refresh_report::Refresh {
+    let Refreshed { view, at, rows, vanished, commit_time, record } = refreshed;
+    let (commit_time_us, record) = (app.time_us(commit_time), record.to_string());
+    refresh_report::Refresh { view, at_us: at.0, rows, vanished, commit_time_us, record }
+}

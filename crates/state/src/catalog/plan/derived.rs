@@ -1,0 +1,283 @@
+//! Plans a derived view, from the plan of its query.
+
+use std::collections::BTreeSet;
+
+use lineate_types::{
+    Computation, DataType, Derived, DerivedInput, DurationUs, EntityDefinition, Feature, Name, NodeKind,
+    Schedule, TimestampUs, VersionedName, ViewDefinition, limits,
+};
+
+use super::{
+    ChangeKind, Planner, check_limit, count,
+    queries::cycle,
+    view::duration,
+    view_change::{differences, surprising_ttl},
+};
+use crate::{
+    Error,
+    catalog::{
+        authored::{self, QueryColumn, QueryPlan},
+        retention,
+    },
+};
+
+/// The column that says when a row became known.
+const CREATED_TIME: &str = "created_time";
+/// The shortest period. Each refresh is a query, a load and a record.
+const SHORTEST_PERIOD: DurationUs = DurationUs(60_000_000);
+/// Pairs of a column and one that it depends on. So many fit into a record, with the longest names.
+const COLUMN_LINKS: usize = 32_768;
+
+impl Planner<'_> {
+    pub(super) fn derived(&mut self, authored: &authored::View, of: &authored::Derived) -> Result<(), Error> {
+        let view = self.resolve_derived(authored, of)?;
+        self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
+        let same_name =
+            |other: &&ViewDefinition| (&other.project, &other.name) == (&view.project, &view.name);
+        let versions: Vec<&ViewDefinition> = self.catalog.views().filter(same_name).collect();
+        let Some(present) = versions.last().copied() else {
+            let inputs = self.input_names(&view);
+            let summary = format!("{} of entity {}, from {inputs}", count(&view.features), view.entity);
+            let breaks = vec![starts_empty(&view)];
+            self.add_derived(ChangeKind::New, view, vec![summary], breaks);
+            return Ok(());
+        };
+        let (id, version, history) = (present.id, present.version, present.history);
+        if *present == (ViewDefinition { id, version, history, ..view.clone() }) {
+            self.push_change(ChangeKind::Unchanged, "view", present.to_string(), vec![], vec![]);
+            return Ok(());
+        }
+        let (details, mut breaks) = (self.derived_differences(present, &view), self.users_of(present));
+        let view = match versions.iter().rfind(|earlier| self.has_same_rows(earlier, &view)) {
+            Some(earlier) => {
+                if earlier.history != present.history {
+                    breaks.insert(0, format!("{view} has the rows of {earlier} again"));
+                }
+                ViewDefinition { history: earlier.history, ..view }
+            }
+            None => {
+                breaks.insert(0, starts_empty(&view));
+                view
+            }
+        };
+        breaks.extend(retention::delayed_by(&self.catalog, &view));
+        self.add_derived(ChangeKind::Changed, view, details, breaks);
+        Ok(())
+    }
+
+    fn resolve_derived(
+        &self,
+        authored: &authored::View,
+        of: &authored::Derived,
+    ) -> Result<ViewDefinition, Error> {
+        let entity = self.catalog.entity(&self.project, &authored.entity)?;
+        let ttl = duration("ttl", authored.ttl.as_deref())?;
+        let kept_for = duration("retention", authored.retention.as_deref())?;
+        retention::check(kept_for, ttl)?;
+        let schedule = of.refresh.as_ref().map(schedule).transpose().map_err(|why| why.within("refresh"))?;
+        let plan = of.plan.as_ref().ok_or_else(|| {
+            Error::Invalid("sql: no query engine has planned it; apply it with `lineate apply`".into())
+        })?;
+        let created_time = Name::new(CREATED_TIME).expect("invariant: lower-case letters and `_` are a name");
+        let features = features(entity, plan, [&authored.event_time, &created_time]);
+        let features = features.map_err(|why| why.within("sql"))?;
+        let inputs = self.resolve_inputs(&authored.name, plan).map_err(|why| why.within("sql"))?;
+        Ok(ViewDefinition {
+            id: self.catalog.next_view(),
+            history: self.catalog.next_history(),
+            project: self.project.clone(),
+            name: authored.name.clone(),
+            version: self.catalog.versions_of_view(&self.project, &authored.name).len() as u32 + 1,
+            entity: entity.name.clone(),
+            keys: entity.keys.clone(),
+            event_time: authored.event_time.clone(),
+            created_time: Some(created_time),
+            ttl,
+            naive_times_are_utc: false,
+            sources: None,
+            features,
+            retention: kept_for,
+            identity: None,
+            computation: Some(Computation::Derived(Derived { sql: of.sql.clone(), inputs, schedule })),
+        })
+    }
+
+    /// Finds the view versions that a query was planned with.
+    fn resolve_inputs(&self, name: &Name, plan: &QueryPlan) -> Result<Vec<DerivedInput>, Error> {
+        let links = plan.columns.iter().map(|column| column.sources.len()).sum();
+        check_limit("dependencies between columns", links, COLUMN_LINKS)?;
+        let mut inputs = Vec::with_capacity(plan.inputs.len());
+        for (position, seen) in plan.inputs.iter().enumerate() {
+            let wanted = VersionedName { name: seen.name.clone(), version: Some(seen.version) };
+            let is_same = |input: &&ViewDefinition| {
+                (&input.keys, &input.event_time, &input.created_time, &input.features)
+                    == (&seen.keys, &seen.event_time, &seen.created_time, &seen.features)
+            };
+            let input = self.catalog.view(&self.project, &wanted).ok().filter(is_same).ok_or_else(|| {
+                Error::Conflict(format!(
+                    "{seen} was changed while the query was planned; apply the file again"
+                ))
+            })?;
+            self.catalog.check_has_rows(input)?;
+            if self.catalog.with_inputs(input).iter().any(|read| read.name == *name) {
+                return Err(cycle(&format!("{name} -> {} -> {name}", input.name)));
+            }
+            inputs.push((wanted, DerivedInput { view: input.id, columns: links_to(plan, position) }));
+        }
+        inputs.sort_by(|(left, _), (right, _)| left.cmp(right));
+        Ok(inputs.into_iter().map(|(_, input)| input).collect())
+    }
+
+    /// Whether each refresh of one version has the result that a refresh of the other one would have had.
+    fn has_same_rows(&self, old: &ViewDefinition, new: &ViewDefinition) -> bool {
+        let Some((was, is)) = old.derived().zip(new.derived()) else { return false };
+        // Otherwise a new schedule or feature of an input would empty all views that read it.
+        let reads_the_same = |(was, is): (&DerivedInput, &DerivedInput)| {
+            let views = self.catalog.view_by_id(was.view).zip(self.catalog.view_by_id(is.view));
+            was.columns == is.columns
+                && views.is_some_and(|(old, new)| {
+                    (old.history, old.ttl) == (new.history, new.ttl)
+                        && old.features.iter().all(|feature| new.features.contains(feature))
+                })
+        };
+        (&was.sql, &old.entity, &old.keys, &old.features) == (&is.sql, &new.entity, &new.keys, &new.features)
+            && was.inputs.len() == is.inputs.len()
+            && was.inputs.iter().zip(&is.inputs).all(reads_the_same)
+    }
+
+    /// What differs between two versions, a line each.
+    fn derived_differences(&self, old: &ViewDefinition, new: &ViewDefinition) -> Vec<String> {
+        let mut lines = Vec::new();
+        if old.derived().map(|derived| &derived.sql) != new.derived().map(|derived| &derived.sql) {
+            lines.push("another query".to_owned());
+        }
+        let when = |view| schedule_of(view).map_or_else(|| "none".into(), |schedule| schedule.to_string());
+        let pairs =
+            [("inputs", self.input_names(old), self.input_names(new)), ("refresh", when(old), when(new))];
+        let changed = pairs.into_iter().filter(|(_, was, is)| was != is);
+        lines.extend(changed.map(|(what, was, is)| format!("{what}: {was} -> {is}")));
+        if (&old.entity, old.ttl, old.retention, &old.features)
+            != (&new.entity, new.ttl, new.retention, &new.features)
+        {
+            lines.extend(differences(old, new));
+        }
+        lines
+    }
+
+    fn input_names(&self, view: &ViewDefinition) -> String {
+        let inputs = view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input));
+        let names: Vec<String> = inputs.map(ToString::to_string).collect();
+        if names.is_empty() { "no other view".into() } else { names.join(", ") }
+    }
+
+    fn add_derived(
+        &mut self,
+        kind: ChangeKind,
+        view: ViewDefinition,
+        mut details: Vec<String>,
+        breaks: Vec<String>,
+    ) {
+        details.extend(view.ttl.and_then(surprising_ttl));
+        if let Some((ttl, schedule)) = view.ttl.zip(schedule_of(&view))
+            && ttl <= schedule.every
+        {
+            details.push(format!(
+                "warning: rows expire after {ttl}, before the next refresh is done; choose a `ttl` of more than {}",
+                schedule.every
+            ));
+        }
+        self.push_change(kind, "view", view.to_string(), details, breaks);
+        self.insert_view(view);
+    }
+}
+
+fn schedule_of(view: &ViewDefinition) -> Option<Schedule> {
+    view.derived()?.schedule
+}
+
+fn starts_empty(view: &ViewDefinition) -> String {
+    let by_server = schedule_of(view).map(|schedule| format!(", as a server does {schedule}"));
+    format!(
+        "{view} starts empty: `lineate refresh {}` computes its rows{}",
+        view.name,
+        by_server.unwrap_or_default()
+    )
+}
+
+fn schedule(refresh: &authored::Refresh) -> Result<Schedule, Error> {
+    let every = duration("every", Some(&refresh.every))?.filter(|every| *every >= SHORTEST_PERIOD);
+    let every = every.ok_or_else(|| {
+        Error::Invalid(format!(
+            "every: a period lasts at least {SHORTEST_PERIOD}; for features that follow each event, use `aggregates`"
+        ))
+    })?;
+    let time = |text: &str| {
+        let time = text.parse::<TimestampUs>().or_else(|_| format!("{text}T00:00:00Z").parse());
+        time.map_err(|_| {
+            Error::Invalid(format!("since: `{text}` is not a time; write 2026-01-31 or 2026-01-31T04:00:00Z"))
+        })
+    };
+    Ok(Schedule { every, since: refresh.since.as_deref().map(time).transpose()? })
+}
+
+/// Checks that a query returns the keys of an entity. Returns its other columns. `times` are the columns that the store adds.
+fn features(entity: &EntityDefinition, plan: &QueryPlan, times: [&Name; 2]) -> Result<Vec<Feature>, Error> {
+    let columns = plan.columns.iter().map(feature).collect::<Result<Vec<Feature>, Error>>()?;
+    let mut seen = BTreeSet::new();
+    for Feature { name, .. } in &columns {
+        if times.contains(&name) {
+            return Err(Error::Invalid(format!(
+                "the store sets the column `{name}` at each refresh; leave it out, or rename it with `AS`"
+            )));
+        }
+        if !seen.insert(name) {
+            return Err(Error::Invalid(format!("it returns `{name}` twice; rename one of them with `AS`")));
+        }
+    }
+    for key in &entity.keys {
+        let (name, wanted) = (&key.name, key.key_type.data_type());
+        let found = columns.iter().find(|column| column.name == *name).ok_or_else(|| {
+            Error::Invalid(format!(
+                "it does not return `{name}`, which is a key of entity `{}`; select it, or name a column `AS {name}`",
+                entity.name
+            ))
+        })?;
+        let is_integer = |data_type: &DataType| matches!(data_type, DataType::Int32 | DataType::Int64);
+        if found.data_type != wanted && !(is_integer(&found.data_type) && is_integer(&wanted)) {
+            return Err(Error::Invalid(format!(
+                "`{name}` has type {}, but {wanted} as a key of entity `{}`; use CAST",
+                found.data_type, entity.name
+            )));
+        }
+    }
+    let is_feature = |column: &Feature| entity.keys.iter().all(|key| key.name != column.name);
+    let features: Vec<Feature> = columns.into_iter().filter(is_feature).collect();
+    check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
+    match features.is_empty() {
+        true => Err(Error::Invalid("it returns only keys; select at least one feature".into())),
+        false => Ok(features),
+    }
+}
+
+fn feature(column: &QueryColumn) -> Result<Feature, Error> {
+    let name = Name::new(column.name.as_str())
+        .map_err(|cause| Error::Invalid(format!("column {cause}; name it with `AS`")))?;
+    let unsupported = |found: &str| {
+        Error::Invalid(format!("`{name}` has type {found}, which no feature can have; use CAST"))
+    };
+    let found = column.data_type.as_ref().map_err(|found| unsupported(found))?.to_string();
+    // As for a written type, this checks its limits.
+    let data_type = found.parse().map_err(|_| unsupported(&found))?;
+    Ok(Feature::new(name, data_type))
+}
+
+/// The columns of a result, each with those of one input that it depends on.
+fn links_to(plan: &QueryPlan, input: usize) -> BTreeSet<(Name, String)> {
+    let mut links = BTreeSet::new();
+    for column in &plan.columns {
+        let Ok(name) = Name::new(column.name.as_str()) else { continue };
+        let sources = column.sources.iter().filter(|(position, _)| *position == input);
+        links.extend(sources.map(|(_, source)| (name.clone(), source.clone())));
+    }
+    links
+}

@@ -1,0 +1,89 @@
+//! Lets a query engine plan the queries of a file, each after those of the views that it reads.
+//!
+//! This comes before the plan of the file, which then needs no query engine. That plan checks that the inputs are still the same.
+
+use std::collections::BTreeSet;
+
+use lineate_types::Name;
+
+use super::Planner;
+use crate::{
+    Error,
+    catalog::{
+        Catalog,
+        authored::{Computation, Definitions, QueryPlan, View},
+        on_demand,
+    },
+};
+
+/// Plans a query over the views of a project in a catalog.
+pub type PlanQuery<'a> = dyn Fn(&Catalog, &Name, &str) -> QueryOutcome + 'a;
+
+/// What a query engine says about a query.
+#[derive(Debug)]
+pub struct QueryOutcome {
+    /// The views that it looked for until it failed or was done, found or not.
+    pub named: BTreeSet<Name>,
+    /// The plan, or why there is none.
+    pub plan: Result<QueryPlan, Error>,
+}
+
+impl Catalog {
+    /// Returns a file in which each derived view has the plan of its query, and comes after its inputs. [`Self::plan_with`] needs that.
+    ///
+    /// # Errors
+    /// A query or one of its inputs is invalid, or views read each other.
+    pub fn plan_queries(&self, file: &Definitions, plan_query: &PlanQuery<'_>) -> Result<Definitions, Error> {
+        let check = on_demand::refuse;
+        let mut planner = Planner::begin(self, file, &check)?;
+        for view in file.views.iter().filter(|view| view.computation.is_none()) {
+            planner.any_view(view)?;
+        }
+        let (mut waiting, mut views): (Vec<View>, Vec<View>) =
+            file.views.iter().cloned().partition(|view| view.derived().is_some());
+        // Each of these reads the next one.
+        let mut path: Vec<View> = Vec::new();
+        while let Some(mut view) = path.pop().or_else(|| (!waiting.is_empty()).then(|| waiting.remove(0))) {
+            let within = |error: Error| error.within(&format!("view `{}`: sql", view.name));
+            let sql = view.derived().map_or("", |derived| &derived.sql);
+            let QueryOutcome { named, plan } = plan_query(&planner.catalog, &file.project, sql);
+            check_named(file, &path, &view, &named).map_err(within)?;
+            if let Some(input) = waiting.iter().position(|other| named.contains(&other.name)) {
+                path.extend([view, waiting.remove(input)]);
+                continue;
+            }
+            let plan = plan.map_err(within)?;
+            if let Some(Computation::Derived(derived)) = &mut view.computation {
+                derived.plan = Some(plan);
+            }
+            planner.any_view(&view)?;
+            views.push(view);
+        }
+        Ok(Definitions { views, ..file.clone() })
+    }
+}
+
+/// Checks that a view reads no aggregates of its file, and none of the views in `path`, which read it.
+fn check_named(file: &Definitions, path: &[View], view: &View, named: &BTreeSet<Name>) -> Result<(), Error> {
+    for other in file.views.iter().filter(|other| named.contains(&other.name)) {
+        if let Some(Computation::Aggregates(aggregates)) = &other.computation {
+            return Err(Error::Invalid(format!(
+                "`{}` has no rows, since aggregates are computed for a key and a time; read the events in `{}`",
+                other.name, aggregates.events
+            )));
+        }
+    }
+    let readers = path.iter().chain([view]).map(|reader| &reader.name);
+    let circle: Vec<&str> = readers.skip_while(|name| !named.contains(*name)).map(Name::as_str).collect();
+    match circle.first() {
+        Some(first) => Err(cycle(&format!("{} -> {first}", circle.join(" -> ")))),
+        None => Ok(()),
+    }
+}
+
+/// The error for views that read each other.
+pub(super) fn cycle(path: &str) -> Error {
+    Error::Invalid(format!(
+        "a view cannot be computed from itself ({path}); compute it from the `__history` table of its inputs"
+    ))
+}

@@ -1,0 +1,50 @@
+//! Commands that take effect once, because they move the stored position of a view.
+
+use lineate_types::{TimestampUs, ViewId};
+use minicbor::{Decode, Encode};
+
+use super::Command;
+
+/// Carries out a command only if the history of a view has a position, and moves it to the next one. So retries and former leaders change
+/// nothing, and a backup has the position that belongs to its rows.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Advance {
+    /// The view version.
+    #[n(0)]
+    pub view: ViewId,
+    /// The position that the sender read. `None` before the first one.
+    #[n(1)]
+    pub expected: Option<ViewPosition>,
+    /// The position afterwards.
+    #[n(2)]
+    pub next: ViewPosition,
+    /// The command that adds the rows up to there: a load into the view version.
+    #[n(3)]
+    pub command: Box<Command>,
+}
+
+/// How far the store has taken the rows of a view from where they come from.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub enum ViewPosition {
+    /// The last refresh of a derived view.
+    #[n(0)]
+    Refresh(#[n(0)] RefreshPosition),
+}
+
+/// A refresh of a derived view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct RefreshPosition {
+    /// Its number in the history, from 1. It tells refreshes for the same time apart.
+    #[n(0)]
+    pub number: u64,
+    /// The event time of its rows.
+    #[n(1)]
+    pub at: TimestampUs,
+    /// The commit time up to which it read its inputs.
+    #[n(2)]
+    pub up_to: TimestampUs,
+    /// The start of the last period of the schedule that is done.
+    #[n(3)]
+    pub period: Option<TimestampUs>,
+}

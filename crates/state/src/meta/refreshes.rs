@@ -1,0 +1,92 @@
+//! The positions of derived views, and the times for which they were refreshed. Versions that share a history share them.
+
+use std::collections::BTreeSet;
+
+use lineate_storage::kv::{KvBatch, OrderedKv};
+use lineate_types::{HistoryId, TimestampUs};
+
+use super::{Meta, layout};
+use crate::{
+    Error, Refusal, Result, codec,
+    command::{Advance, RefreshPosition, ViewPosition},
+    scan::scan_kind,
+};
+
+/// The refreshes of one history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refreshes {
+    /// The one that was committed last.
+    pub position: RefreshPosition,
+    /// The event times of all of them.
+    pub times: BTreeSet<TimestampUs>,
+}
+
+impl Meta {
+    /// The refreshes of a history. `None` before the first one.
+    pub fn refreshes(&self, history: HistoryId) -> Option<&Refreshes> {
+        self.refreshes.get(&history)
+    }
+
+    /// Checks that a view has the expected position. Returns its history and the next position.
+    ///
+    /// # Errors
+    /// It has another one, was removed, or is not derived.
+    pub(crate) fn check_advance(&self, step: &Advance) -> Result<(HistoryId, RefreshPosition)> {
+        let view = self.catalog.views().find(|view| view.id == step.view);
+        let view = view.ok_or_else(|| Error::no_view(step.view))?;
+        if view.derived().is_none() {
+            return Err(Error::Invalid(format!("{view} has no query, so it cannot be refreshed")));
+        }
+        let stored = self.refreshes(view.history).map(|refreshes| refreshes.position);
+        if stored.map(ViewPosition::Refresh) != step.expected {
+            return Err(Refusal::PositionChanged.into());
+        }
+        let ViewPosition::Refresh(next) = step.next;
+        // If a position could occur twice, so could a command that expects it.
+        match next.number > stored.map_or(0, |stored| stored.number) {
+            true => Ok((view.history, next)),
+            false => Err(Error::Invalid(format!("refresh {} of {view} is not a new one", next.number))),
+        }
+    }
+
+    /// Stores the position of a history after a refresh.
+    pub(crate) fn record_refresh(
+        &mut self,
+        history: HistoryId,
+        position: RefreshPosition,
+        batch: &mut KvBatch,
+    ) {
+        let refreshes =
+            self.refreshes.entry(history).or_insert(Refreshes { position, times: BTreeSet::new() });
+        refreshes.position = position;
+        refreshes.times.insert(position.at);
+        batch.put(layout::position(history), codec::encode(&(history, ViewPosition::Refresh(position))));
+        batch.put(layout::refresh(history, position.at), codec::encode(&(history, position.at)));
+    }
+
+    /// Deletes the refreshes of a history that is removed.
+    pub(super) fn forget_refreshes(&mut self, history: HistoryId, batch: &mut KvBatch) {
+        let Some(refreshes) = self.refreshes.remove(&history) else { return };
+        batch.delete(layout::position(history));
+        for at in refreshes.times {
+            batch.delete(layout::refresh(history, at));
+        }
+    }
+
+    pub(super) fn restore_refreshes(&mut self, kv: &dyn OrderedKv, tree: &str) -> Result<()> {
+        scan_kind(kv, tree, layout::POSITION, |_, value| {
+            let (history, ViewPosition::Refresh(position)) = codec::decode("position of a view", value)?;
+            self.refreshes.insert(history, Refreshes { position, times: BTreeSet::new() });
+            Ok(())
+        })?;
+        scan_kind(kv, tree, layout::REFRESH, |_, value| {
+            let (history, at): (HistoryId, TimestampUs) = codec::decode("refresh", value)?;
+            let refreshes = self.refreshes.get_mut(&history).ok_or_else(|| Error::Corrupt {
+                what: format!("a refresh of history {history}"),
+                why: "its position is missing".into(),
+            })?;
+            refreshes.times.insert(at);
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! Tests of refreshes of derived views, with a planned query in place of a query engine.
+
+use std::collections::BTreeSet;
+
+use expect_test::expect;
+use lineate_state::{
+    Refusal,
+    catalog::{
+        Catalog, QueryOutcome,
+        authored::{QueryColumn, QueryPlan},
+    },
+    command::{Advance, Command, Define, Load, RefreshPosition, Reply, ViewPosition},
+    level::{Level, RaiseLevel},
+};
+use lineate_storage::kv::OrderedKv;
+use lineate_types::{DataType, HistoryId, Name, TimestampUs, ViewId};
+use serde_json::json;
+
+use crate::{
+    host::{Host, TREE, load, refusal},
+    plans::read,
+};
+
+/// The id and the history of the derived view.
+const DERIVED: u32 = 3;
+
+fn plan_query(catalog: &Catalog, _: &Name, _: &str) -> QueryOutcome {
+    let one = catalog.view_by_id(ViewId(1)).expect("defined").clone();
+    let column = |name: &str, data_type| QueryColumn {
+        name: name.to_owned(),
+        data_type: Ok(data_type),
+        sources: [(0, name.to_owned())].into(),
+    };
+    let columns = vec![column("id", DataType::String), column("x", DataType::Int64)];
+    QueryOutcome { named: [one.name.clone()].into(), plan: Ok(QueryPlan { inputs: vec![one], columns }) }
+}
+
+fn define(host: &mut Host) -> Reply {
+    let refresh = json!({"every": "1d", "since": "2026-01-01"});
+    let view = json!({"name": "d", "entity": "thing", "sql": "SELECT id, x FROM one", "refresh": refresh});
+    let catalog = host.store.meta.catalog();
+    let file = catalog.plan_queries(&read(json!({"project": "p", "views": [view]})), &plan_query);
+    let plan = catalog.plan(&file.expect("valid")).expect("valid");
+    let (catalog_version, resolved) = (plan.catalog_version, plan.resolved);
+    host.apply(Command::Define(Define { catalog_version, resolved, assertions: vec![] }))
+}
+
+fn with_derived_view() -> Host {
+    let (mut host, level) = (Host::new(), Level::COMPUTED_FEATURES);
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    assert_eq!(define(&mut host), Reply::Done);
+    host
+}
+
+/// The refresh with a number is for ten times that time.
+fn position(number: u64) -> ViewPosition {
+    let at = TimestampUs(number as i64 * 10);
+    ViewPosition::Refresh(RefreshPosition { number, at, up_to: TimestampUs(30), period: Some(at) })
+}
+
+pub(crate) fn refresh(expected: Option<u64>, next: u64) -> Command {
+    let Command::Load(of_file) = load(DERIVED, &[1], false) else { unreachable!() };
+    let command = Box::new(Command::Load(Load { sources: vec![], ..of_file }));
+    let (expected, next) = (expected.map(position), position(next));
+    Command::Advance(Advance { view: ViewId(DERIVED), expected, next, command })
+}
+
+#[test]
+fn derived_views_need_level_2() {
+    assert!(refusal(define(&mut Host::new())).to_string().contains("level"));
+}
+
+#[test]
+fn refresh_takes_effect_once_also_after_a_restart() {
+    let mut host = with_derived_view();
+    assert!(matches!(host.apply(refresh(None, 1)), Reply::Loaded { .. }));
+    assert_eq!(refusal(host.apply(refresh(None, 1))), Refusal::PositionChanged);
+    host.restart();
+    assert_eq!(refusal(host.apply(refresh(None, 2))), Refusal::PositionChanged);
+    assert!(refusal(host.apply(refresh(Some(1), 1))).to_string().contains("not a new one"));
+    assert!(refusal(host.load(DERIVED, &[1], false)).to_string().contains("lineate refresh d"));
+    assert!(matches!(host.apply(refresh(Some(1), 2)), Reply::Loaded { .. }));
+    host.restart();
+    let refreshes = host.store.meta.refreshes(HistoryId(DERIVED)).expect("refreshed");
+    assert_eq!(refreshes.times, BTreeSet::from([TimestampUs(10), TimestampUs(20)]));
+    assert_eq!(host.store.rows.history(HistoryId(DERIVED)).expect("has rows").sealed.len(), 2);
+}
+
+#[test]
+fn golden_bytes_of_a_derived_view() {
+    let mut host = with_derived_view();
+    host.apply(refresh(None, 1));
+    let keys: [&[u8]; 3] = [b"v\0\0\0\x03", b"P\0\0\0\x03", b"R\0\0\0\x03\0\0\0\0\0\0\0\x0a"];
+    let values = keys.map(|key| hex::encode(host.kv.get(TREE, key).expect("reads").expect("stored")) + "\n");
+    expect![[""]].assert_eq(&values.concat());
+}
