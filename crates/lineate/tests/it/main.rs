@@ -15,6 +15,7 @@ mod descriptors;
 mod erase;
 mod erase_rows;
 mod errors;
+mod event_copies;
 mod evidence;
 mod faults;
 mod help;

@@ -235,7 +235,12 @@ impl Rows {
         let before = before.ok_or(Refusal::SegmentsReplaced { history: *id })?;
         let (after, erased): (u64, u64) =
             (outputs.iter().map(|output| output.rows).sum(), records.values().sum());
-        if erased == 0 || after + erased != before {
+        // A copy of events has no records: those of its original name the rows.
+        let fits = match self.copies.contains_key(id) {
+            true => records.is_empty() && after < before,
+            false => erased > 0 && after + erased == before,
+        };
+        if !fits {
             return Err(Error::Conflict(format!(
                 "rows of history {id} cannot be erased: of {before} rows, the new segments have {after}, and {erased} are named"
             )));

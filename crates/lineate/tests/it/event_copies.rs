@@ -1,0 +1,82 @@
+//! A copy of events through backups, erasures and removals. An embedded store stops with its command, which interrupts the copying.
+
+use serde_json::Value;
+
+use crate::{
+    erase::is_kept,
+    program::{Place, run_in},
+};
+
+const EVENTS: &str = "\
+project: bank
+entities:
+  - {name: card, keys: [{name: card_id, type: string}]}
+  - {name: merchant, keys: [{name: merchant_id, type: string}]}
+views:
+  - {name: payments, entity: card, event_time: at, identity: row, features: [{name: merchant_id, type: string}]}
+";
+const AGGREGATES: &str = "\
+project: bank
+views:
+  - {name: by_card, entity: card, events: payments, aggregates: [{name: n, count: '*', over: [36500d]}]}
+  - {name: by_merchant, entity: merchant, events: payments, aggregates: [{name: n, count: '*', over: [36500d]}]}
+";
+const SERVICE: &str = "{project: bank, services: [{name: s, features: ['by_card.*', 'by_merchant.*']}]}";
+const CARDS: [&str; 3] = ["zq-heliotrope-17", "kept-card", "other-card"];
+const MERCHANTS: [&str; 4] = ["jxw-umbrella-4", "kept-merchant", "third", "fourth"];
+
+fn run(place: &Place, store: &str, line: &str) -> Value {
+    let arguments: Vec<&str> = line.split(' ').chain(["--data-dir", store, "--format", "json"]).collect();
+    run_in(place.path(), &arguments, "").json()
+}
+
+/// The events of the first card and merchant, and of the second ones.
+fn counts(place: &Place, store: &str) -> [[Value; 2]; 2] {
+    let entity =
+        |number: usize| format!("--entity card_id={},merchant_id={}", CARDS[number], MERCHANTS[number]);
+    let found = run(place, store, &format!("get s {} {}", entity(0), entity(1)));
+    let count = |number: usize, name: &str| found["entities"][number]["features"][name]["value"].clone();
+    [0, 1].map(|number| ["by_card__n_36500d", "by_merchant__n_36500d"].map(|name| count(number, name)))
+}
+
+#[test]
+fn a_copy_that_is_being_filled_is_backed_up_and_gets_no_erased_events() {
+    let place = Place::new();
+    // Each card paid each merchant 1,000 times.
+    let rows =
+        (0..12_000).map(|row| format!("{},2024-01-01T00:00:00Z,{}\n", CARDS[row % 3], MERCHANTS[row % 4]));
+    place.write("payments.csv", &format!("card_id,at,merchant_id\n{}", rows.collect::<String>()));
+    for (name, text) in [("events.yaml", EVENTS), ("aggregates.yaml", AGGREGATES), ("service.yaml", SERVICE)]
+    {
+        place.write(name, text);
+    }
+    for line in
+        ["apply events.yaml", "ingest payments payments.csv", "apply aggregates.yaml", "backup backups"]
+    {
+        place.json(line);
+    }
+    let erase =
+        |entity: &str, key: &str| place.json(&format!("erase --entity {entity}={key} --order case --yes"));
+    assert_eq!(erase("merchant", MERCHANTS[0])["rows"], 3_000);
+    place.json("apply service.yaml");
+    assert_eq!(counts(&place, "store"), [[3_000, 0], [3_000, 3_000]]);
+    assert_eq!(erase("card", CARDS[0])["rows"], 3_000);
+
+    run(&place, "restored", "restore backups --erasures-from store");
+    run(&place, "restored", "apply service.yaml");
+    for store in ["store", "restored"] {
+        assert_eq!(counts(&place, store), [[0, 0], [3_000, 2_000]], "{store}");
+        assert_eq!(run(&place, store, "verify")["verified"], true, "{store}");
+        let kept = [CARDS[0], MERCHANTS[0], CARDS[1]].map(|key| is_kept(&place.path().join(store), key));
+        assert_eq!(kept, [false, false, true], "{store}");
+    }
+
+    // The copy goes with its last reader, and a new one is filled again.
+    for line in
+        ["remove service:s --yes", "remove view:by_merchant --yes", "apply aggregates.yaml service.yaml"]
+    {
+        place.json(line);
+    }
+    assert_eq!(counts(&place, "store"), [[0, 0], [3_000, 2_000]]);
+    assert_eq!(place.json("verify")["verified"], true);
+}
