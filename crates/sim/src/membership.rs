@@ -11,7 +11,13 @@ use lineate_storage::blob::BlobStore;
 use lineate_types::Hash;
 
 use crate::{
-    Result, faults::Act, node::Node, process::Process, release::LATER, schedule::Event, settings::Flaw,
+    Result,
+    faults::Act,
+    node::Node,
+    process::Process,
+    release::{EARLIER, LATER},
+    schedule::Event,
+    settings::Flaw,
     simulation::Simulation,
 };
 
@@ -131,7 +137,8 @@ impl Simulation {
             members =
                 members.map(|members| members.into_iter().filter(|(_, level)| *level == LATER).collect());
         }
-        let level = leader.state().store.meta.level();
+        // No command of the simulation needs the level of the earlier release. So a seed does not depend on which one that is.
+        let level = leader.state().store.meta.level().max(EARLIER);
         match members.and_then(|members| RaiseLevel::above(level, "later", members)) {
             Some(raise) => self.in_process(place, |process, context| process.raise_level(raise, context)),
             None => Ok(()),

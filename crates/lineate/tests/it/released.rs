@@ -1,4 +1,4 @@
-//! What a release stored opens whole in every later one. `tests/fixtures` has stores of each format, and the answers of their release.
+//! What a release stored opens whole in every later one. `tests/fixtures` has stores of each format and level, and the answers of their release.
 
 use std::{
     fs,
@@ -24,15 +24,19 @@ pub(crate) struct Fixture {
     pub(crate) place: Place,
 }
 
-fn archive(format: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/format-{format}.tar.gz"))
+fn archive(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{name}.tar.gz"))
 }
 
 impl Fixture {
     pub(crate) fn of(format: u32) -> Self {
+        Self::named(&format!("format-{format}"))
+    }
+
+    fn named(name: &str) -> Self {
         let place = Place { directory: tempfile::tempdir().expect("temporary directory") };
         let unpacked =
-            Command::new("tar").arg("-xmf").arg(archive(format)).arg("-C").arg(place.path()).status();
+            Command::new("tar").arg("-xmf").arg(archive(name)).arg("-C").arg(place.path()).status();
         assert!(unpacked.expect("runs tar").success());
         Self { place }
     }
@@ -115,17 +119,22 @@ fn assert_has(answer: &Value, earlier: &Value, path: &str) {
 }
 
 #[test]
-fn the_current_format_has_a_fixture() {
+fn the_current_format_and_level_have_fixtures() {
     let place = Place::new();
     place.json("init");
     let written = place.read("store/FORMAT");
     let line = written.lines().nth(1).expect("a second line");
     let format = line.strip_prefix("format ").and_then(|number| number.parse().ok()).expect("a number");
     assert!(
-        archive(format).exists(),
+        archive(&format!("format-{format}")).exists(),
         "write the fixture of format {format} with tests/fixtures/make.py, and test it here"
     );
     assert_eq!(Fixture::of(format).place.read("store/FORMAT").lines().nth(1), Some(line));
+    let level = format!("level-{}", place.json("cluster status")["level"]);
+    assert!(
+        archive(&level).exists(),
+        "write the fixture {level} with tests/fixtures/make.py, and test it here"
+    );
 }
 
 #[test]
@@ -198,5 +207,50 @@ fn cluster_of_format_4_starts_answers_and_takes_writes() {
     for number in cluster.numbers() {
         cluster.stop(number).expect("stops");
         fixture.check_erased(&format!("node-{number}"));
+    }
+}
+
+#[test]
+fn store_of_level_1_gets_windows_over_the_rows_that_it_has() {
+    let fixture = Fixture::of(4);
+    let windows = "\
+project: shop
+entities: [{name: channel, keys: [{name: channel, type: string}]}]
+views:
+  - name: sales
+    entity: customer
+    event_time: at
+    created_time: known
+    ttl: 30d
+    identity: row
+    features: [{name: amount, type: float64}, {name: channel, type: string}, {name: items, type: int32}]
+  - {name: by_channel, entity: channel, events: sales, aggregates: [{name: sold, count: '*', over: [36500d]}]}
+services: [{name: channels, features: ['by_channel.*']}]
+";
+    let said = fixture.said("store");
+    let mut questions = said["questions"].as_array().expect("questions").iter();
+    let exported = questions.find(|question| question["line"] == "export shop/sales --output out.ndjson");
+    let in_web =
+        exported.and_then(|export| export["rows"].as_str()).expect("rows").matches("\"web\"").count();
+    fixture.place.write("windows.yaml", windows);
+    fixture.json(EMBEDDED, "apply windows.yaml");
+    let found = fixture.json(EMBEDDED, "get shop/channels --entity channel=web");
+    assert_eq!(found["entities"][0]["features"]["by_channel__sold_36500d"]["value"], in_web);
+    assert_eq!(fixture.json(EMBEDDED, "verify")["verified"], true);
+}
+
+#[test]
+fn store_and_backup_of_level_2_answer_as_they_did_and_copy_new_events() {
+    let fixture = Fixture::named("level-2");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        assert_eq!(fixture.json(target, "dataset verify early")["verified"], true);
+        let event =
+            r#"{"card_id": 1, "at": "2024-05-01T00:00:00Z", "id": 999, "merchant_id": "new", "amount": 2.5}"#;
+        fixture.run(target, "push payments", event).json();
+        let found = fixture.json(target, "get fraud --entity card_id=1,merchant_id=new");
+        assert_eq!(found["entities"][0]["features"]["by_merchant__spent_36500d"]["value"], 2.5);
+        assert_eq!(fixture.json(target, "verify")["verified"], true);
     }
 }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -25,6 +25,7 @@ use lineate_node::{
         Peers, Promise, PromisedBlob, RemoteJoins,
     },
 };
+use lineate_state::level::{Level, Release};
 use lineate_storage::{Founding, Member, blob::BlobFile};
 use lineate_types::{ErrorKind, HasKind, Hash, PeerId, limits};
 use tempfile::TempDir;
@@ -68,6 +69,8 @@ struct Reachable {
     /// Whether nodes share the work of joins even if they have all files.
     spread_joins: AtomicBool,
     fault: Mutex<Option<Fault>>,
+    /// The node whose release only supports the first level; 0 if there is none.
+    outdated: AtomicU16,
 }
 
 impl Reachable {
@@ -199,6 +202,13 @@ impl Peers for Wire {
         }
     }
 
+    fn release(&self) -> Release {
+        match self.reachable.outdated.load(Ordering::Relaxed) == self.from.node() {
+            true => Release { supported: Level::FIRST, ..Release::THIS },
+            false => Release::THIS,
+        }
+    }
+
     fn file_copies(&self) -> usize {
         2
     }
@@ -251,7 +261,28 @@ impl Cluster {
 
     /// As [`Self::start`], with so many nodes, and an object store.
     pub(crate) async fn of(nodes: u16, cache_bytes: usize, objects: Option<ObjectOptions>) -> Self {
-        let (directory, reachable) = (tempfile::tempdir().expect("a directory"), Arc::<Reachable>::default());
+        Self::found(nodes, cache_bytes, objects, Reachable::default()).await
+    }
+
+    /// Three nodes, one of which has a release that only supports the first level.
+    pub(crate) async fn with_first_level_on(node: u16) -> Self {
+        Self::found(3, 0, None, Reachable { outdated: node.into(), ..Reachable::default() }).await
+    }
+
+    /// Starts that node again with this release.
+    pub(crate) async fn upgrade(&mut self) {
+        let peer = PeerId::new(self.reachable.outdated.swap(0, Ordering::Relaxed), 7);
+        self.stop_node(peer).await;
+        self.start_again(peer).await;
+    }
+
+    async fn found(
+        nodes: u16,
+        cache_bytes: usize,
+        objects: Option<ObjectOptions>,
+        reachable: Reachable,
+    ) -> Self {
+        let (directory, reachable) = (tempfile::tempdir().expect("a directory"), Arc::new(reachable));
         let voters: Vec<PeerId> = (1..=nodes).map(|node| PeerId::new(node, 7)).collect();
         let founding = Founding { store_id: Uuid::new_v4(), voters: voters.clone(), is_done: false };
         let mut nodes = Vec::new();

@@ -33,3 +33,4 @@ mod store;
 mod unreliable_objects;
 mod unsealed;
 mod verify;
+mod windows_in_clusters;

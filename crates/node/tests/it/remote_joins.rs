@@ -87,15 +87,24 @@ fn labels() -> String {
     labels
 }
 
-/// Creates a training set. Returns its name and the hashes of its columns.
 async fn create(cluster: &Cluster, mode: Option<MatchMode>) -> (VersionedName, Vec<Hash>) {
+    create_of(cluster, "all", &labels(), mode).await
+}
+
+/// Creates a training set. Returns its name and the hashes of its columns.
+pub(crate) async fn create_of(
+    cluster: &Cluster,
+    service: &str,
+    labels: &str,
+    mode: Option<MatchMode>,
+) -> (VersionedName, Vec<Hash>) {
     let create = async |node: Node| {
         let mut sink = node.writes().upload().await?;
-        sink.write(labels().into()).await?;
+        sink.write(labels.to_owned().into()).await?;
         let request = DatasetRequest {
             project: None,
             name: "d".parse().expect("a name"),
-            service: "all".parse().expect("a name"),
+            service: service.parse().expect("a name"),
             spine: sink.finish().await?.id,
             spine_path: "labels.csv".into(),
             time_column: "event_timestamp".into(),
@@ -137,7 +146,7 @@ async fn verify(node: &Node, name: &VersionedName) {
 }
 
 /// Repeats the joins on all nodes that can be reached. One of them may be gone afterwards.
-async fn verify_everywhere(cluster: &Cluster, names: &[VersionedName]) {
+pub(crate) async fn verify_everywhere(cluster: &Cluster, names: &[VersionedName]) {
     for node in &cluster.nodes {
         for name in names {
             if cluster.reaches(node) {
@@ -147,7 +156,7 @@ async fn verify_everywhere(cluster: &Cluster, names: &[VersionedName]) {
     }
 }
 
-fn remote_joins(cluster: &Cluster) -> u64 {
+pub(crate) fn remote_joins(cluster: &Cluster) -> u64 {
     cluster.nodes.iter().map(|node| node.cluster().remote_joins()).sum()
 }
 
