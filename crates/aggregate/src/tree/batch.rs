@@ -27,9 +27,9 @@ impl EventBatch {
     /// The columns do not fit the shape, or have another length.
     pub fn new(shape: &Shape, rows: usize, inputs: &[ArrayRef], ids: &[ArrayRef]) -> Result<Self> {
         let layout = &shape.layout;
-        let has_columns = inputs.len() == shape.inputs.len() && ids.len() == layout.id.len();
+        let has_columns = inputs.len() == shape.inputs.len() && ids.len() == shape.id_columns;
         if !has_columns || inputs.iter().chain(ids).any(|column| column.len() != rows) {
-            let (inputs, ids) = (shape.inputs.len(), layout.id.len());
+            let (inputs, ids) = (shape.inputs.len(), shape.id_columns);
             return Err(Error::Mismatch(format!("events need {inputs} inputs and {ids} ids of {rows} rows")));
         }
         let mut batch = Self { width: layout.width, words: vec![0; rows * layout.width], overflow: None };
@@ -53,13 +53,15 @@ impl EventBatch {
         if ids.iter().any(|column| column.logical_null_count() == column.len()) {
             return Ok(());
         }
-        for (position, column) in shape.layout.id.clone().zip(ids) {
-            if matches!(column.data_type(), ArrowType::Int32 | ArrowType::Int64) {
+        let position = shape.layout.id.start;
+        for column in ids {
+            if ids.len() == 1 && matches!(column.data_type(), ArrowType::Int32 | ArrowType::Int64) {
                 self.set_words(position, column)?;
             } else {
                 let values = ValueBytes::of(column)?;
                 self.for_each_valid(column, |index, mut row| {
-                    *row.word(position) = shape.hash(0, values.get(index))
+                    let of_earlier_columns = *row.word(position);
+                    *row.word(position) = shape.hash(of_earlier_columns, values.get(index));
                 });
             }
         }

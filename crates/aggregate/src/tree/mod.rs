@@ -10,7 +10,7 @@
 //!   never count are not kept. So the rows do not depend on the order of offers;
 //! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time.
 //!
-//! Ids that are not integers are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
+//! Ids other than one integer are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
 //! values that are not numbers or times by a keyed hash of 128 bits. The keys are random, but results do not depend on them.
 
 mod batch;

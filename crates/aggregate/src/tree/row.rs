@@ -6,7 +6,7 @@
 //! | 1 | created time; meaningless without its flag |
 //! | 2 | commit time |
 //! | 3.. | the ordinal in 32 bits, three flags, and a bit for each input that has a value |
-//! | then | one word for each column of the id |
+//! | then | the id, if it has columns |
 //! | then | the values |
 //!
 //! Most rows count from the latest of their times on, and are never replaced, so their [`Span`] is not stored. The others are
@@ -81,7 +81,7 @@ impl Layout {
     /// A layout without values.
     pub(super) fn new(inputs: usize, id_columns: Option<usize>) -> Self {
         let first_id = FLAGS + (FIRST_INPUT_BIT + inputs).div_ceil(64);
-        let id = first_id..first_id + id_columns.unwrap_or(0);
+        let id = first_id..first_id + id_columns.unwrap_or(0).min(1);
         Self { width: id.end, has_identity: id_columns.is_some(), id, varying: Vec::new() }
     }
 

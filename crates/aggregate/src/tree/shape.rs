@@ -20,6 +20,8 @@ pub(super) type Fingerprint = [u64; 2];
 pub struct Shape {
     pub(super) layout: Layout,
     pub(super) inputs: Vec<InputShape>,
+    /// The number of columns of the identity. They share one word.
+    pub(super) id_columns: usize,
     hashing: RandomState,
 }
 
@@ -70,7 +72,8 @@ pub(super) struct Feature {
 impl Shape {
     /// The shape for some aggregates. `ids` has the columns of the identity, and is `None` if every row is an event.
     pub fn new(windows: &Windows, ids: Option<&Schema>) -> Self {
-        let mut layout = Layout::new(windows.inputs().len(), ids.map(|ids| ids.fields().len()));
+        let id_columns = ids.map(|ids| ids.fields().len());
+        let mut layout = Layout::new(windows.inputs().len(), id_columns);
         let mut inputs: Vec<InputShape> = Vec::new();
         for (position, input) in windows.inputs().iter().enumerate() {
             let features = features_of(windows, position);
@@ -88,10 +91,10 @@ impl Shape {
                 features,
             });
         }
-        Self { layout, inputs, hashing: RandomState::new() }
+        Self { layout, inputs, id_columns: id_columns.unwrap_or(0), hashing: RandomState::new() }
     }
 
-    /// Estimates the memory for one event. It assumes an id of at least one column, and short texts.
+    /// Estimates the memory for one event. It assumes an id, and short texts.
     pub fn bytes_per_event(&self) -> usize {
         const NODE_BYTES: usize = 128;
         const SUMMARY_BYTES: usize = 96;
@@ -110,7 +113,7 @@ impl Shape {
     }
 
     /// Hashes bytes with a key that clients cannot know, so they cannot choose values that collide.
-    pub(super) fn hash(&self, domain: u8, bytes: &[u8]) -> u64 {
+    pub(super) fn hash(&self, domain: u64, bytes: &[u8]) -> u64 {
         self.hashing.hash_one((domain, bytes))
     }
 }

@@ -247,7 +247,7 @@ impl Online {
                 let asked = keys.keys().first_of_bucket(start)..keys.keys().first_of_bucket(end);
                 match filling.table {
                     Table::Rows(history) => self.merge_keys(history, source, &keys, asked)?,
-                    Table::Events(table) => self.merge_events(table, source, &keys, asked)?,
+                    Table::Events(table) => self.merge_events(table, source, &keys, asked, None)?,
                 }
             }
         }

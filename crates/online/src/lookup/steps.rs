@@ -26,7 +26,8 @@ impl Online {
         let sent: Vec<_> = sent.map(|view| (&view.rows, keys.built(view.keys))).collect();
         let mut copies = self.rows_in_views(&sent, &moment).await?;
         if sent.len() < plan.views.len() {
-            self.add_dependent_views(plan, &keys, &moment, &mut copies).await?;
+            // Boxed, so that the futures of other lookups stay small.
+            Box::pin(self.add_dependent_views(plan, &keys, &moment, &mut copies)).await?;
         }
         if Effort::of(plan, &keys) != Effort::Large && is_computed_quickly(plan, &keys, &copies) {
             return reply_of(plan, &keys, &moment, &copies, reply);

@@ -333,14 +333,20 @@ impl HotTable {
             KeyedEvent { key: keyed.key, hash: self.hash(keyed.key), row }
         });
         let batch = table.batch(&part.rows.batch().slice(rows.start, rows.len()))?;
-        self.add_events(table, &batch, &events.collect::<Vec<_>>());
+        self.add_events(table, &batch, &events.collect::<Vec<_>>(), None);
         Ok(())
     }
 
-    /// Adds events of a batch to a table. Unlocks it regularly for lookups.
-    pub(crate) fn add_events(&self, table: &EventTable, batch: &EventBatch, events: &[KeyedEvent<'_>]) {
+    /// Adds events of a batch to a table. Unlocks it regularly for lookups. `reservation` is that of the lookup that read them.
+    pub(crate) fn add_events(
+        &self,
+        table: &EventTable,
+        batch: &EventBatch,
+        events: &[KeyedEvent<'_>],
+        reservation: Option<u64>,
+    ) {
         for some in events.chunks(ROWS_AT_ONCE) {
-            let has_large = table.write().offer(batch, some);
+            let has_large = table.write().offer(batch, some, reservation);
             if has_large {
                 self.make_room_for_events(table.bytes_of(some.len()));
             }

@@ -9,6 +9,7 @@ use arrow::{
     compute::concat,
     datatypes::{DataType as ArrowType, SchemaRef},
 };
+use lineate_storage::catch_panic;
 use lineate_types::{ErrorKind, HasKind};
 
 use crate::{
@@ -95,7 +96,8 @@ impl RowExpression {
 
     fn values(&self, expression: &dyn Expression, rows: &RecordBatch) -> Result<ArrayRef> {
         let count = rows.num_rows();
-        match expression.evaluate(rows) {
+        // The engine panics for some values. That is a failure like any other, and must not stop the thread that applies the log.
+        match catch_panic(|| expression.evaluate(rows)).map_err(Error::Internal).flatten() {
             Ok(values) if values.len() == count && values.data_type() == &self.source.data_type => Ok(values),
             Ok(values) => Err(Error::Internal(format!(
                 "`{}` has {} values of type {} for {count} rows",

@@ -38,13 +38,14 @@ impl Online {
         }
     }
 
-    /// Offers the events of some keys of a source to a table, as far as it needs them.
+    /// Offers the events of some keys of a source to a table, as far as it needs them. A lookup gives its last reservation.
     pub(super) fn merge_events(
         &self,
         table: &EventTable,
         source: &dyn RowSource,
         keys: &RunKeys,
         positions: impl Iterator<Item = usize>,
+        reservation: Option<u64>,
     ) -> Result<()> {
         let visibility = table.visibility(self.present().corrections);
         let oldest = table.read().oldest_needed();
@@ -63,13 +64,13 @@ impl Online {
                 events.push(KeyedEvent { key, hash, row });
                 rows.push(keys.row_number(position, index));
                 if rows.len() == at_once {
-                    self.offer_stored(table, source, &rows, &events)?;
+                    self.offer_stored(table, source, &rows, &events, reservation)?;
                     rows.clear();
                     events.clear();
                 }
             }
         }
-        self.offer_stored(table, source, &rows, &events)
+        self.offer_stored(table, source, &rows, &events, reservation)
     }
 
     /// Reads the values of events, given with their rows in a source, and offers them.
@@ -79,6 +80,7 @@ impl Online {
         source: &dyn RowSource,
         rows: &[u32],
         events: &[KeyedEvent<'_>],
+        reservation: Option<u64>,
     ) -> Result<()> {
         if rows.is_empty() {
             return Ok(());
@@ -87,7 +89,7 @@ impl Online {
             true => without_columns(rows.len())?,
             false => source.gather(rows, &table.columns)?,
         };
-        self.hot().add_events(table, &table.batch(&values)?, events);
+        self.hot().add_events(table, &table.batch(&values)?, events, reservation);
         Ok(())
     }
 }

@@ -72,7 +72,7 @@ impl Online {
         let mut kept = Vec::new();
         let rows = self.event_runs(table, keys, oldest).and_then(|runs| {
             let rows = sweep(table, &runs, keys, moment)?;
-            kept = self.keep_events(table, &runs, reserved.iter().map(|(key, _)| *key).collect())?;
+            kept = self.keep_events(table, &runs, &reserved)?;
             Ok(rows)
         });
         for (key, reservation) in &reserved {
@@ -113,16 +113,15 @@ impl Online {
         Ok(runs)
     }
 
-    /// Offers all events of those of some keys that fit, and returns these keys. The keys must ascend.
+    /// Offers all events of those of some reserved keys that fit, and returns these keys. The keys must ascend.
     fn keep_events<'k>(
         &self,
         table: &EventTable,
         runs: &HistoryRuns,
-        keys: Vec<KeyRef<'k>>,
+        reserved: &[(KeyRef<'k>, u64)],
     ) -> Result<Vec<KeyRef<'k>>> {
-        if keys.is_empty() {
-            return Ok(keys);
-        }
+        let Some((_, last_reservation)) = reserved.last() else { return Ok(Vec::new()) };
+        let keys: Vec<KeyRef<'k>> = reserved.iter().map(|(key, _)| *key).collect();
         let oldest = table.read().oldest_needed();
         let mut events = vec![0; keys.len()];
         for run in runs {
@@ -141,7 +140,7 @@ impl Online {
         for run in runs.iter().filter(|_| !fitting.is_empty()) {
             let held = run.keys_for(&fitting, WantedTimes::All)?;
             let positions = fitting.iter().filter_map(|key| held.keys().find(*key));
-            self.merge_events(table, run.as_ref(), &held, positions)?;
+            self.merge_events(table, run.as_ref(), &held, positions, Some(*last_reservation))?;
         }
         Ok(fitting)
     }

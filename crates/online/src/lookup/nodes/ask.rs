@@ -68,7 +68,8 @@ impl Online {
             found.push(of_view);
         }
         if !missing.is_empty() {
-            self.ask_for(missing, moment, &mut found).await;
+            // Boxed, so that the futures of lookups without other nodes stay small.
+            Box::pin(self.ask_for(missing, moment, &mut found)).await;
         }
         found
     }

@@ -101,7 +101,17 @@ impl EventTrees {
     }
 
     /// Adds events that were written, or that are merged. Returns whether a large entry has grown, for which others must make room.
-    pub(in crate::table) fn offer(&mut self, batch: &EventBatch, events: &[KeyedEvent<'_>]) -> bool {
+    ///
+    /// A lookup gives the reservation after which it read the events. If the table began again since, they may be erased, and are ignored.
+    pub(in crate::table) fn offer(
+        &mut self,
+        batch: &EventBatch,
+        events: &[KeyedEvent<'_>],
+        reservation: Option<u64>,
+    ) -> bool {
+        if reservation.is_some_and(|reservation| !self.coverage.admits(reservation)) {
+            return false;
+        }
         let (oldest, mut has_large) = (self.oldest_needed(), false);
         for event in events.iter().filter(|event| event.row.rank.event_time >= oldest) {
             if self.entry(event.key, event.hash).is_none() {
@@ -300,4 +310,47 @@ fn shard_of(shards: &mut [HashTable<Entry>], hash: u64) -> &mut HashTable<Entry>
 /// Selects a shard by bits in the middle of the hash, because a hash table uses those at both ends.
 fn shard_number(hash: u64, shards: usize) -> usize {
     usize::from((hash >> u32::BITS) as u16) % shards
+}
+
+#[cfg(test)]
+mod tests {
+    use std::slice;
+
+    use arrow::array::{ArrayRef, BooleanArray};
+    use lineate_aggregate::{Windows, tree::EventRow};
+    use lineate_segment::Rank;
+    use lineate_types::{Aggregate, AggregateFunction};
+
+    use super::*;
+
+    #[test]
+    fn a_lookup_does_not_bring_events_into_a_table_that_began_after_it_read_them() {
+        let (function, window, now) = (AggregateFunction::Count, DurationUs(100), TimestampUs(50));
+        let count = Aggregate { function, value: None, filter: None, bucket: Vec::new(), window };
+        let shape = Arc::new(Shape::new(&Windows::new(&[count]).expect("valid"), None));
+        let counted: ArrayRef = Arc::new(BooleanArray::from(vec![true]));
+        let batch = EventBatch::new(&shape, 1, slice::from_ref(&counted), &[]).expect("fits");
+        let rank = Rank { event_time: now, created_time: None, commit_time: now, ordinal: 0 };
+        let event = KeyedEvent {
+            key: b"card",
+            hash: 1,
+            row: EventRow { row: 0, rank, visible_at: now, deleted: false },
+        };
+        for begins_again in [false, true] {
+            let mut trees = EventTrees::new(1, shape.clone(), window, Arc::new(Budget::new(1 << 20)));
+            trees.begin(None, BucketRanges::ALL, now);
+            let reservation = trees.reserve(event.key, event.hash).expect("there is room");
+            if begins_again {
+                trees.begin(None, BucketRanges::ALL, now);
+            }
+            trees.merged(0);
+            trees.offer(&batch, &[event], Some(reservation));
+            trees.release(event.key, event.hash, reservation, true);
+            let empty = EventTree::default();
+            assert_eq!(
+                trees.find(event.key, event.hash, now, &empty).expect("known").is_empty(),
+                begins_again
+            );
+        }
+    }
 }
