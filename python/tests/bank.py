@@ -4,6 +4,7 @@ import datetime
 import decimal
 import math
 import random
+import warnings
 from pathlib import Path
 
 import lineate
@@ -159,8 +160,11 @@ class Bank:
         """Writes rows in one commit, and tells the oracle about them."""
         loads = self.loads.setdefault(view, [])
         path = self.server.directory / f"{view}-{len(loads)}.parquet"
-        pq.write_table(rows, path)
-        assert (self.store.push(view, rows) if is_pushed else self.store.ingest(view, path)) == len(rows)
+        lacks_time = view == "payments" and "known_at" not in rows.column_names
+        pq.write_table(rows.append_column("known_at", pa.nulls(len(rows), UTC_US)) if lacks_time else rows, path)
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "column `known_at`: null")
+            assert (self.store.push(view, rows) if is_pushed else self.store.ingest(view, path)) == len(rows)
         commits = self.store.history(view).to_arrow()["__commit_time"].cast(pa.int64())
         loads.append(Load((path,), max(commits.to_pylist())))
         return path
@@ -190,4 +194,5 @@ class Bank:
 
 def assert_equal(expected: pa.Table, found: pa.Table) -> None:
     """In every bit."""
-    assert [str(difference) for difference in compare(expected, found, most=2).differences] == []
+    result = compare(expected, found, most=2)
+    assert result.equal, "\n".join(map(str, result.differences))

@@ -5,7 +5,6 @@ import decimal
 import json
 import math
 
-import lineate
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.flight as flight
@@ -15,6 +14,8 @@ from bank import ENTITIES, KEYS, MODES, PAYMENT, TIME, assert_equal
 from program import serving
 from routes import Routes
 from wire import Wire
+
+import lineate
 
 each_service = pytest.mark.parametrize("service", KEYS)
 
@@ -75,9 +76,9 @@ def test_a_key_whose_source_is_null_expired_or_absent_is_absent(bank):
 @each_service
 @pytest.mark.parametrize("mode", MODES)
 def test_lookups_at_other_times(bank, service, mode):
-    for at in bank.times()[1::3]:
-        found = bank.store.get(service, entities(service), at=at, mode=mode)
-        assert_equal(bank.answers(service, at, mode), found.to_arrow())
+    labels = pa.Table.from_pylist([entity | {TIME: at} for at in bank.times() for entity in ENTITIES.to_pylist()])
+    found = [bank.store.get(service, entities(service), at=at, mode=mode).to_arrow() for at in bank.times()]
+    assert_equal(bank.expected(service, labels, mode).drop_columns(labels.column_names), pa.concat_tables(found))
 
 
 @each_service
@@ -212,13 +213,10 @@ def test_the_next_lookup_counts_a_push_without_a_created_time(bank):
     before = bank.store.get("fraud", ENTITIES)
     row = {"card_id": "c1", "merchant_id": 1, "paid_at": bank.ago(1), "payment_id": "new", "amount": 0.1}
     row |= {"fee": None, "items": 1, "channel": "web"}
-    bank.store.push("payments", row)
+    bank.write("payments", pa.Table.from_pylist([row], PAYMENT).drop_columns("known_at"), is_pushed=True)
     after = bank.store.get("fraud", ENTITIES)
     assert after[1]["card_stats__paid_web_1d"] == before[1]["card_stats__paid_web_1d"] + 1
-    # The oracle learns of it by a duplicate, which changes nothing.
-    bank.write("payments", pa.Table.from_pylist([row], PAYMENT), is_pushed=True)
-    for features in (after, bank.store.get("fraud", ENTITIES)):
-        assert_equal(bank.answers("fraud"), features.to_arrow())
+    assert_equal(bank.answers("fraud"), after.to_arrow())
     assert_equal(before.to_arrow(), bank.store.get("fraud", ENTITIES, at=before.as_of).to_arrow())
 
 

@@ -1,18 +1,25 @@
 """Training sets with aggregates: their lineage, that nothing leaked, and what late events would change."""
 
+import dataclasses
+import datetime
+import decimal
+import functools
 import importlib
 import math
+import random
 import subprocess
 import sys
+import uuid
 
 import cbor2
-import lineate
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from bank import HOUR, KEYS, MODES, TIME
-from oracle.compare import compare
 from program import DEADLINE_S
+
+import lineate
+from oracle.compare import compare
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -31,26 +38,45 @@ def certificate(bank):
     return certificate
 
 
-@pytest.mark.parametrize(("service", "mode"), [*(("fraud", mode) for mode in MODES), ("home", "known")])
-def test_the_certificate_accepts_a_right_training_set(certificate, service, mode):
-    directory = certificate(service, mode)
-    line = [sys.executable, directory / "leaks.py"]
+@pytest.fixture
+def script(monkeypatch):
+    """Returns the script of a certificate as a module, which saves the start of a process."""
+
+    def script(directory):
+        monkeypatch.syspath_prepend(directory)
+        leaks = importlib.import_module("leaks")
+        monkeypatch.setattr(leaks, "HERE", directory)
+        return leaks
+
+    return script
+
+
+def test_the_script_of_a_certificate_needs_nothing_but_its_directory(certificate):
+    line = [sys.executable, certificate("home", "known") / "leaks.py"]
     ended = subprocess.run(line, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
-    assert "payments@v1: 250 rows are those that the ledger recorded" in ended.stdout
+    assert "home__p90_7d: every value was known at the time of its label" in ended.stdout
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_certificate_accepts_a_right_training_set(certificate, script, capsys, mode):
+    directory = certificate("fraud", mode)
+    leaks = script(directory)
+    assert leaks.check(leaks.Evidence((directory / "evidence.cbor").read_bytes())) == 0
+    printed = capsys.readouterr().out
+    assert "payments@v1: 250 rows are those that the ledger recorded" in printed
     said = "no value is from after the time of its label" if mode == "event" else "every value was known at the time"
-    for name in pq.read_schema(directory / "rows.parquet").names[len(KEYS[service]) + 1 :]:
-        assert f"{name}: {said}" in ended.stdout
+    for name in pq.read_schema(directory / "rows.parquet").names[len(KEYS["fraud"]) + 1 :]:
+        assert f"{name}: {said}" in printed
 
 
 @pytest.mark.parametrize(("service", "rounded"), [("fraud", "card_stats__spent_7d"), ("home", "home__p90_7d")])
 def test_the_certificate_finds_leaks_although_the_ledger_has_their_hashes(
-    bank, certificate, monkeypatch, capsys, service, rounded
+    bank, certificate, script, monkeypatch, capsys, service, rounded
 ):
     """Late events count as if they had been known in time. In one column, only the last bit of one value is wrong."""
     directory = certificate(service, "known")
-    monkeypatch.syspath_prepend(directory)
-    leaks = importlib.import_module("leaks")
+    leaks = script(directory)
     right = pq.read_table(directory / "rows.parquet")
     values = right[rounded].to_pylist()
     place = next(place for place, value in enumerate(values) if value and math.isfinite(value))
@@ -63,7 +89,6 @@ def test_the_certificate_finds_leaks_although_the_ledger_has_their_hashes(
     for position, column in enumerate(evidence.dataset[11]):
         hashes[1][position] = leaks.column_hash(column[1], leaking[column[0]])
     evidence.texts[evidence.dataset[13]] = cbor2.dumps(hashes)
-    monkeypatch.setattr(leaks, "HERE", directory)
     monkeypatch.setattr(
         pq, "read_table", lambda path: leaking if path.name == "rows.parquet" else pq.ParquetFile(path).read()
     )
@@ -85,6 +110,10 @@ def test_a_model_is_traced_to_the_files_of_events_and_their_columns(bank):
     assert files == ["labels", "payments-0.parquet", "payments-1.parquet"]
     assert [node.rows for node in nodes if node.kind == "seal"] == [50]
     assert "model:bank/traced@v1" in bank.program.run("trace", "--file", "payments-0.parquet").stdout
+    (link,) = (edge["link"] for edge in bank.program.json("trace", "view:card_stats")["edges"] if "link" in edge)
+    columns = bank.program.json("show", link)["fields"]["columns"]
+    assert [one["source"] for one in columns if one["column"] == "spent_3h"] == ["amount", "paid_at"]
+    assert [one["source"] for one in columns if one["column"] == "paid_web_1d"] == ["channel", "paid_at"]
 
 
 def test_recall_names_the_columns_that_late_events_change(bank):
@@ -110,3 +139,45 @@ def test_labels_at_the_times_of_their_rows_are_pointed_to_windows(bank):
     bank.store.push(counts, rows)
     with pytest.warns(lineate.DataWarning, match="exactly the event time.*window"):
         bank.store.training_set(pa.Table.from_pylist(rows).drop_columns("count"), "counted")
+
+
+@pytest.mark.parametrize("identity", ["row", []], ids=str)
+def test_the_certificate_knows_all_types_and_renamed_features(bank, script, tmp_path, identity):
+    name, day = f"of_{identity or 'times'}", datetime.date(2024, 1, 1)
+    columns = {
+        "weight": ("float32", pa.float32(), [0.1, -0.0, math.inf, 3e38, None]),
+        "units": ("int64", pa.int64(), [2**63 - 1, 2**53 + 1, -7, None]),
+        "cost": ("decimal(18,3)", pa.decimal128(18, 3), [decimal.Decimal("-0.001"), 10**14, None]),
+        "day": ("date", pa.date32(), [day, day.replace(year=1969), None]),
+        "batch": ("uuid", pa.uuid(), [uuid.UUID(int=1).bytes, uuid.UUID(int=2).bytes, None]),
+        "is_new": ("bool", pa.bool_(), [True, False, None]),
+    }
+    chance = random.Random(1)
+    rows = {"card_id": ["c0", "c1"] * 30, TIME: [bank.ago(chance.randrange(24)) for _ in range(60)]}
+    rows |= {column: pa.array(chance.choices(values, k=60), kind) for column, (_, kind, values) in columns.items()}
+    events = lineate.View(name, "card", {column: words for column, (words, _, _) in columns.items()})
+    bank.store.apply(events, quiet=True)
+    bank.store.ingest(events, pa.table(rows))
+
+    renamed = dict(events.features)
+    renamed["mass"] = lineate.Feature(renamed.pop("weight"), was="weight")
+    takes = {
+        lineate.Sum: ("mass", "units", "cost"),
+        lineate.Avg: ("mass", "units"),
+        lineate.Variance: ("mass", "units"),
+        lineate.Min: ("mass", "cost", "day"),
+        lineate.Distinct: ("mass", "batch", "is_new"),
+        functools.partial(lineate.Percentile, at=0.5): ("mass", "units"),
+        functools.partial(lineate.LastK, k=2): ("mass", "cost", "day", "batch"),
+    }
+    aggregates = [function(column, over="3h") for function, of in takes.items() for column in of]
+    aggregates += [lineate.Count(over="9h", for_each={"is_new": [True, False], "units": [-7]})]
+    events = dataclasses.replace(events, features=renamed, identity=identity)
+    stats = lineate.Aggregates(f"{name}_stats", "card", events, {f"f{n}": one for n, one in enumerate(aggregates)})
+    bank.store.apply(stats, lineate.Service(name, [stats]), quiet=True, yes=True)
+    made = bank.store.training_set(pa.table(rows).select(["card_id", TIME]), name)
+    assert all(len(set(map(repr, column.to_pylist()))) > 1 for column in made.to_arrow().columns)
+
+    bank.program.json("dataset", "certify", name, "--output", tmp_path / name)
+    leaks = script(tmp_path / name)
+    assert leaks.check(leaks.Evidence((tmp_path / name / "evidence.cbor").read_bytes())) == 0

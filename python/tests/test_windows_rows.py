@@ -4,11 +4,12 @@ import html
 import json
 import urllib.request
 
-import lineate
 import pyarrow as pa
 import pyarrow.flight as flight
 import pytest
 from routes import Refused, Routes
+
+import lineate
 
 NO_ROWS = "card_stats@v1 has no rows"
 WRITE_EVENTS = f"{NO_ROWS} of its own, but aggregates those of `payments`"
@@ -36,6 +37,7 @@ def rows(bank) -> pa.Table:
         ("sql", "SELECT * FROM card_stats WHERE card_id = 'c0'"),
         ("sql", "SELECT count(*) FROM card_stats__history"),
         ("sql", "SELECT * FROM latest_at('card_stats', now())"),
+        ("recall", "view:card_stats"),
         ("fill", "card_stats"),
         ("fill", "cards", "--from", "card_stats"),
         ("ingest", "card_stats", "payments-0.parquet"),
