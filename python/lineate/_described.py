@@ -36,7 +36,7 @@ def view_of(found: Any) -> View:
     times = {"ttl": found.ttl_us, "retention": found.retention_us}
     common: dict[str, Any] = {key: _duration(us) for key, us in times.items() if found.HasField(f"{key}_us")}
     common |= _annotations(found)
-    if getattr(found, "sql", ""):
+    if found.HasField("sql"):
         return View(found.name, _entity(found), sql=found.sql, refresh=_schedule(found), **common)
     sources = dict(found.sources)
     created_time = found.created_time or None

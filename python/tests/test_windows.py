@@ -5,6 +5,7 @@ import decimal
 import json
 import math
 
+import lineate
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.flight as flight
@@ -14,8 +15,6 @@ from bank import ENTITIES, KEYS, MODES, PAYMENT, TIME, assert_equal
 from program import serving
 from routes import Routes
 from wire import Wire
-
-import lineate
 
 each_service = pytest.mark.parametrize("service", KEYS)
 

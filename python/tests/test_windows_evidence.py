@@ -12,14 +12,13 @@ import sys
 import uuid
 
 import cbor2
+import lineate
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from bank import HOUR, KEYS, MODES, TIME
-from program import DEADLINE_S
-
-import lineate
 from oracle.compare import compare
+from program import DEADLINE_S
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -171,7 +170,8 @@ def test_the_certificate_knows_all_types_and_renamed_features(bank, script, tmp_
         functools.partial(lineate.LastK, k=2): ("mass", "cost", "day", "batch"),
     }
     aggregates = [function(column, over="3h") for function, of in takes.items() for column in of]
-    aggregates += [lineate.Count(over="9h", for_each={"is_new": [True, False], "units": [-7]})]
+    aggregates += [lineate.Count(over="9h", for_each={"is_new": [True, False]})]
+    aggregates += [lineate.Count(over="9h", for_each={"units": [-7]})]
     events = dataclasses.replace(events, features=renamed, identity=identity)
     stats = lineate.Aggregates(f"{name}_stats", "card", events, {f"f{n}": one for n, one in enumerate(aggregates)})
     bank.store.apply(stats, lineate.Service(name, [stats]), quiet=True, yes=True)

@@ -4,12 +4,11 @@ import html
 import json
 import urllib.request
 
+import lineate
 import pyarrow as pa
 import pyarrow.flight as flight
 import pytest
 from routes import Refused, Routes
-
-import lineate
 
 NO_ROWS = "card_stats@v1 has no rows"
 WRITE_EVENTS = f"{NO_ROWS} of its own, but aggregates those of `payments`"

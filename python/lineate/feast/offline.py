@@ -302,7 +302,7 @@ def _source(config: Any, source: Any, columns: list[str]) -> pa.Table:
     for one in store._client.connection.read("Catalog.List", request).definitions:
         view = one.view
         if one.WhichOneof("definition") == "view" and view.annotations.tags.get(SOURCE) == source.name:
-            if view.events or getattr(view, "sql", ""):
+            if view.events or view.sql:
                 raise UnsupportedError(
                     f"the store computes the view `{view.name}`, so it has not the rows of `{source.name}`; "
                     f"remove its tag `{SOURCE}`"

@@ -54,9 +54,11 @@ pub(super) async fn info(app: &App, columns: Columns, name: &str) -> Result<Flig
 /// The columns of the rows of a view.
 ///
 /// # Errors
-/// The view does not exist.
+/// The view does not exist, or has aggregates instead of rows.
 pub(super) fn schema(app: &App, columns: Columns, name: &str) -> Result<SchemaRef> {
-    Ok(columns.schema(&view_named(app, name)?))
+    let view = view_named(app, name)?;
+    rows::check_readable(app, &view)?;
+    Ok(columns.schema(&view))
 }
 
 /// The rows that a ticket stands for; none if it is a ticket for something else.

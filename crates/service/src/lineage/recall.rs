@@ -11,7 +11,7 @@ use lineate_proto::v1::{
 };
 use lineate_state::meta::DatasetState;
 use lineate_training::{Corrections, Recall};
-use lineate_types::TimestampUs;
+use lineate_types::{TimestampUs, VersionedName};
 
 use crate::{
     App, Error, Result, blocking, lineage,
@@ -85,9 +85,17 @@ fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<C
             )));
         }
     };
-    let Some(Record::View(record::View { project, name, .. })) = ledger.record(&view)? else {
+    let Some(Record::View(record::View { project, name, version, .. })) = ledger.record(&view)? else {
         return Err(Error::Stopped(format!("the record of the view of `{}` is missing", request.node)));
     };
+    let catalog = meta.catalog();
+    let defined = catalog.view(&project, &VersionedName { name: name.clone(), version: Some(version) }).ok();
+    if let Some(events) = defined.and_then(|view| catalog.view_by_id(view.aggregates()?.events)) {
+        return Err(Error::Invalid(format!(
+            "{name}@v{version} has no rows; name its events, `view:{project}/{}`, to find the aggregates that late ones change",
+            events.name
+        )));
+    }
     Ok(Corrections { project, view: name, after, up_to })
 }
 

@@ -52,8 +52,11 @@ pub fn view_by_id(app: &App, view: ViewId) -> Option<ViewDefinition> {
     app.node().meta().read().catalog().view_by_id(view).filter(|view| view.copy().is_none()).cloned()
 }
 
-/// Checks that the caller may read the rows of a view, and that it has rows and not aggregates.
-pub(super) fn check_readable(app: &App, view: &ViewDefinition) -> Result<()> {
+/// Checks that the caller may read the rows of a view.
+///
+/// # Errors
+/// The caller lacks the role in its project, or the view has aggregates instead of rows.
+pub fn check_readable(app: &App, view: &ViewDefinition) -> Result<()> {
     app.check_project(&view.project)?;
     Ok(app.node().meta().read().catalog().check_has_rows(view).map_err(NodeError::from)?)
 }
