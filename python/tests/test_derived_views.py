@@ -70,7 +70,8 @@ def test_a_refresh_sees_what_was_visible_at_its_time_and_nothing_later(shared):
         FROM random__history WHERE channel = 'web' GROUP BY card_id"""
     shared.apply(payments("random"), derived("totals", query), quiet=True)
     loaded, pushed = some(20_000), some(300)
-    shared.ingest("random", pa.Table.from_pylist(loaded))
+    with pytest.warns(lineate.DataWarning, match="same key and times"):
+        shared.ingest("random", pa.Table.from_pylist(loaded))
     shared.push("random", pushed)
     oracle = duckdb.connect()
     oracle.execute("SET TimeZone = 'UTC'")
@@ -196,8 +197,8 @@ def inputs(shared):
         ("SELECT 1 AS card_id, count(*) AS x FROM information_schema.tables", "information_schema.tables"),
         ("SELECT card_id, amount FROM labels__dataset", "labels__dataset"),
         ("SELECT card_id, amount FROM pay AT (SNAPSHOT => 'labels')", "the snapshot of a training set"),
-        ("SELECT * FROM training_set('paying', (SELECT card_id, now() AS event_timestamp FROM pay))", "`training_set`"),
-        ("SELECT card_id, amount FROM 'rows.parquet'", "reads only the views"),
+        ("SELECT * FROM training_set((SELECT card_id, now() AS t FROM pay), 'paying', 't')", "`training_set`"),
+        ("SELECT card_id, amount FROM 'rows.parquet'", "there is no table"),
         ("SELECT card_id, amount FROM pay WHERE card_id = $1", "no parameters"),
         ("EXPLAIN SELECT card_id, amount FROM pay", "result of a `SELECT`"),
         ("SELECT card_id, amount FROM missing", "no view `missing`"),
