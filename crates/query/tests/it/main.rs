@@ -2,6 +2,7 @@
 
 #![allow(clippy::panic, reason = "a helper that fails its test says why")]
 
+mod event_expressions;
 mod executors;
 mod files;
 mod hot_rows;

@@ -1,5 +1,6 @@
 //! Tests of training sets with a real node in a temporary directory.
 
+mod changed_events;
 mod contract;
 mod cut_off;
 mod flights;
@@ -11,3 +12,4 @@ mod reserve;
 mod row_erasure;
 mod store;
 mod training_sets;
+mod windows;

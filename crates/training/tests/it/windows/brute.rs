@@ -1,0 +1,220 @@
+//! The definitions of `docs/windows.md`, applied to a list of all rows for one label at a time.
+
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use lineate_types::MatchMode;
+
+use super::exact;
+
+pub(super) const MINUTE: i64 = 60_000_000;
+pub(super) const WINDOWS: [(&str, i64); 2] = [("5m", 5 * MINUTE), ("1h", 60 * MINUTE)];
+/// The TTL of the home merchant of a card.
+pub(super) const HOME_TTL: i64 = 20 * MINUTE;
+
+/// A value. Floats are given by their bits; decimals and times are integers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cell {
+    Null,
+    Integer(i128),
+    Float64(u64),
+    Float32(u32),
+    Text(String),
+    List(Vec<Cell>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Identity {
+    Id,
+    Time,
+    Row,
+}
+
+/// A row of the events, or of the view with the home merchant of each card.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Row {
+    pub(super) card: u64,
+    pub(super) time: i64,
+    pub(super) created: Option<i64>,
+    pub(super) commit: i64,
+    pub(super) ordinal: usize,
+    pub(super) deleted: bool,
+    pub(super) id: Option<u64>,
+    pub(super) merchant: Option<i64>,
+    pub(super) amount: Option<f64>,
+    pub(super) items: Option<i64>,
+    pub(super) share: Option<f32>,
+    pub(super) cents: Option<i64>,
+    pub(super) channel: Option<&'static str>,
+}
+
+/// An aggregate over each of the [`WINDOWS`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Feature {
+    pub(super) name: &'static str,
+    pub(super) function: &'static str,
+    pub(super) value: &'static str,
+    /// `k`, or `at` in percent.
+    pub(super) argument: usize,
+    /// Whether it has the filter `amount > 0`.
+    pub(super) is_filtered: bool,
+    /// Its buckets.
+    pub(super) channels: &'static [&'static str],
+}
+
+/// When and how the rows are read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moment {
+    pub(super) at: i64,
+    pub(super) mode: MatchMode,
+    pub(super) snapshot: i64,
+}
+
+impl Row {
+    fn is_visible(&self, Moment { at, mode, snapshot }: Moment) -> bool {
+        let is_known = self.created.unwrap_or(self.commit) <= at;
+        self.commit <= snapshot
+            && match mode {
+                MatchMode::Event => true,
+                MatchMode::Known => is_known,
+                MatchMode::Served => is_known && self.commit <= at,
+            }
+    }
+
+    fn rank(&self) -> (i64, Option<i64>, i64, usize) {
+        (self.time, self.created, self.commit, self.ordinal)
+    }
+
+    fn value(&self, text: &str) -> Option<Cell> {
+        let integer = |value: Option<i64>| value.map(|value| Cell::Integer(value.into()));
+        match text {
+            "*" => Some(Cell::Integer(1)),
+            "card_id" => Some(Cell::Text(format!("c{}", self.card))),
+            "merchant_id" => integer(self.merchant),
+            "paid_at" => integer(Some(self.time)),
+            "amount" => self.amount.map(|value| Cell::Float64(value.to_bits())),
+            "items" => integer(self.items),
+            "100 / items" => {
+                integer(self.items.filter(|items| *items != -2).and_then(|items| 100_i64.checked_div(items)))
+            }
+            "share" => self.share.map(|value| Cell::Float32(value.to_bits())),
+            "price" => integer(self.cents),
+            "channel" => self.channel.map(|channel| Cell::Text(channel.into())),
+            _ => unreachable!("no value is `{text}`"),
+        }
+    }
+}
+
+/// The home merchant of a card, unless it is null, absent or expired.
+pub(super) fn home(rows: &[Row], card: u64, moment: Moment) -> Option<i64> {
+    let visible =
+        rows.iter().filter(|row| row.card == card && row.time <= moment.at && row.is_visible(moment));
+    let latest = visible.max_by_key(|row| row.rank())?;
+    latest.merchant.filter(|_| !latest.deleted && latest.time >= moment.at - HOME_TTL)
+}
+
+/// The value of each feature by its full name, given the rows of one key.
+pub(super) fn aggregates<'r>(
+    features: &[Feature],
+    identity: Identity,
+    rows: impl Iterator<Item = &'r Row>,
+    moment: Moment,
+) -> BTreeMap<String, Cell> {
+    let [.., (_, longest)] = WINDOWS;
+    let mut rows: Vec<&Row> = rows
+        .filter(|row| (moment.at - longest..moment.at).contains(&row.time) && row.is_visible(moment))
+        .collect();
+    rows.sort_by_key(|row| std::cmp::Reverse(row.rank()));
+    let mut seen = BTreeSet::new();
+    rows.retain(|row| {
+        let is_latest = match identity {
+            Identity::Id => row.id.is_none() || seen.insert((row.card, row.time, row.id)),
+            Identity::Time => seen.insert((row.card, row.time, None)),
+            Identity::Row => true,
+        };
+        is_latest && !row.deleted
+    });
+    let mut results = BTreeMap::new();
+    for (feature, (window, length)) in
+        features.iter().flat_map(|feature| WINDOWS.map(|window| (feature, window)))
+    {
+        let buckets = feature.channels.iter().copied().map(Some);
+        for bucket in buckets.chain(feature.channels.is_empty().then_some(None)) {
+            let counted = rows.iter().filter(|row| {
+                row.time >= moment.at - length
+                    && (!feature.is_filtered || row.amount.is_some_and(|amount| amount > 0.0))
+                    && (bucket.is_none() || row.channel == bucket)
+            });
+            let values: Vec<Cell> = counted.filter_map(|row| row.value(feature.value)).collect();
+            let name = [Some(feature.name), bucket, Some(window)].into_iter().flatten();
+            results.insert(name.collect::<Vec<_>>().join("_"), feature.of(values));
+        }
+    }
+    results
+}
+
+impl Feature {
+    /// The result for some values, the latest first.
+    fn of(&self, mut values: Vec<Cell>) -> Cell {
+        let (count, float) = (values.len(), |value: f64| Cell::Float64(value.to_bits()));
+        match self.function {
+            "count" => Cell::Integer(count as i128),
+            "distinct" => Cell::Integer(values.iter().collect::<BTreeSet<_>>().len() as i128),
+            "sum" if matches!(self.value, "amount" | "share") => float(sum(&values)),
+            "sum" => {
+                let sum: i128 = values.iter().map(|value| value.finite().0).sum();
+                if self.value == "price" || i64::try_from(sum).is_ok() {
+                    Cell::Integer(sum)
+                } else {
+                    Cell::Null
+                }
+            }
+            _ if count == 0 => Cell::Null,
+            "avg" => float(
+                Some(sum(&values)).filter(|sum| !sum.is_nan()).map_or(f64::NAN, |sum| sum / count as f64),
+            ),
+            "variance" if values.iter().any(|value| !value.float().is_finite()) => float(f64::NAN),
+            "variance" => float(
+                exact::spread(&values.iter().map(Cell::finite).collect::<Vec<_>>()) / (count * count) as f64,
+            ),
+            "min" => values.into_iter().min_by(Cell::order).expect("not empty"),
+            "max" => values.into_iter().max_by(Cell::order).expect("not empty"),
+            "percentile" => {
+                values.sort_by(Cell::order);
+                float(exact::eight_bits(values[(self.argument * count).div_ceil(100).max(1) - 1].float()))
+            }
+            "last_k" => Cell::List(values.into_iter().take(self.argument).collect()),
+            other => unreachable!("no function is `{other}`"),
+        }
+    }
+}
+
+fn sum(values: &[Cell]) -> f64 {
+    let others = values.iter().map(Cell::float).filter(|value| !value.is_finite());
+    match others.reduce(|sum, value| sum + value) {
+        Some(sum) if sum.is_nan() => f64::NAN,
+        Some(infinity) => infinity,
+        None => exact::sum(&values.iter().map(Cell::finite).collect::<Vec<_>>()),
+    }
+}
+
+impl Cell {
+    fn float(&self) -> f64 {
+        match self {
+            Self::Integer(value) => *value as f64,
+            Self::Float64(bits) => f64::from_bits(*bits),
+            Self::Float32(bits) => f32::from_bits(*bits).into(),
+            other => unreachable!("{other:?} is no number"),
+        }
+    }
+
+    fn finite(&self) -> exact::Finite {
+        if let Self::Integer(value) = self { (*value, 0) } else { exact::finite(self.float()) }
+    }
+
+    fn order(&self, other: &Self) -> Ordering {
+        if let Self::Integer(_) = self { self.cmp(other) } else { self.float().total_cmp(&other.float()) }
+    }
+}

@@ -1,0 +1,322 @@
+//! Compares aggregates over windows with a brute force that shares no code with them, in every bit.
+//!
+//! The histories are random, and have late, repeated, corrected and deleted events, ties, nulls and floats that are not finite. In
+//! between, runs are sealed and compacted, and the store is restarted.
+
+mod bank;
+mod brute;
+mod exact;
+
+use lineate_types::{MatchMode, limits};
+
+use self::{
+    bank::{Bank, Keys, START, Setup},
+    brute::{Feature, Identity, MINUTE, Row, WINDOWS},
+};
+
+const MODES: [MatchMode; 3] = [MatchMode::Event, MatchMode::Known, MatchMode::Served];
+const CARDS: u64 = 3;
+const MERCHANTS: u64 = 3;
+
+const fn feature(name: &'static str, function: &'static str, value: &'static str) -> Feature {
+    Feature { name, function, value, argument: 0, is_filtered: false, channels: &[] }
+}
+
+const ALL_FUNCTIONS: &[Feature] = &[
+    feature("paid", "count", "*"),
+    feature("named", "count", "channel"),
+    Feature { channels: &["web", "shop"], ..feature("paid", "count", "*") },
+    feature("spent", "sum", "amount"),
+    Feature { is_filtered: true, channels: &["web"], ..feature("spent", "sum", "amount") },
+    feature("bought", "sum", "items"),
+    feature("shares", "sum", "share"),
+    feature("prices", "sum", "price"),
+    feature("parts", "sum", "100 / items"),
+    feature("mean", "avg", "amount"),
+    feature("mean_items", "avg", "items"),
+    feature("spread", "variance", "amount"),
+    feature("spread_items", "variance", "items"),
+    feature("least", "min", "amount"),
+    feature("least_price", "min", "price"),
+    feature("most", "max", "amount"),
+    feature("most_share", "max", "share"),
+    Feature { is_filtered: true, ..feature("last_time", "max", "paid_at") },
+    feature("amounts", "distinct", "amount"),
+    feature("cards", "distinct", "card_id"),
+    Feature { is_filtered: true, ..feature("merchants", "distinct", "merchant_id") },
+    Feature { argument: 95, ..feature("high", "percentile", "amount") },
+    Feature { argument: 50, ..feature("median_items", "percentile", "items") },
+    Feature { argument: 3, ..feature("recent", "last_k", "amount") },
+    Feature { argument: 5, is_filtered: true, ..feature("channels", "last_k", "channel") },
+];
+
+const COMMON_FUNCTIONS: &[Feature] = &[
+    feature("paid", "count", "*"),
+    feature("spent", "sum", "amount"),
+    feature("mean", "avg", "amount"),
+    feature("most", "max", "amount"),
+];
+
+/// Draws what happens to a store.
+struct Random {
+    state: u64,
+    setup: Setup,
+}
+
+impl Random {
+    fn new(setup: Setup) -> Self {
+        Self { state: setup.seed, setup }
+    }
+
+    fn bits(&mut self) -> u64 {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.state ^ self.state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ mixed >> 31
+    }
+
+    fn below(&mut self, end: u64) -> u64 {
+        self.bits() % end
+    }
+
+    fn between(&mut self, least: i64, most: i64) -> i64 {
+        least + self.below(most.abs_diff(least) + 1).cast_signed()
+    }
+
+    fn one_in(&mut self, cases: u64) -> bool {
+        self.below(cases) == 0
+    }
+
+    fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
+    }
+
+    fn or_null<T>(&mut self, draw: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        (!self.one_in(7)).then(|| draw(self))
+    }
+
+    /// A time some whole minutes from another, or a microsecond beside it. So times tie, and lie at the edges of windows.
+    fn time(&mut self, around: i64, earliest: i64, latest: i64) -> i64 {
+        around + self.between(earliest, latest) * MINUTE + self.pick(&[-1, 0, 0, 0, 0, 1])
+    }
+
+    fn amount(&mut self) -> f64 {
+        match self.below(200) {
+            0..3 => self.pick(&[f64::NAN, -f64::NAN, f64::INFINITY, f64::NEG_INFINITY, f64::MAX, f64::MIN]),
+            3..6 if self.setup.seed % 2 == 1 => f64::from_bits(self.bits()),
+            6..30 => self.pick(&[0.0, -0.0, 5e-324, -3e-310, 1e22, -1e22, 257.0, 259.0, 1e-30]),
+            _ => self.between(-3_000, 30_000) as f64 / 100.0,
+        }
+    }
+
+    fn event(&mut self, now: i64) -> Row {
+        let earliest = self.pick(&[-6, -6, -70]);
+        Row {
+            card: self.below(CARDS).min(self.below(CARDS)),
+            time: self.time(now, earliest, 2),
+            created: self.created(now),
+            id: self.or_null(|random| random.below(4)),
+            merchant: self.or_null(|random| random.below(MERCHANTS).cast_signed()),
+            amount: self.or_null(Self::amount),
+            items: self.or_null(|random| match random.one_in(25) {
+                true => random.pick(&[i64::MAX, i64::MIN, i64::MAX - 7]),
+                false => random.between(-2, 9),
+            }),
+            share: self.or_null(|random| random.amount() as f32).filter(|share| !share.is_nan()),
+            cents: self
+                .or_null(|random| random.between(-999, 999) * random.pick(&[1, 1_001_001_001_001_001])),
+            channel: self.or_null(|random| random.pick(&["web", "shop", "phone", ""])),
+            ..Row::default()
+        }
+    }
+
+    fn created(&mut self, now: i64) -> Option<i64> {
+        self.or_null(|random| random.time(now, -8, 3)).filter(|_| self.setup.has_created_time)
+    }
+
+    /// A new event, and then new, repeated, corrected, moved and deleted ones.
+    fn rows(&mut self, count: u64, now: i64, earlier: &[Row]) -> Vec<Row> {
+        let mut rows = vec![self.event(now)];
+        for _ in 1..count {
+            let new = self.event(now);
+            let old =
+                if earlier.is_empty() || self.one_in(4) { self.pick(&rows) } else { self.pick(earlier) };
+            let deletion = Row { deleted: true, created: new.created, ..old.clone() };
+            let may_delete = self.setup.identity != Identity::Row;
+            match self.below(12) {
+                0 => rows.push(old),
+                1 | 2 => rows.push(Row {
+                    card: old.card,
+                    time: old.time,
+                    id: old.id,
+                    merchant: old.merchant,
+                    ..new
+                }),
+                3 => rows.push(Row { card: old.card, time: old.time, id: old.id, ..new }),
+                4 if may_delete => rows.push(deletion),
+                5 if may_delete => {
+                    rows.extend([deletion, Row { card: old.card, time: old.time, id: old.id, ..new }])
+                }
+                _ => rows.push(new),
+            }
+        }
+        rows
+    }
+
+    /// Keys that may be null, or have no events.
+    fn keys(&mut self) -> Keys {
+        let card = self.or_null(|random| random.below(CARDS + 1));
+        Keys { card, merchant: self.or_null(|random| random.below(MERCHANTS + 1).cast_signed()) }
+    }
+
+    /// A time at which something changes, or one beside it.
+    fn moment(&mut self, rows: &[Row]) -> i64 {
+        let (row, (_, window)) = (self.pick(rows), self.pick(&WINDOWS));
+        self.pick(&[row.time, row.time + window, row.created.unwrap_or(row.time), row.commit])
+            + self.between(-1, 1)
+    }
+}
+
+/// Every key with events, one without, and null.
+fn all_keys() -> Vec<Keys> {
+    let keys = (0..=CARDS).map(|key| Keys { card: Some(key), merchant: Some((CARDS - key).cast_signed()) });
+    keys.chain([Keys { card: None, merchant: None }]).collect()
+}
+
+/// Writes random events, and checks the store in between. The second key comes at the start, or halfway.
+async fn live(setup: Setup, mut check: impl AsyncFnMut(&Bank, &mut Random)) -> Bank {
+    const STEPS: u64 = 24;
+    let (mut bank, mut random) = (Bank::open(setup, ALL_FUNCTIONS).await, Random::new(setup));
+    let second_key = if setup.seed % 4 == 3 { 0 } else { STEPS / 2 };
+    for step in 0..STEPS {
+        if step == second_key {
+            bank.add_second_key().await;
+        }
+        let count = random.pick(&[1, 3, 8, 8, 20, 90]);
+        let rows = random.rows(count, bank.now(), &bank.payments);
+        bank.pay(rows, random.one_in(4)).await;
+        if random.one_in(2) {
+            let home = Row { deleted: random.one_in(8), ..random.event(bank.now()) };
+            bank.move_home(home).await;
+        }
+        match random.below(10) {
+            0 | 1 => bank.seal().await,
+            2 => bank.compact().await,
+            3 => {
+                bank.stop().await;
+                bank.start().await;
+            }
+            4 | 5 => bank.fill().await,
+            _ => {}
+        }
+        // Without a pause, the check follows the write at once. After one, it is at the edges of windows.
+        bank.pass(random.pick(&[0, 0, 0, 1, 1, 2, 5, 25]) * MINUTE);
+        check(&bank, &mut random).await;
+    }
+    bank
+}
+
+/// Stores with each kind of identity, with and without a created time.
+fn setups(cache_bytes: usize, first_seed: u64, stores: u64) -> impl Iterator<Item = Setup> {
+    let rounds = std::env::var("LINEATE_WINDOW_ROUNDS").map_or(1, |rounds| rounds.parse().expect("a number"));
+    (first_seed..first_seed + stores * rounds).map(move |seed| Setup {
+        seed,
+        identity: [Identity::Id, Identity::Time, Identity::Row][(seed % 3) as usize],
+        has_created_time: seed % 5 < 3,
+        cache_bytes,
+    })
+}
+
+/// Returns the number of lookups of a key that were answered from memory, and from disk, after the last restart.
+async fn check_lookups(setup: Setup) -> (u64, u64) {
+    let mut bank = live(setup, async |bank, random| {
+        bank.check_lookup(&all_keys(), None).await;
+        let past = (random.moment(&bank.payments).min(bank.now()), random.pick(&MODES));
+        bank.check_lookup(&[random.keys(), random.keys()], Some(past)).await;
+    })
+    .await;
+    let rows = Random::new(setup).rows(100, bank.now(), &[]);
+    bank.pay(rows, false).await;
+    bank.fill().await;
+    bank.check_lookup(&all_keys(), None).await;
+    bank.erase_merchant(1).await;
+    bank.check_lookup(&all_keys(), None).await;
+    bank.erase_card(1).await;
+    bank.check_lookup(&all_keys(), None).await;
+    bank.check_lookup(&all_keys(), Some((bank.now(), MatchMode::Event))).await;
+    bank.stop().await;
+    bank.start().await;
+    bank.fill().await;
+    bank.check_lookup(&all_keys(), None).await;
+    bank.check_lookup(&all_keys(), None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert!(stats.bytes <= stats.capacity_bytes, "{stats:?}");
+    bank.stop().await;
+    (stats.hits, stats.misses)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lookups_equal_the_brute_force() {
+    for setup in setups(limits::CACHE_BYTES, 0, 4) {
+        let (hits, misses) = check_lookups(setup).await;
+        assert!(hits > 0 && misses == 0, "{hits} hits and {misses} misses: {setup:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lookups_equal_the_brute_force_if_keys_do_not_fit() {
+    for setup in setups(8_000, 6, 1).chain(setups(60_000, 10, 1)) {
+        let (_, misses) = check_lookups(setup).await;
+        assert!(misses > 0 || setup.cache_bytes > 8_000, "all keys fit: {setup:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn training_sets_equal_the_brute_force() {
+    let check = async |bank: &Bank, random: &mut Random, mode| {
+        let labels: Vec<_> = (0..25).map(|_| (random.moment(&bank.payments), random.keys())).collect();
+        let snapshot = random.one_in(3).then(|| random.pick(&bank.payments).commit);
+        bank.check_training_set(&labels, mode, snapshot).await;
+    };
+    for setup in setups(limits::CACHE_BYTES, 20, 4) {
+        let mut bank = live(setup, async |bank, random| {
+            if random.one_in(10) {
+                let mode = random.pick(&MODES);
+                check(bank, random, mode).await;
+            }
+        })
+        .await;
+        let mut random = Random::new(setup);
+        for mode in MODES {
+            check(&bank, &mut random, mode).await;
+            bank.compact().await;
+        }
+        bank.stop().await;
+    }
+}
+
+/// A sweep reads at most 131,072 rows at a time, so it splits the labels of this card, and searches the segments for their windows.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_labels_of_a_large_key_are_split() {
+    const EVENTS: i64 = 75_000;
+    const MINUTES: i64 = 6_000;
+    let setup =
+        Setup { seed: 0, identity: Identity::Id, has_created_time: true, cache_bytes: limits::CACHE_BYTES };
+    let (mut bank, mut random) = (Bank::open(setup, COMMON_FUNCTIONS).await, Random::new(setup));
+    for _ in 0..2 {
+        let event = |_| {
+            let time = random.time(START, -MINUTES, 0);
+            let (created, id) = (Some(random.time(time, 0, 9)), Some(random.below(20)));
+            let amount = Some(random.between(0, 1 << 40) as f64 / 100.0);
+            Row { time, created, id, amount, deleted: random.one_in(20), ..Row::default() }
+        };
+        bank.pay((0..EVENTS).map(event).collect(), true).await;
+    }
+    let keys = Keys { card: Some(0), merchant: None };
+    let times = (0..40).map(|_| random.time(START, -MINUTES, 0)).chain([START - MINUTES * MINUTE, START]);
+    let labels: Vec<_> = times.map(|time| (time, keys)).collect();
+    bank.check_lookup(&[keys], None).await;
+    bank.check_lookup(&[keys], Some((labels[0].0, MatchMode::Known))).await;
+    bank.check_training_set(&labels, MatchMode::Known, None).await;
+    bank.stop().await;
+}
