@@ -18,7 +18,10 @@ fn payment(id: u32, card: &str, merchant: i64, hour: u32, amount: i64) -> String
 }
 
 fn home(card: &str, merchant: Option<i64>, hour: u32) -> String {
-    format!("{}\n", json!({"card_id": card, "home": merchant, "limit": null, "at": format!("2020-01-01T{hour:02}:00:00Z")}))
+    format!(
+        "{}\n",
+        json!({"card_id": card, "home": merchant, "limit": null, "at": format!("2020-01-01T{hour:02}:00:00Z")})
+    )
 }
 
 /// A store with the training set `set`.
