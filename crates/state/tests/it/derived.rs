@@ -92,5 +92,10 @@ fn golden_bytes_of_a_derived_view() {
     host.apply(refresh(None, 1));
     let keys: [&[u8]; 3] = [b"v\0\0\0\x03", b"P\0\0\0\x03", b"R\0\0\0\x03\0\0\0\0\0\0\0\x0a"];
     let values = keys.map(|key| hex::encode(host.kv.get(TREE, key).expect("reads").expect("stored")) + "\n");
-    expect![[""]].assert_eq(&values.concat());
+    expect![[r#"
+        049003036170616401657468696e6781826269648202806a6576656e745f74696d656c637265617465645f74696d65f6f4818361788202806178f6f6f6820281837553454c4543542069642c20782046524f4d206f6e6581820182826269646269648261786178821b000000141dd760001b0006474846204000
+        04820382008184010a181e0a
+        0482030a
+    "#]]
+    .assert_eq(&values.concat());
 }
