@@ -40,8 +40,8 @@ class Windows:
         ordinals = log.ordinal.to_pylist()
 
         def rank(row: int) -> tuple[int, ...]:
-            created = self._created_us[row]
-            return (self._event_us[row], created is not None, created or 0, self._commit_us[row], ordinals[row])
+            created, commit = self._created_us[row], self._commit_us[row]
+            return (self._event_us[row], commit if created is None else created, commit, ordinals[row])
 
         own_keys = [key_column(self._columns[key.name], key.type, key.name).to_pylist() for key in view.keys]
         rows_of_key = defaultdict(list)

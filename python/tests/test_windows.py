@@ -219,6 +219,22 @@ def test_the_next_lookup_counts_a_push_without_a_created_time(bank):
     assert_equal(before.to_arrow(), bank.store.get("fraud", ENTITIES, at=before.as_of).to_arrow())
 
 
+def test_a_push_without_a_created_time_corrects_a_loaded_event(bank):
+    def web_payments():
+        found = bank.store.get("fraud", ENTITIES)
+        assert_equal(bank.answers("fraud"), found.to_arrow())
+        return found[1]["card_stats__paid_web_1d"]
+
+    before = web_payments()
+    row = {"card_id": "c1", "merchant_id": 1, "paid_at": bank.ago(2), "known_at": bank.ago(1), "payment_id": "old"}
+    row |= {"amount": 0.1, "fee": None, "items": 1, "channel": "web"}
+    bank.write("payments", pa.Table.from_pylist([row], PAYMENT), is_pushed=False)
+    assert web_payments() == before + 1
+    correction = pa.Table.from_pylist([row | {"channel": "shop"}], PAYMENT).drop_columns("known_at")
+    bank.write("payments", correction, is_pushed=True)
+    assert web_payments() == before
+
+
 @pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 def test_a_restored_backup_answers_alike_and_takes_more_events(bank, place):
     bank.write("payments", bank.payments(30), is_pushed=True)

@@ -8,6 +8,7 @@
 mod error;
 mod exact;
 mod percentile;
+mod rank;
 mod results;
 mod sweep;
 pub mod tree;
@@ -16,6 +17,7 @@ mod windows;
 mod words;
 
 pub use error::{Error, Result};
+pub use rank::event_rank;
 pub use results::Scalar;
 pub use sweep::{EventColumns, Sweep, Version};
 pub use windows::{Input, Windows};

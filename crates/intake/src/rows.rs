@@ -41,6 +41,8 @@ pub struct Intake {
     /// How long after its event time a row is known that has no created time.
     known_after: Option<KnownAfter>,
     identity: Option<EventIdentity>,
+    /// The stored columns that are keys in copies of the events.
+    second_keys: Arc<[Name]>,
     notices: Notices,
 }
 
@@ -85,6 +87,7 @@ impl Intake {
             may_round: true,
             known_after,
             identity: view.identity.clone(),
+            second_keys: Arc::default(),
             notices: Notices::default(),
         }
     }
@@ -100,6 +103,12 @@ impl Intake {
     #[must_use]
     pub fn with_rounding(self, may_round: bool) -> Self {
         Self { may_round, ..self }
+    }
+
+    /// Returns the same intake for events that are also kept by the keys in some stored columns.
+    #[must_use]
+    pub fn with_second_keys(self, columns: &[Name]) -> Self {
+        Self { second_keys: columns.into(), ..self }
     }
 
     /// Returns the same intake for rows that are pushed. Events can lack their created time then, which means the commit time. Files
@@ -317,6 +326,13 @@ impl Intake {
         };
         let stored = self.columns.iter().zip(batch.schema_ref().fields()).zip(batch.columns());
         let is_id = |stored: &str| ids.iter().any(|id| id.as_str() == stored);
+        for ((column, field), values) in stored.clone() {
+            let is_key = self.second_keys.iter().any(|key| key.as_str() == field.name());
+            if is_key && deleted.set_indices().any(|row| values.is_null(row)) {
+                let why = "is null in a deletion; if the event had a value there, it still counts by that key, so send the deletion again with it";
+                self.notices.add(crate::NoticeKind::Empty, &column.name, why);
+            }
+        }
         for ((column, _), values) in stored.filter(|((_, field), _)| is_id(field.name())) {
             if let Some(row) = deleted.set_indices().find(|row| values.is_null(*row)) {
                 let why = "must not be null in a deletion, because it says which event is deleted";

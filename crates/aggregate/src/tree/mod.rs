@@ -39,6 +39,7 @@ use self::{
     row::{FOREVER, Row, Span},
 };
 use crate::Result;
+use crate::event_rank;
 
 pub use batch::EventBatch;
 pub use lookup::Value;
@@ -76,7 +77,7 @@ impl EventTree {
     ///
     /// Returns false if nothing changed: the row is known, has expired, cannot affect any lookup, or is not in the batch.
     pub fn offer(&mut self, shape: &Shape, batch: &EventBatch, event: EventRow) -> bool {
-        let EventRow { rank, deleted, .. } = event;
+        let (rank, deleted) = (event_rank(event.rank), event.deleted);
         let Some(row) = batch.row(event.row) else { return false };
         let from = event.visible_at.0.max(rank.event_time.0.saturating_add(1));
         let has_values = || !deleted && shape.inputs.iter().any(|input| row.has(input.position));

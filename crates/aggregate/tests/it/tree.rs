@@ -253,13 +253,13 @@ impl Case {
             };
             if event.visible_at <= at && event.rank.event_time.0 < at {
                 let winner = winners.entry((event.rank.event_time, id)).or_insert(event);
-                if event.rank > winner.rank {
+                if order(event) > order(winner) {
                     *winner = event;
                 }
             }
         }
         let mut winners: Vec<&Event> = winners.into_values().filter(|event| !event.deleted).collect();
-        winners.sort_by_key(|event| std::cmp::Reverse(event.rank));
+        winners.sort_by_key(|event| std::cmp::Reverse(order(event)));
         winners
     }
 }
@@ -436,4 +436,10 @@ fn by_definition(function: AggregateFunction, values: Vec<Answer>) -> Answer {
         }
         LastK { k } => Answer::List(values.iter().take(k as usize).cloned().collect()),
     }
+}
+
+/// A missing created time counts as the commit time.
+fn order(event: &Event) -> (TimestampUs, TimestampUs, TimestampUs, i64) {
+    let Rank { event_time, created_time, commit_time, ordinal } = event.rank;
+    (event_time, created_time.unwrap_or(commit_time), commit_time, ordinal)
 }

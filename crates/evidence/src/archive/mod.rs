@@ -24,11 +24,10 @@ pub const EVIDENCE: &str = "evidence.cbor";
 const README: &str = include_str!("README.txt");
 const VERIFIER: &str = include_str!("verify.py");
 /// Scripts that check a training set against the rows that it was made from, by their names.
-pub const LEAK_SCRIPTS: [(&str, &str); 3] = [
-    ("leaks.py", include_str!("leaks.py")),
-    ("hashes.py", include_str!("hashes.py")),
-    ("windows.py", include_str!("windows.py")),
-];
+pub const LEAK_SCRIPTS: [(&str, &str); 2] =
+    [("leaks.py", include_str!("leaks.py")), ("hashes.py", include_str!("hashes.py"))];
+/// What these scripts also need for a training set with aggregates.
+pub const WINDOWS_SCRIPT: (&str, &str) = ("windows.py", include_str!("windows.py"));
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");
 const SCRIPTS: [&str; 9] = [

@@ -65,7 +65,7 @@ def timelines(events: pa.Table, labels: pa.Table, known_since: str, snapshot: in
         found = db.sql(f"""
             WITH ranked AS (
                 SELECT *, epoch_us({known_since}) AS since,
-                    row_number() OVER (ORDER BY event, created NULLS FIRST, committed, ordinal) AS rank
+                    row_number() OVER (ORDER BY event, coalesce(created, committed), committed, ordinal) AS rank
                 FROM events WHERE epoch_us(committed) <= {snapshot}),
             versions AS (
                 SELECT *, min(since) OVER (

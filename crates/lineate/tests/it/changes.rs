@@ -286,7 +286,10 @@ fn a_renamed_feature_keeps_its_stored_column() {
     let place = live();
     change(&place, "name: x", "name: z, was: x", &["--yes"]).text();
     let feature = place.json("show view:v")["features"][0].clone();
-    assert_eq!(feature, json!({"name": "z", "type": "int64", "column": "x", "description": null}));
+    assert_eq!(
+        feature,
+        json!({"name": "z", "type": "int64", "column": "x", "description": null, "aggregate": null})
+    );
 }
 
 #[test]

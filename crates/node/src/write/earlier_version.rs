@@ -4,7 +4,8 @@
 use lineate_intake::Reading;
 use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
-use lineate_types::{ErrorKind, HasKind, Name, VersionedName, ViewDefinition};
+use lineate_state::catalog::Catalog;
+use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, ViewDefinition};
 
 use crate::{Error, Result};
 
@@ -14,6 +15,8 @@ pub(crate) struct Receiver {
     pub(crate) view: ViewDefinition,
     /// `None` for the version that the caller named.
     pub(crate) earlier: Option<EarlierVersion>,
+    /// The keys of the copies of its events.
+    pub(crate) second_keys: Vec<Name>,
 }
 
 /// A version that gets rows without having been asked for.
@@ -44,7 +47,8 @@ pub(crate) fn receivers(
                 name: receiver.view.name.to_string(),
                 read_by: service.to_string(),
             }),
-            view: receiver.view.clone(),
+            view: with_rules_of_aggregates(meta.catalog(), receiver.view),
+            second_keys: second_keys(meta.catalog(), receiver.view),
         };
         receivers.into_iter().map(receiver).collect()
     };
@@ -54,6 +58,26 @@ pub(crate) fn receivers(
             .retain(|receiver| receiver.earlier.is_none() || rows.history(receiver.view.history).is_some());
     }
     Ok(receivers)
+}
+
+fn second_keys(catalog: &Catalog, view: &ViewDefinition) -> Vec<Name> {
+    catalog
+        .copies_of(view.history)
+        .into_iter()
+        .flat_map(|copy| &copy.keys)
+        .map(|key| key.name.clone())
+        .collect()
+}
+
+/// Returns a view version with the identity whose rules its rows must follow. Aggregates may read them through another version of the
+/// history, where a deletion without an id, or a file that is loaded again, would give wrong values.
+fn with_rules_of_aggregates(catalog: &Catalog, view: &ViewDefinition) -> ViewDefinition {
+    let aggregates = catalog.views().filter_map(ViewDefinition::aggregates);
+    let of_history = aggregates.filter(|aggregates| aggregates.events_history == view.history);
+    let read = of_history.filter_map(|aggregates| catalog.view_by_id(aggregates.events)?.identity.as_ref());
+    let identities = view.identity.iter().chain(read);
+    let strictest = identities.min_by_key(|identity| **identity != EventIdentity::Row);
+    ViewDefinition { identity: strictest.cloned(), ..view.clone() }
 }
 
 impl EarlierVersion {

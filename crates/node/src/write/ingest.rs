@@ -227,7 +227,7 @@ impl Loading<'_> {
         if files.is_empty() {
             return Ok(files);
         }
-        let Receiver { view, earlier } = receiver;
+        let Receiver { view, earlier, .. } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), view, &self.request.reading);
         let intake = Intake::new(view).with_reading(reading);
         let files = sources.iter().filter(|source| files.contains(&source.hash()));
@@ -242,7 +242,7 @@ impl Loading<'_> {
 
     /// Writes the files that are to be read; none if there is none.
     async fn write<'s>(&self, receiver: &'s Receiver, sources: &'s [Source]) -> Result<Option<Written<'s>>> {
-        let Receiver { view, earlier } = receiver;
+        let Receiver { view, earlier, .. } = receiver;
         let (read, known) = self.missing(receiver, sources).await?;
         if read.is_empty() {
             return Ok(None);
@@ -324,7 +324,7 @@ impl Loading<'_> {
         lease: &Lease,
         sources: &[&Source],
     ) -> Result<(Vec<SegmentInfo>, Vec<CopiedRows>, LoadedRows)> {
-        let Receiver { view, earlier } = receiver.clone();
+        let Receiver { view, earlier, second_keys } = receiver.clone();
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let blobs = self.replica.blobs.new_blobs(lease);
@@ -335,7 +335,10 @@ impl Loading<'_> {
         let files: Vec<(String, Arc<Upload>)> =
             sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
         let writing = tokio::task::spawn_blocking(move || {
-            let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none());
+            let intake = Intake::new(&view)
+                .with_reading(reading)
+                .with_rounding(earlier.is_none())
+                .with_second_keys(&second_keys);
             let target_of = |view: &ViewDefinition| Target {
                 blobs: &blobs,
                 history: view.history,

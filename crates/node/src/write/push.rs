@@ -245,9 +245,13 @@ impl Pusher {
 
 impl Target {
     fn of(receiver: Receiver, reading: &Reading) -> Self {
-        let Receiver { view, earlier } = receiver;
+        let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
-        let intake = Intake::new(&view).with_reading(reading).with_rounding(earlier.is_none()).for_pushes();
+        let intake = Intake::new(&view)
+            .with_reading(reading)
+            .with_rounding(earlier.is_none())
+            .for_pushes()
+            .with_second_keys(&second_keys);
         Self { view, intake, earlier }
     }
 

@@ -11,7 +11,7 @@ use lineate_client::{
     Client,
     v1::{Dataset, definition::Definition},
 };
-use lineate_evidence::archive::LEAK_SCRIPTS;
+use lineate_evidence::archive::{LEAK_SCRIPTS, WINDOWS_SCRIPT};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -106,7 +106,8 @@ fn begin(directory: &Path) -> Result<TempDir, Error> {
 
 async fn write_evidence(client: &Client, dataset: &str, directory: &Path) -> Result<(), Error> {
     let files = evidence::collect(client, &format!("dataset:{dataset}"), false).await?;
-    let scripts = LEAK_SCRIPTS.into_iter().map(|(name, content)| (name, content.as_bytes()));
+    let scripts =
+        LEAK_SCRIPTS.into_iter().chain([WINDOWS_SCRIPT]).map(|(name, content)| (name, content.as_bytes()));
     let files = files.iter().map(|file| (file.name.as_str(), file.content.as_slice())).chain(scripts);
     for (name, content) in files {
         let path = directory.join(name);
@@ -152,7 +153,7 @@ mod tests {
     #[test]
     fn every_package_that_the_script_imports_is_named() {
         let own = "bisect collections dataclasses decimal fractions math pathlib struct sys typing verify hashes windows";
-        let lines = LEAK_SCRIPTS.iter().flat_map(|(_, script)| script.lines());
+        let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));
         let missing: Vec<&str> = modules

@@ -117,7 +117,7 @@ impl<'a> WritesHandle<'a> {
     /// Writes rows of a view version.
     pub fn pusher(self, principal: &Principal, view: &ViewDefinition) -> Pusher {
         let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
-        let receiver = Receiver { view: view.clone(), earlier: None };
+        let receiver = Receiver { view: view.clone(), earlier: None, second_keys: Vec::new() };
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
         Pusher::new(replica.clone(), fair_queue, principal.clone(), vec![receiver], &reading)
     }

@@ -10,7 +10,7 @@ use arrow::{
     compute::concat_batches,
     datatypes::SchemaRef,
 };
-use lineate_aggregate::{EventColumns, Sweep, Version};
+use lineate_aggregate::{EventColumns, Sweep, Version, event_rank};
 use lineate_segment::{
     Rank,
     matcher::Visibility,
@@ -159,15 +159,15 @@ impl<'a> Group<'a> {
         self.runs.iter().map(of_run).collect()
     }
 
-    /// Sorts versions with equal event times by rank. Those of one run are in this order already.
+    /// Sorts versions with equal event times by their [rank as events](event_rank), which is not quite their order in a run.
     fn order_ties(&mut self, tied: &[Vec<u32>]) -> Result<()> {
-        if tied.iter().filter(|rows| !rows.is_empty()).count() <= 1 {
+        if tied.iter().all(Vec::is_empty) {
             return Ok(());
         }
         let mut ranks: Vec<Rank> = Vec::new();
         for (run, rows) in self.runs.iter().zip(tied).filter(|(_, rows)| !rows.is_empty()) {
             let times = run.run.row_times(&joined(rows.iter().map(|row| *row..row + 1)), WantedTimes::All)?;
-            ranks.extend((0..rows.len()).map(|entry| times.rank(entry)));
+            ranks.extend((0..rows.len()).map(|entry| event_rank(times.rank(entry))));
         }
         for key in &self.keys {
             let ties = self.versions.get_mut(key.clone()).expect(READ).chunk_by_mut(|a, b| a.time == b.time);

@@ -102,6 +102,8 @@ impl Bank {
 
     pub(super) async fn stop(&mut self) {
         self.node.take().expect("open").shutdown().await.expect("stops");
+        // After a restart, writes wait until the clock has passed the times that reads have reserved.
+        self.pass(brute::MINUTE);
     }
 
     pub(super) async fn start(&mut self) {

@@ -87,6 +87,10 @@ impl Row {
         (self.time, self.created, self.commit, self.ordinal)
     }
 
+    fn rank_as_event(&self) -> (i64, i64, i64, usize) {
+        (self.time, self.created.unwrap_or(self.commit), self.commit, self.ordinal)
+    }
+
     fn value(&self, text: &str) -> Option<Cell> {
         let integer = |value: Option<i64>| value.map(|value| Cell::Integer(value.into()));
         match text {
@@ -126,7 +130,7 @@ pub(super) fn aggregates<'r>(
     let mut rows: Vec<&Row> = rows
         .filter(|row| (moment.at - longest..moment.at).contains(&row.time) && row.is_visible(moment))
         .collect();
-    rows.sort_by_key(|row| std::cmp::Reverse(row.rank()));
+    rows.sort_by_key(|row| std::cmp::Reverse(row.rank_as_event()));
     let mut seen = BTreeSet::new();
     rows.retain(|row| {
         let is_latest = match identity {

@@ -142,7 +142,11 @@ impl Random {
             let old =
                 if earlier.is_empty() || self.one_in(4) { self.pick(&rows) } else { self.pick(earlier) };
             let deletion = Row { deleted: true, created: new.created, ..old.clone() };
-            let may_delete = self.setup.identity != Identity::Row;
+            let may_delete = match self.setup.identity {
+                Identity::Id => old.id.is_some(),
+                Identity::Time => true,
+                Identity::Row => false,
+            };
             match self.below(12) {
                 0 => rows.push(old),
                 1 | 2 => rows.push(Row {
