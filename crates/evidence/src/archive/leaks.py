@@ -5,8 +5,8 @@ usage: python leaks.py [VKEY]
 
 `lineate dataset certify` wrote everything that it needs beside it. First it checks that the rows in views/ are those whose hashes the ledger
 got when they arrived. Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
-other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates are computed again
-from the events that were known, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
+other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
+were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
 VKEY is the public key that you trust, as for verify.py.
 """
 

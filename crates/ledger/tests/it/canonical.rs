@@ -64,7 +64,7 @@ fn other_encodings_of_the_same_value_are_rejected() {
         ),
         (
             "an unknown field",
-            [&[0xa6, 0x00, 0x61, b'p', 0x01, 0x61, b'n', 0x02, 0x01][..], &hash, &entity, &[0x06, 0x00]]
+            [&[0xa6, 0x00, 0x61, b'p', 0x01, 0x61, b'n', 0x02, 0x01][..], &hash, &entity, &[0x17, 0x00]]
                 .concat(),
         ),
         (

@@ -24,14 +24,12 @@ const EXAMPLES: &str = "\
 Examples:
   lineate apply features.yaml --plan     show what would change
   lineate apply features.yaml            show it, then apply it
-  lineate apply defs/*.yaml              several files, as one change
   lineate apply features.yaml --yes      in a script, also if services answer differently
   lineate infer sales.csv | lineate apply -
 
 A file:
   project: flights
-  entities:
-    - {name: airport, keys: [{name: origin, type: string}]}
+  entities: [{name: airport, keys: [{name: origin, type: string}]}]
   views:
     - name: weather
       entity: airport
@@ -42,25 +40,13 @@ A file:
       naive_times: utc                   # optional: read times without a zone as UTC
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
       features: [{name: temp, type: float64}]
+    - {name: recent, entity: airport, events: weather,    # windows: count, sum, avg, min, max and more
+       aggregates: [{name: low, min: temp, over: [1h, 1d]}]}    # low_1h and low_1d; see docs/windows.md
   services:
     - name: delay_model                  # a view can be used twice, with different keys
       features: [weather.temp, {view: weather, as: dest_weather, keys: {origin: dest}}]
       request: [{name: wanted, type: float64}]    # optional: sent with the keys, for `on_demand`
       on_demand: [{name: missing, expression: wanted - weather__temp}]    # in SQL
-
-Windows over events, the same in training sets and lookups:
-    - name: payments
-      entity: card
-      event_time: paid_at
-      created_time: known_at
-      identity: [payment_id]             # a row with the same key, time and id corrects the event
-      features: [{name: payment_id, type: string}, {name: amount, type: float64}]
-    - name: card_stats
-      entity: card                       # or another entity whose key is a feature of the events
-      events: payments
-      aggregates:                        # count sum avg min max variance distinct percentile last_k
-        - {name: paid, count: \"*\", over: [1h, 1d]}                      # paid_1h and paid_1d
-        - {name: spent, sum: amount, over: [30d], where: amount > 0}
 
 Types: bool int32 int64 float32 float64 string bytes timestamp date uuid json decimal(38,9) \
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>

@@ -37,7 +37,8 @@ pub(super) fn spread(numbers: &[Finite]) -> f64 {
         spread.add(whole * whole, 2 * shift);
     }
     spread.0.iter_mut().for_each(|digit| *digit *= numbers.len() as i128);
-    let digits: Vec<(usize, i128)> = sum.0.into_iter().enumerate().filter(|(_, digit)| *digit != 0).collect();
+    let digits = sum.carried().1.into_iter().enumerate();
+    let digits: Vec<(usize, i128)> = digits.filter(|(_, digit)| *digit != 0).collect();
     for (place, digit) in &digits {
         digits
             .iter()
@@ -72,16 +73,22 @@ impl Whole {
         }
     }
 
-    /// The nearest float to this number times two to a power. Ties go to the even one.
-    fn nearest(self, power: i32) -> f64 {
+    /// The sign, and the digits of the size.
+    fn carried(&self) -> (f64, Vec<i128>) {
         let (mut digits, mut carry) = (Vec::new(), 0);
         for digit in self.0.iter().chain(&[0; 4]) {
             digits.push((digit + carry).rem_euclid(1 << DIGIT));
             carry = (digit + carry).div_euclid(1 << DIGIT);
         }
-        if carry < 0 {
-            return -Self(self.0.iter().map(|digit| -digit).collect()).nearest(power);
+        match carry < 0 {
+            true => (-1.0, Self(self.0.iter().map(|digit| -digit).collect()).carried().1),
+            false => (1.0, digits),
         }
+    }
+
+    /// The nearest float to this number times two to a power. Ties go to the even one.
+    fn nearest(self, power: i32) -> f64 {
+        let (sign, digits) = self.carried();
         let Some(top) = digits.iter().rposition(|digit| *digit != 0) else { return 0.0 };
         let bits = top * DIGIT + digits[top].ilog2() as usize + 1;
         let bit =
@@ -91,7 +98,7 @@ impl Whole {
         if dropped > 0 && bit(dropped - 1) && (kept % 2 == 1 || (0..dropped - 1).rev().any(bit)) {
             kept += 1;
         }
-        scaled(kept as f64, power + i32::try_from(dropped).expect("small"))
+        sign * scaled(kept as f64, power + i32::try_from(dropped).expect("small"))
     }
 }
 
