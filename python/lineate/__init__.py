@@ -64,6 +64,7 @@ from .runs import Run
 from .store import Store, connect, run
 from .store import open_store as open
 from .training_set import TrainingSet
+from .withdrawals import Withdrawal
 
 __all__ = [
     "Aggregate",
@@ -114,6 +115,7 @@ __all__ = [
     "Variance",
     "VerifyReport",
     "View",
+    "Withdrawal",
     "WrongTypeError",
     "aio",
     "connect",

@@ -190,6 +190,7 @@ class AsyncStore(_Async[Store]):
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
     refresh = _awaited(Store.refresh)
+    withdraw = _awaited(Store.withdraw)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)
     services = _awaited(Store.services)

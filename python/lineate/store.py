@@ -47,6 +47,7 @@ from .refreshes import Refresh
 from .report import VerifyReport
 from .runs import Files, Run
 from .training_set import TrainingSet, TrainingSetFacts
+from .withdrawals import Withdrawal, confirm_replacement, withdraw
 
 PROJECT = "main"
 """The project of definitions that name none."""
@@ -207,6 +208,9 @@ class Store:
         columns: Mapping[str, str] | None = None,
         strict: bool = False,
         again: bool = False,
+        replace: str | None = None,
+        reason: str = "",
+        yes: bool = False,
         name: str | None = None,
         on_progress: Progress | None = None,
     ) -> int:
@@ -216,9 +220,9 @@ class Store:
         list of them; or the path of a Parquet, CSV, NDJSON or Arrow file, or several paths. Data that the view has
         already is skipped, unless `again` is set. Columns that are not in the view are left out, or refused if `strict`
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls
-        data without a file.
+        data without a file. `replace` names a load that is withdrawn in the same step, as by `withdraw`.
         """
-        check_texts(name=name)
+        check_texts(name=name, replace=replace, reason=reason)
         _check_columns(columns)
         sources = _sources(data, name)
         request = _wire.IngestRequest(
@@ -228,6 +232,9 @@ class Store:
             columns=columns,
             strict=bool(strict),
         )
+        if replace:
+            request.replace, request.reason = self._client.node(replace), reason
+            confirm_replacement(self._client, request.replace, yes=yes)
 
         def fill(request: Any, sent: list[Uploaded]) -> None:
             for file, upload in zip(request.files, sent, strict=True):
@@ -285,6 +292,27 @@ class Store:
         request = _wire.RefreshRequest(view=self._client.reference(_name(view)), at_us=to_us(at), again=bool(again))
         report = self._client.connection.follow_again("Store.Refresh", request, on_progress, Retry.PATIENT_ATTEMPTS)
         return [Refresh.of(one) for one in report.refreshes]
+
+    def withdraw(
+        self,
+        node: str,
+        *,
+        since: TimeLike | None = None,
+        until: TimeLike | None = None,
+        reason: str = "",
+        plan: bool = False,
+        yes: bool = False,
+    ) -> Withdrawal:
+        """Takes back a load such as `load:l2`, or with `view:NAME` the rows that were pushed from `since` to `until`.
+
+        From then on, reads are as if these rows had never come. That is final, so this asks on the terminal or in the
+        notebook; `yes` confirms it before. With `plan`, it only returns what the rows have reached.
+
+        Raises:
+            ConflictError: It was not confirmed.
+        """
+        check_texts(node=node, reason=reason)
+        return withdraw(self._client, node, to_us(since), to_us(until), reason, plan=plan, yes=yes)
 
     # Features out.
 

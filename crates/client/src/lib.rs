@@ -39,6 +39,7 @@ mod silence;
 mod sql;
 mod token;
 mod upload;
+mod withdraw;
 mod work;
 
 pub use access::{GrantToken, Granted};

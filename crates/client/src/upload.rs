@@ -30,6 +30,7 @@ use crate::{
     check_input,
     connect::service,
     retry::Retry,
+    v1,
     work::{follow, follow_again},
 };
 
@@ -226,6 +227,16 @@ impl Client {
         request.files =
             files.iter().map(|file| IngestFile { upload_id: String::new(), ..named(file) }).collect();
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
+        if !request.replace.is_empty() {
+            request.replace = self.node(&request.replace);
+            // An earlier release would ignore the field, and only load. It refuses this request.
+            let plan = v1::WithdrawRequest {
+                node: request.replace.clone(),
+                plan: true,
+                ..v1::WithdrawRequest::default()
+            };
+            self.withdraw(plan, drop).await?;
+        }
         let mut change = Change::new(self, "ingest", &request)?.streamed();
         loop {
             request.position = change.position().await?;

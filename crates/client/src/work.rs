@@ -35,6 +35,7 @@ macro_rules! work_event {
 work_event!(IngestEvent, ingest_event, Report, LoadReport);
 work_event!(FillEvent, fill_event, Report, FillReport);
 work_event!(RefreshEvent, refresh_event, Report, RefreshReport);
+work_event!(WithdrawEvent, withdraw_event, Report, WithdrawalReport);
 work_event!(CreateDatasetEvent, create_dataset_event, Dataset, Dataset);
 work_event!(VerifyDatasetEvent, verify_dataset_event, Report, VerifyReport);
 work_event!(VerifyEvent, verify_event, Report, VerifyReport);

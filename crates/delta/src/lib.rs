@@ -19,6 +19,7 @@ mod data_file;
 mod directory;
 mod error;
 mod linked;
+mod linked_copy;
 mod log;
 mod new_version;
 mod plan;

@@ -16,13 +16,13 @@ use std::{
 };
 
 use arrow::datatypes::{DataType as ArrowType, Field, Fields, TimeUnit};
-use lineate_types::{DurationUs, TimestampUs};
+use lineate_types::{DurationUs, TimestampUs, Withdrawals};
 use serde_json::json;
 
 use crate::{
     Error, Result, Source, Table,
     action::{Action, Add, MetaData, Remove},
-    checkpoint, columns, directory, log,
+    checkpoint, columns, directory, linked_copy, log,
     new_version::{description, meta_data, now_ms},
 };
 
@@ -91,6 +91,40 @@ impl Links {
         let needed = files.keys().chain(table.removed.keys()).chain(just_removed);
         delete_other_links(directory, &needed.map(|path| on_disk(directory, path)).collect())?;
         Ok(version)
+    }
+
+    /// Replaces some files by copies without their withdrawn rows, which are in the table itself. [`Self::update`] must follow. The name
+    /// of such a file must change with these rows, because a copy that exists is kept.
+    ///
+    /// # Errors
+    /// A file is missing or damaged, or the directory cannot be written.
+    pub fn leave_out(
+        &mut self,
+        directory: &Path,
+        names: &BTreeSet<String>,
+        withdrawals: &Withdrawals,
+    ) -> Result<()> {
+        // First, since it may empty the directory.
+        self.open(directory)?;
+        let new = directory.join(REPLACED);
+        for file in self.files.iter_mut().filter(|file| names.contains(&file.name)) {
+            let partition = directory.join(file.partition());
+            let copy = partition.join(file.file_name());
+            if linked_copy::size(&copy).is_err() {
+                delete(&new)?;
+                let written = linked_copy::write(&file.target, &new, withdrawals).map_err(io::Error::other);
+                let placed = written
+                    .and_then(|()| fs::create_dir_all(&partition))
+                    .and_then(|()| fs::rename(&new, &copy));
+                delete(&new)?;
+                placed.map_err(Error::file("write", &copy))?;
+                [&partition, directory].into_iter().try_for_each(directory::sync)?;
+            }
+            let size = linked_copy::size(&copy).map_err(io::Error::other);
+            (file.bytes, file.rows) = size.map_err(Error::file("read", &copy))?;
+            file.target = copy;
+        }
+        Ok(())
     }
 
     /// Reads the log. Empties the directory if the table cannot be continued.

@@ -62,7 +62,9 @@ pub use work::{
     low_priority::{lower_priority, spawn_computation, spawn_low_priority},
     running::{Listed, RunningWork},
 };
-pub use write::{InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, Written};
+pub use write::{
+    InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, WithdrawRequest, Written,
+};
 
 /// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.
 pub mod expressions {

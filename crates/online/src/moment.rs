@@ -2,7 +2,7 @@
 
 use lineate_replica::read::ViewPlan;
 use lineate_segment::matcher::Visibility;
-use lineate_types::{ClockCorrections, MatchMode, TimestampUs};
+use lineate_types::{ClockCorrections, MatchMode, TimestampUs, Withdrawals};
 
 /// The time of a lookup ([`Online::moment`](crate::Online::moment)).
 #[derive(Debug, Clone)]
@@ -55,6 +55,7 @@ impl Moment {
             snapshot: self.as_of,
             ttl: view.view.ttl,
             corrections: self.corrections.clone(),
+            withdrawals: Withdrawals::default(),
         }
     }
 }

@@ -108,7 +108,7 @@ impl Skyline<u32> {
     ) -> Self {
         let descending = run.rows_of(position).rev().filter_map(|index| {
             let rank = run.rank(index);
-            (rank.commit_time <= visibility.snapshot).then(|| Contender {
+            visibility.includes(rank.commit_time).then(|| Contender {
                 visible_at: visibility.visible_at(&rank),
                 rank,
                 deleted: run.is_deleted(index),
@@ -227,6 +227,7 @@ mod tests {
                 snapshot: TimestampUs::MAX,
                 ttl: None,
                 corrections: ClockCorrections::default(),
+                withdrawals: lineate_types::Withdrawals::default(),
             };
             let contender = |place: u32| {
                 let rank = run.rank(place as usize);

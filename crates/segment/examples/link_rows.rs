@@ -85,6 +85,7 @@ fn find(run: &OpenRun, entities: u64) -> Result<()> {
         snapshot: TimestampUs::MAX,
         ttl: None,
         corrections: ClockCorrections::default(),
+        withdrawals: lineate_types::Withdrawals::default(),
     };
     for n in 0..FINDS {
         let key = EntityKey::encode(&[KeyValue::Int64((mix(n) % entities) as i64)])?;

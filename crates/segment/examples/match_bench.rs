@@ -137,6 +137,7 @@ fn visibility(mode: MatchMode) -> Visibility {
         snapshot: TimestampUs::MAX,
         ttl: None,
         corrections: ClockCorrections::default(),
+        withdrawals: lineate_types::Withdrawals::default(),
     }
 }
 

@@ -85,6 +85,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Store/Push",
     "/lineate.v1.Store/Refresh",
     "/lineate.v1.Store/Upload",
+    "/lineate.v1.Store/Withdraw",
 ];
 pub(crate) const PAGES: &[&str] = &[
     "/",

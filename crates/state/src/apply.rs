@@ -15,7 +15,7 @@ use lineate_types::{Hash, HistoryId, SessionPosition, TimestampUs, ViewDefinitio
 
 use crate::{
     Error, Position, Result, codec,
-    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, Write},
+    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, Withdraw, Write},
     meta::Meta,
     row_erasure::erase_rows,
     rows::{Rows, copy_part},
@@ -315,6 +315,7 @@ fn execute(
         Command::Load(load) => load_all(parts, at, agent, vec![load], None, batch),
         Command::LoadAll(loads) => load_all(parts, at, agent, loads, None, batch),
         Command::Advance(step) => advance(parts, at, agent, step, batch),
+        Command::Withdraw(rows) => withdraw(parts, at, agent, rows, batch),
         Command::Compact(compact) => parts.rows().compact(compact, batch).map(|()| Reply::Done),
         Command::RemoveOldRows(old) => {
             parts.rows().check_old_rows(&old)?;
@@ -408,6 +409,27 @@ fn advance(
     // The rows come first, so that a view has the rows of its position.
     let reply = load_all(parts, at, agent, vec![load], Some(refresh.up_to), batch)?;
     parts.meta().record_refresh(history, refresh, batch);
+    Ok(reply)
+}
+
+/// Withdraws rows and adds those that replace them, both or neither. With a replacement, the reply is that of its load.
+fn withdraw(
+    parts: &mut impl Parts,
+    at: Position,
+    agent: Hash,
+    withdraw: Withdraw,
+    batch: &mut KvBatch,
+) -> Result<Reply> {
+    let Withdraw { rows, note, replacement } = withdraw;
+    let checked = parts.meta().check_withdrawal(at, agent, &rows, note)?;
+    let loads = match replacement.map(|command| *command) {
+        None => return parts.meta().record_withdrawal(checked, batch),
+        Some(Command::Load(load)) => vec![load],
+        Some(Command::LoadAll(loads)) => loads,
+        Some(_) => return Err(Error::Invalid("only a load can replace rows".into())),
+    };
+    let reply = load_all(parts, at, agent, loads, None, batch)?;
+    parts.meta().record_withdrawal(checked, batch)?;
     Ok(reply)
 }
 

@@ -6,6 +6,7 @@ mod objects;
 mod reply;
 mod reports;
 mod row_erasure;
+mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,7 @@ pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RowErasureStep};
+pub use withdraw::{Withdraw, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -211,14 +213,18 @@ pub enum Command {
     /// Adds rows to a view if it has an expected position, and stores the next one. Since level 2.
     #[n(34)]
     Advance(#[n(0)] Advance),
+    /// Withdraws rows, and records it. Since level 2.
+    #[n(35)]
+    Withdraw(#[n(0)] Withdraw),
 }
 
 impl Command {
-    /// The command that is carried out: for an import, the one that records it; for an advance, the one with its rows.
+    /// The command that is carried out: for an import, the one that records it; for an advance or a replacement, the one with its rows.
     pub fn carried_out(&self) -> &Self {
         let mut command = self;
         while let Self::Import(Import { command: inner, .. })
-        | Self::Advance(Advance { command: inner, .. }) = command
+        | Self::Advance(Advance { command: inner, .. })
+        | Self::Withdraw(Withdraw { replacement: Some(inner), .. }) = command
         {
             command = inner;
         }
@@ -239,6 +245,7 @@ impl Command {
                 | Load(_)
                 | LoadAll(_)
                 | Self::Advance(_)
+                | Self::Withdraw(_)
                 | Compact(_)
                 | CompleteCopy(_)
                 | Erase(_)
@@ -260,6 +267,14 @@ impl Command {
 impl Request {
     /// The commitments to the texts of the command.
     pub fn commitments(&self) -> Vec<Hash> {
+        let mut commitments = self.carried_out_commitments();
+        if let Command::Withdraw(withdraw) = &self.command {
+            commitments.push(withdraw.note);
+        }
+        commitments
+    }
+
+    fn carried_out_commitments(&self) -> Vec<Hash> {
         match self.command.carried_out() {
             Command::Define(define) => {
                 define.assertions.iter().filter_map(|assertion| assertion.value).collect()

@@ -159,6 +159,7 @@ impl Command {
             | Self::CompareStates
             | Self::Import(_)
             | Self::Advance(_)
+            | Self::Withdraw(_)
             | Self::RecordSource(_)
             | Self::UseSigningKey(_)
             | Self::RaiseLevel(_)
@@ -182,6 +183,7 @@ impl Command {
                 | Self::LoadAll(_)
                 | Self::CompleteCopy(_)
                 | Self::Advance(_)
+                | Self::Withdraw(_)
                 | Self::CreateDataset(_)
                 | Self::RegisterModel(_)
                 | Self::Promote(_)

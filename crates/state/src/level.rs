@@ -21,6 +21,8 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// The level with events, aggregates, derived views and keys from features.
     pub const COMPUTED_FEATURES: Self = Self(2);
+    /// The level with withdrawals.
+    pub const WITHDRAWALS: Self = Self(2);
     /// The greatest level that this release supports.
     pub const SUPPORTED: Self = Self::COMPUTED_FEATURES;
 }

@@ -26,7 +26,7 @@ use lineate_types::{EntityKey, Feature, HistoryId, TimestampUs, VersionedName, V
 use crate::{
     Error, Result,
     entity_labels::EntityLabels,
-    join::{KeySets, LabelJoin, visibility_in},
+    join::{KeySets, LabelJoin, visibility_in, withdrawn},
     spine::StoredSpine,
 };
 
@@ -119,7 +119,9 @@ impl LabelSearch {
         let corrections = self.node.time().clock_corrections().recorded_by(dataset.created);
         let join =
             LabelJoin::open(&self.node, plan.clone(), &spine.time_column, *snapshot, &Arc::default()).await?;
-        join.seeing(|view| visibility_in(view, *mode, *snapshot, &corrections))
+        join.seeing(|view| {
+            visibility_in(view, *mode, *snapshot, &corrections, withdrawn(&self.node, view).until(*snapshot))
+        })
     }
 
     fn plan_of(&self, draft: &CreateDataset) -> Result<Arc<ServicePlan>> {
@@ -160,6 +162,7 @@ impl LabelSearch {
                 snapshot: draft.snapshot,
                 ttl: plan.view.ttl,
                 corrections: self.node.time().clock_corrections(),
+                withdrawals: withdrawn(&self.node, plan).until(draft.snapshot),
             };
             if !rows.is_empty() {
                 joined.push(JoinedView { plan: plan.clone(), rows, visibility });

@@ -32,6 +32,7 @@ mod period;
 mod principal;
 mod run_ref;
 mod time;
+mod withdrawals;
 
 pub use access_role::AccessRole;
 pub use clock_corrections::{ClockCorrection, ClockCorrections};
@@ -60,3 +61,4 @@ pub use period::{Period, PeriodFinder};
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
 pub use run_ref::RunRef;
 pub use time::{DurationUs, ParseTimeError, TimestampUs};
+pub use withdrawals::{Withdrawals, WithdrawnSpan};

@@ -140,7 +140,9 @@ impl Summary {
     pub(super) fn merge(&mut self, input: &InputShape, other: &Self) {
         self.count += other.count;
         (self.least, self.greatest) = (self.least.min(other.least), self.greatest.max(other.greatest));
-        self.sum.merge(&other.sum);
+        if input.needs.sum {
+            self.sum.merge(&other.sum);
+        }
         if let Some(more) = other.costly.as_ref().filter(|_| input.needs.squares || input.needs.histogram) {
             self.costly().squares.merge(&more.squares);
             self.costly().histogram.merge(&more.histogram);

@@ -118,6 +118,7 @@ impl store_server::Store for FakeStore {
     type IngestStream = Events;
     type FillStream = Pin<Box<dyn Stream<Item = Result<v1::FillEvent, Status>> + Send>>;
     type RefreshStream = Pin<Box<dyn Stream<Item = Result<v1::RefreshEvent, Status>> + Send>>;
+    type WithdrawStream = Pin<Box<dyn Stream<Item = Result<v1::WithdrawEvent, Status>> + Send>>;
     type PushStream = Acks;
     type HoldUploadsStream = Pin<Box<dyn Stream<Item = Result<v1::UploadHold, Status>> + Send>>;
 
@@ -125,6 +126,13 @@ impl store_server::Store for FakeStore {
         &self,
         _: Request<v1::HoldUploadsRequest>,
     ) -> Result<Response<Self::HoldUploadsStream>, Status> {
+        Err(Status::unimplemented("this server is older"))
+    }
+
+    async fn withdraw(
+        &self,
+        _: Request<v1::WithdrawRequest>,
+    ) -> Result<Response<Self::WithdrawStream>, Status> {
         Err(Status::unimplemented("this server is older"))
     }
 

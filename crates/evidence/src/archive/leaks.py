@@ -35,6 +35,8 @@ KNOWN_SINCE = {
 }
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 16
+# Later than all times, and earlier.
+NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
 ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
 
@@ -91,14 +93,23 @@ def arrived(rows: pa.Table, kind: str, fields: dict, is_of_files: bool) -> pa.Ta
     return rows.filter(pc.and_(in_time, rows["__load"].is_null()))
 
 
-def visible(rows: pa.Table, snapshot: int) -> int:
+def withdrawn(rows: pa.Table, dataset: dict) -> np.ndarray:
+    """For each row, the first time of a label that does not see it because of a withdrawal."""
+    if "__withdrawn" not in rows.column_names:
+        return np.full(len(rows), NEVER)
+    times = rows["__withdrawn"].cast(pa.int64()).fill_null(NEVER).to_numpy()
+    return np.where(times > dataset[7], NEVER, times if dataset.get(6) == "served" else ALWAYS)
+
+
+def visible(rows: pa.Table, dataset: dict) -> int:
     """How many rows the training set could see."""
-    return pc.sum(pc.less_equal(rows["__commit_time"].cast(pa.int64()), snapshot)).as_py() or 0
+    is_committed = rows["__commit_time"].cast(pa.int64()).to_numpy() <= dataset[7]
+    return int(np.sum(is_committed & (withdrawn(rows, dataset) != ALWAYS)))
 
 
 def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> int:
     """Checks that the rows are those of the recorded loads and streams. Returns how many the training set could see."""
-    snapshot, seen = evidence.dataset[7], 0
+    seen = 0
     for kind, fields in evidence.records.values():
         if kind not in ("load", "seal") or history(evidence.form(fields[1])) != history(view):
             continue
@@ -115,8 +126,8 @@ def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> int:
             names += [("__commit_time", "timestamp"), ("__ordinal", "int64")]
         found = table_hash([(column, type_name, part[column]) for column, type_name in names])
         expect([found] == evidence.hashes(commitment), f"the rows of {name} in {view[1]} were changed")
-        seen += visible(part, snapshot)
-    expect(seen == visible(rows, snapshot), f"{view[1]} has rows that the ledger does not know")
+        seen += visible(part, evidence.dataset)
+    expect(seen == visible(rows, evidence.dataset), f"{view[1]} has rows that the ledger does not know")
     return seen
 
 
@@ -252,6 +263,8 @@ class Expected:
         if name not in self.checked:
             rows = pq.read_table(HERE / "views" / f"{name}.parquet")
             print(f"{name}: {check_rows(self.evidence, view, rows)} rows are those that the ledger recorded")
+            if taken := np.sum(withdrawn(rows, self.evidence.dataset) != NEVER):
+                print(f"{name}: the store says that {taken} rows were withdrawn; labels that must not see them are checked without them")
             self.checked[name] = rows
         return self.checked[name]
 
@@ -274,21 +287,35 @@ class Expected:
         return labels, found
 
     def values(self, alias: str, feature: str) -> pa.Array | pa.ChunkedArray:
-        dataset, (view, keys) = self.evidence.dataset, self.uses[alias]
+        dataset, (view, _) = self.evidence.dataset, self.uses[alias]
         expect(len(view) <= VIEW_FIELDS, f"the definition of {view[1]} is newer than this script")
         place = [name for name, _, _ in view[9]].index(feature)
+        aggregates = optional(view, 14)
+        rows = self.rows(self.views[aggregates[0], aggregates[1]] if aggregates else view)
+        ends = withdrawn(rows, dataset)
+        if np.all(ends == NEVER):
+            return self.values_among(rows, alias, place, ALWAYS)
+        # Between two withdrawals, all labels see the same rows.
+        starts = np.unique([ALWAYS, *np.unique(ends[ends != NEVER])])
+        periods = np.searchsorted(starts, self.labels[dataset[5][2]].cast(pa.int64()).to_numpy(), side="right") - 1
+        parts = [self.values_among(rows.filter(ends > start), alias, place, start) for start in starts]
+        chunks = [chunk for part in parts for chunk in getattr(part, "chunks", [part])]
+        return pa.chunked_array(chunks, parts[0].type).take(periods * len(self.labels) + np.arange(len(self.labels)))
+
+    def values_among(self, rows: pa.Table, alias: str, place: int, period: int) -> pa.Array | pa.ChunkedArray:
+        """The values of a feature if there were only these rows, which `period` names."""
+        dataset, (view, keys) = self.evidence.dataset, self.uses[alias]
         if aggregates := optional(view, 14):
             name, version, forms = aggregates
-            if alias not in self.matched:
-                events = Events(self.views[name, version], self.rows(self.views[name, version]))
-                self.matched[alias] = events, events.timelines(dataset, *self.with_keys(keys))
-            events, timelines = self.matched[alias]
+            if (alias, period) not in self.matched:
+                events = Events(self.views[name, version], rows)
+                self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys))
+            events, timelines = self.matched[alias, period]
             return events.aggregate(forms[place], timelines, len(self.labels))
-        rows = self.rows(view)
-        if alias not in self.matched:
+        if (alias, period) not in self.matched:
             labels, keys = self.with_keys(keys)
-            self.matched[alias] = known_rows(dataset, labels, view, keys, rows)
-        return rows[view[9][place][2]].take(self.matched[alias])
+            self.matched[alias, period] = known_rows(dataset, labels, view, keys, rows)
+        return rows[view[9][place][2]].take(self.matched[alias, period])
 
 
 def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> str:

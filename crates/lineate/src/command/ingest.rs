@@ -9,7 +9,7 @@ use lineate_client::{
 };
 use serde_json::{Value, json};
 
-use super::{Outcome, reading::ReadingArguments};
+use super::{Outcome, reading::ReadingArguments, withdraw};
 use crate::{
     error::Error,
     output::{
@@ -51,6 +51,15 @@ pub(crate) struct Arguments {
     /// Load files even if they are already in the view
     #[arg(long)]
     again: bool,
+    /// Withdraw this load in the same step, such as load:l3 (see `lineate withdraw`)
+    #[arg(long, value_name = "LOAD")]
+    replace: Option<String>,
+    /// Why it is replaced; stored with the record of the withdrawal
+    #[arg(long, value_name = "TEXT", requires = "replace")]
+    reason: Option<String>,
+    /// Do not ask before replacing
+    #[arg(long, requires = "replace")]
+    yes: bool,
     /// The run that made the files (see `lineate run`)
     #[arg(long, value_name = "RUN", default_value = "", hide_default_value = true)]
     run: String,
@@ -64,9 +73,14 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
-    let Arguments { view, files, again, run, reading } = arguments;
+    let Arguments { view, files, again, replace, reason, yes, run, reading } = arguments;
+    if let Some(load) = replace.as_deref().filter(|_| !yes) {
+        withdraw::confirm_load(client, load).await?;
+    }
+    let (replace, reason) = (replace.unwrap_or_default(), reason.unwrap_or_default());
     let IntoView { view, columns, strict } = reading.into_view(&view);
-    let request = IngestRequest { view, again, run, columns, strict, ..IngestRequest::default() };
+    let request =
+        IngestRequest { view, again, run, columns, strict, replace, reason, ..IngestRequest::default() };
     let report = load(client, request, files).await?;
     output.report(&Loaded { report, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
@@ -99,6 +113,10 @@ pub(crate) struct Loaded {
 impl Report for Loaded {
     fn text(&self, page: &mut Page) {
         let report = &self.report;
+        if let Some(withdrawal) = &report.withdrawal {
+            withdrawal.text(page);
+            page.gap();
+        }
         if report.already_loaded {
             page.verdict(true, &format!("{} already has these files", report.view), "nothing was loaded");
             page.facts([
@@ -156,7 +174,7 @@ impl Report for Loaded {
                 })
             })
             .collect();
-        json!({
+        let mut document = json!({
             "view": report.view,
             "load_id": report.load_id,
             "already_loaded": report.already_loaded,
@@ -168,7 +186,11 @@ impl Report for Loaded {
             "record": number::text_or_null(&report.record),
             "sources": sources,
             "notices": notices::documents(&report.notices),
-        })
+        });
+        if let (Some(fields), Some(withdrawal)) = (document.as_object_mut(), &report.withdrawal) {
+            fields.insert("withdrawal".to_owned(), withdrawal.json());
+        }
+        document
     }
 }
 

@@ -43,6 +43,7 @@ mod trace_column;
 mod tutorial;
 mod upgrade;
 mod verify;
+mod withdraw;
 
 pub(crate) use interruption::INTERRUPTED;
 pub(crate) use push::Written;
@@ -92,6 +93,8 @@ pub(crate) enum Command {
     Fill(fill::Arguments),
     /// Compute the rows of a derived view with its query
     Refresh(refresh::Arguments),
+    /// Take back a load, or the rows that were pushed within some time
+    Withdraw(withdraw::Arguments),
     /// Stream rows into a feature view
     Push(push::Arguments),
     /// Write the whole history of a view to a file or a Delta table
@@ -282,6 +285,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Ingest(arguments) => ingest::run(arguments, client, output).await,
         Command::Export(arguments) => export::run(arguments, client, output).await,
         Command::Fill(arguments) => fill::run(arguments, client, output).await,
+        Command::Withdraw(arguments) => withdraw::run(arguments, client, output).await,
         Command::Refresh(arguments) => refresh::run(arguments, client, output).await,
         Command::Get(arguments) => get::run(arguments, client, output).await,
         Command::Sql(arguments) => sql::run(arguments, client, output).await,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 67] = [
+const COMMANDS: [&str; 68] = [
     "demo",
     "tutorial",
     "init",
@@ -16,6 +16,7 @@ const COMMANDS: [&str; 67] = [
     "ingest",
     "fill",
     "refresh",
+    "withdraw",
     "push",
     "export",
     "get",

@@ -7,7 +7,7 @@
 //!   table cannot be updated then, it is emptied.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
     sync::{
@@ -22,11 +22,11 @@ use lineate_delta::{LinkedFile, Links, Source, unlink_all};
 use lineate_replica::Replica;
 use lineate_segment::{
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
-    segment::SegmentCommit,
+    segment::{SegmentCommit, SegmentInfo},
 };
 use lineate_state::rows::{History, SealedRun};
 use lineate_storage::{DataDir, blob::DirBlobs};
-use lineate_types::{DurationUs, Name, VersionedName, ViewDefinition};
+use lineate_types::{DurationUs, Name, VersionedName, ViewDefinition, Withdrawals};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -182,7 +182,8 @@ impl DeltaTables {
         let (mut updated, mut seen) = (Instant::now(), None);
         loop {
             let erased_at = self.replica.meta().erased_at();
-            let manifests = Some(self.replica.rows().generation());
+            let withdrawals = self.replica.meta().withdrawals().len();
+            let manifests = Some((self.replica.rows().generation(), withdrawals));
             let was_full =
                 self.activity.space_refusals.load(Ordering::SeqCst) < self.replica.blobs.space_refusals();
             let pause = if seen == manifests && !was_full { IDLE_PAUSE } else { CHANGE_PAUSE };
@@ -273,9 +274,14 @@ impl DeltaTables {
             let history = rows.history(view.history);
             history.map(|history| (history.sealed.clone(), sealed_up_to_us(history))).unwrap_or_default()
         };
+        let withdrawn = self.replica.meta().withdrawn(view.history);
+        let sealed: Vec<_> =
+            sealed.into_iter().filter(|(_, run)| !run.segment.is_withdrawn(&withdrawn)).collect();
+        let mixed = sealed.iter().filter(|(_, run)| run.segment.has_withdrawn(&withdrawn));
+        let mixed: BTreeSet<String> =
+            mixed.map(|(number, run)| file_name(*number, &run.segment, &withdrawn)).collect();
         let file = |(number, SealedRun { segment, .. }): (u64, SealedRun)| LinkedFile {
-            // Not its hash, which would stay in the log after its rows are erased.
-            name: format!("segment-{number}"),
+            name: file_name(number, &segment, &withdrawn),
             target: self.blobs.path(&segment.segment),
             bytes: segment.segment_bytes,
             rows: segment.rows,
@@ -290,7 +296,11 @@ impl DeltaTables {
             content: format!("{} {} as view {}", Links::CONTENT, view.history, view.id.0),
         };
         let files = sealed.into_iter().map(file).collect();
-        let links = Links { source, columns: columns(view), files, up_to_us };
+        let mut links = Links { source, columns: columns(view), files, up_to_us };
+        if !mixed.is_empty() {
+            self.replica.commands.check_space()?;
+            links.leave_out(directory, &mixed, &withdrawn)?;
+        }
         let version = links.update(directory, keep_unused)?;
         let rows = links.files.iter().map(|file| file.rows).sum();
         Ok(LinkedTable { directory: directory.to_owned(), version, rows })
@@ -314,6 +324,14 @@ impl DeltaTables {
 /// The name of the directory of a table, such as `flights.weather.v1`.
 fn name_of(view: &ViewDefinition) -> String {
     format!("{}.{}.v{}", view.project, view.name, view.version)
+}
+
+/// The name of a segment in a table. It is not its hash, which would stay in the log after its rows are erased.
+fn file_name(number: u64, segment: &SegmentInfo, withdrawn: &Withdrawals) -> String {
+    match segment.commit_times().map_or(0, |times| withdrawn.touching(times.min, times.max).len()) {
+        0 => format!("segment-{number}"),
+        spans => format!("segment-{number}-without-{spans}"),
+    }
 }
 
 /// Whether [`name_of`] returns such names.

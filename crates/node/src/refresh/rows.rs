@@ -133,6 +133,7 @@ impl RefreshRows {
             // Another version with these rows can have a longer one.
             ttl: None,
             corrections: self.corrections.clone(),
+            withdrawals: self.snapshot.withdrawn(&self.step.view),
         };
         let key_columns: Vec<usize> = self.schema.key_columns().collect();
         let schema: SchemaRef = Arc::new(self.schema.arrow().project(&key_columns)?);

@@ -38,7 +38,7 @@ use lineate_state::{
 use lineate_storage::blob::Lease;
 use lineate_types::{
     BucketRange, ClockCorrections, Feature, Hash, HistoryId, KnownAfter, Principal, TimestampUs,
-    ViewDefinition,
+    ViewDefinition, Withdrawals,
 };
 
 use super::{
@@ -202,7 +202,9 @@ impl Reader {
         mut take: impl FnMut(&RecordBatch) -> Result<()>,
     ) -> Result<u64> {
         let (from, to) = (&self.versions.from, &self.versions.to);
-        let present = Present::of(&snapshot.runs(to.history, range, TimestampUs::MAX)?, range)?;
+        let present =
+            Present::of(&snapshot.runs(to.history, range, TimestampUs::MAX)?, range, snapshot.withdrawn(to))?;
+        let withdrawn = snapshot.withdrawn(from);
         let runs = snapshot.runs(from.history, range, TimestampUs::MAX)?;
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
         let stored = ViewSchema::of(from).stored(true);
@@ -212,6 +214,9 @@ impl Reader {
             erased.is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))
         };
         let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
+            if withdrawn.has(rank.commit_time) {
+                return false;
+            }
             let is_known = rank.commit_time <= up_to && self.is_known(&present, key, rank, up_to);
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
@@ -429,19 +434,22 @@ impl Copies {
     }
 }
 
-/// The rows that the new version has in a range of buckets.
-struct Present(Vec<Arc<RunKeys>>);
+/// The rows that the new version has in a range of buckets, and which of them are withdrawn.
+struct Present(Vec<Arc<RunKeys>>, Withdrawals);
 
 impl Present {
-    fn of(runs: &HistoryRuns, range: BucketRange) -> Result<Self> {
-        Ok(Self(runs.iter().map(|run| Ok(run.keys_in(range.buckets())?)).collect::<Result<_>>()?))
+    fn of(runs: &HistoryRuns, range: BucketRange, withdrawn: Withdrawals) -> Result<Self> {
+        Ok(Self(runs.iter().map(|run| Ok(run.keys_in(range.buckets())?)).collect::<Result<_>>()?, withdrawn))
     }
 
     /// The rows with the key and event time of another one: their runs, and their entries there.
     fn of_event_time(&self, key: KeyRef<'_>, rank: &Rank) -> impl Iterator<Item = (&RunKeys, usize)> {
         let runs = self.0.iter().filter_map(move |run| Some((run, run.keys().find(key)?)));
         runs.flat_map(move |(run, position)| {
-            entries_at(run, run.rows_of(position), rank.event_time).map(move |entry| (run.as_ref(), entry))
+            let entries = entries_at(run, run.rows_of(position), rank.event_time);
+            entries
+                .filter(|entry| !self.1.has(run.commit_time(*entry)))
+                .map(move |entry| (run.as_ref(), entry))
         })
     }
 }

@@ -28,6 +28,7 @@ use super::{
     recent_notices::RecentNotices,
     segment_pool::{SegmentPool, Target},
     uploads::{Upload, Uploads},
+    withdraw::WithdrawRequest,
 };
 use crate::{
     Error, Result,
@@ -50,6 +51,8 @@ struct Loading<'a> {
     notices: &'a RecentNotices,
     requester: &'a Requester,
     request: &'a LoadRequest,
+    /// The load that is withdrawn by the same command.
+    replaced: Option<&'a WithdrawRequest>,
     /// The record of the run that made the files.
     run: Option<Hash>,
     /// Erased keys, whose rows must not be written.
@@ -92,7 +95,7 @@ pub(crate) async fn ingest(
     uploads: &Uploads,
     notices: &RecentNotices,
     requester: &Requester,
-    request: &LoadRequest,
+    (request, replaced): (&LoadRequest, Option<&WithdrawRequest>),
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<LoadReport> {
@@ -116,7 +119,8 @@ pub(crate) async fn ingest(
         };
         cancellation.check()?;
         let erased = replica.erased_keys().await?;
-        let loading = Loading { replica, notices, requester, request, run, erased, progress, cancellation };
+        let loading =
+            Loading { replica, notices, requester, request, replaced, run, erased, progress, cancellation };
         // All is written before anything is committed: files that do not fit one of the versions are loaded into none.
         let mut written = Vec::with_capacity(receivers.len());
         for receiver in &receivers {
@@ -186,7 +190,7 @@ fn sources_of(request: &LoadRequest, taken: Vec<Result<Arc<Upload>>>) -> Result<
 
 impl Loading<'_> {
     /// The files to read, and which of them were loaded before. Skips duplicates, and files that the history of a version already
-    /// contains, unless the request says `again`. A file never leaves a history.
+    /// contains, unless the request says `again`.
     async fn missing<'s>(
         &self,
         receiver: &Receiver,
@@ -208,9 +212,13 @@ impl Loading<'_> {
         };
         let outgrown = self.with_all_columns(receiver, sources, without_features).await?;
         let meta = self.replica.meta();
+        let replaced =
+            self.replaced.map(|load| load.files(&meta, view.history)).transpose()?.unwrap_or_default();
         let mut seen = BTreeSet::new();
         let mut is_missing = |hash| {
-            (outgrown.contains(&hash) || meta.load_of_file(view.history, &hash).is_none())
+            (outgrown.contains(&hash)
+                || replaced.contains(&hash)
+                || meta.load_of_file(view.history, &hash).is_none())
                 && seen.insert(hash)
         };
         let read = sources.iter().filter(|source| is_missing(source.hash())).collect();
@@ -258,7 +266,7 @@ impl Loading<'_> {
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
-        let again = !known.is_empty();
+        let again = !known.is_empty() || self.replaced.is_some();
         Ok(Some(Written { view, read, again, lease, segments, copies, rows }))
     }
 
@@ -274,7 +282,9 @@ impl Loading<'_> {
         for Written { lease, segments, copies, .. } in &written {
             commands.copy_files(lease, &all_segments(segments, copies)).await?;
         }
-        let of_versions: Vec<Vec<u8>> = written.iter().flat_map(|written| written.texts()).collect();
+        let note = self.replaced.map(|load| load.note(self.replica));
+        let of_versions: Vec<Vec<u8>> =
+            written.iter().flat_map(|written| written.texts()).chain(note).collect();
         let of_versions: Vec<&[u8]> = of_versions.iter().map(Vec::as_slice).collect();
         let texts = commands.store_texts(&self.requester.principal, &of_versions).await?;
         let mut texts = texts.knowing(self.erased.erasures().begun());
@@ -290,6 +300,10 @@ impl Loading<'_> {
         let command = match <[Load; 1]>::try_from(loads) {
             Ok([load]) => Command::Load(load),
             Err(loads) => Command::LoadAll(loads),
+        };
+        let command = match self.replaced {
+            Some(load) => load.command(commitments.next(), Some(command))?,
+            None => command,
         };
         match commands.propose_with_texts(texts, position, command).await {
             Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),

@@ -14,6 +14,7 @@ mod range_writer;
 mod recent_notices;
 mod segment_pool;
 mod uploads;
+mod withdraw;
 
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use fair_queue::FairQueue;
@@ -24,3 +25,5 @@ pub(crate) use range_writer::RangeWriter;
 pub use recent_notices::RecentNotices;
 pub(crate) use segment_pool::{SegmentPool, Target};
 pub use uploads::{Upload, UploadSink, Uploads};
+pub use withdraw::WithdrawRequest;
+pub(crate) use withdraw::withdraw;

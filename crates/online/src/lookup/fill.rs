@@ -8,7 +8,10 @@ use std::{collections::BTreeSet, future::pending, ops::Range, sync::Arc};
 
 use arrow::array::ArrayRef;
 use lineate_replica::{Error, Result, blobs::Placement};
-use lineate_segment::run::{RowSource, RunKeys};
+use lineate_segment::{
+    matcher::Visibility,
+    run::{RowSource, RunKeys},
+};
 use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, limits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -308,7 +311,8 @@ impl Online {
         wanted: &mut Vec<WantedRow<'k>>,
         ends: &mut Vec<(&'k [u8], u64, TimestampUs)>,
     ) {
-        let visibility = history.visibility(now.corrections.clone());
+        let visibility =
+            Visibility { withdrawals: history.withdrawn(), ..history.visibility(now.corrections.clone()) };
         let mut rows = Vec::new();
         for position in positions {
             let Some(key) = keys.keys().get(position) else { continue };

@@ -115,6 +115,7 @@ impl LookupCaches {
         Observers {
             meta: Box::new(move |meta| {
                 of_meta.hot.follow_catalog(meta);
+                of_meta.hot.follow_withdrawals(meta);
                 of_meta.plans.follow(meta);
                 // Packed rows contain times of day, which depend on the corrections.
                 if corrected.follow(meta.clock_corrections()) {

@@ -87,6 +87,10 @@ impl Online {
             let keys = keys.iter().map(|wanted| (wanted.key.bytes, wanted.hash));
             history.write().reserve(keys, moment.at)
         });
+        // After the reservation, which a later withdrawal makes void.
+        let withdrawn = history.withdrawn();
+        let visibility = Visibility { withdrawals: withdrawn.until(moment.as_of), ..visibility.clone() };
+        let visibility = &if moment.is_now { visibility } else { visibility.at_time(moment.at) };
         let refs: Vec<KeyRef<'_>> = keys.iter().map(|wanted| wanted.key).collect();
         let pin = self.replica.blobs.pin();
         let (reading, found, segments) = {
@@ -129,7 +133,8 @@ impl Online {
             Winner::Unknown => Err(Error::Internal("the rows of a key were not read up to now".into())),
         });
         let rows = rows.collect::<Result<Vec<_>>>()?;
-        if let Some(reservation) = reservation {
+        // A lookup from before a withdrawal has read rows that the table must not have.
+        if let Some(reservation) = reservation.filter(|_| visibility.withdrawals == withdrawn) {
             self.keep(history, keys, found, reservation, moment);
         }
         Ok(rows)
@@ -175,7 +180,7 @@ fn rows_in_memory(
         reading.skyline(|from, most| {
             let parts = runs.iter().enumerate().map(|(number, run)| {
                 let rows = run.rows.descending(key);
-                let rows = rows.filter(|row| row.rank.commit_time <= visibility.snapshot);
+                let rows = rows.filter(|row| visibility.includes(row.rank.commit_time));
                 let contender = |row: Candidate| Contender {
                     visible_at: visibility.visible_at(&row.rank),
                     rank: row.rank,

@@ -13,7 +13,7 @@
 
 use lineate_segment::run::UnsortedRun;
 use lineate_state::rows::{ErasedRows, History, OldRowsRemoval};
-use lineate_types::{BucketRanges, TimestampUs};
+use lineate_types::{BucketRanges, TimestampUs, Withdrawals};
 
 use crate::row::PackedRow;
 
@@ -49,6 +49,15 @@ pub(crate) struct Coverage {
     last_erased: Option<ErasedRows>,
     /// Whether it was since the table began, so that erased rows can still be in the table.
     has_erased: bool,
+    withdrawn: Withdrawn,
+}
+
+/// The rows that a table leaves out.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Withdrawn {
+    pub(crate) rows: Withdrawals,
+    /// The time of the last withdrawal. Some of the rows count before it, so the table does not answer for earlier times.
+    pub(super) since: TimestampUs,
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -101,6 +110,7 @@ impl Coverage {
             removal: None,
             last_erased: history.and_then(|history| history.erased),
             has_erased: false,
+            withdrawn: std::mem::take(&mut self.withdrawn),
         };
     }
 
@@ -134,7 +144,22 @@ impl Coverage {
     /// Ends the table, which must be cleared.
     pub(super) fn end(&mut self, has_failed: bool) {
         let state = if has_failed { State::Failed } else { State::Outdated };
-        *self = Self { state, clock: self.clock, ..Self::default() };
+        *self = Self {
+            state,
+            clock: self.clock,
+            withdrawn: std::mem::take(&mut self.withdrawn),
+            ..Self::default()
+        };
+    }
+
+    /// The rows that the table leaves out.
+    pub(crate) fn withdrawn(&self) -> &Withdrawn {
+        &self.withdrawn
+    }
+
+    /// Leaves out other rows from now on. The table must be ended.
+    pub(super) fn set_withdrawn(&mut self, withdrawn: Withdrawn) {
+        self.withdrawn = withdrawn;
     }
 
     /// Whether old rows were removed, and it is unknown which ones. A removal states the latest time before which
@@ -237,8 +262,8 @@ impl Coverage {
     /// Whether an entry includes all sources. `since` is the reservation with which it was read, or 0.
     pub(super) fn is_covered<'k>(&self, since: u64, at: TimestampUs, key: impl FnOnce() -> &'k [u8]) -> bool {
         let incomplete = self.incomplete_ranges();
-        since >= self.newest_source
-            || (at >= self.valid_from && (incomplete.is_empty() || !incomplete.has_key(key())))
+        let is_merged = || at >= self.valid_from && (incomplete.is_empty() || !incomplete.has_key(key()));
+        at >= self.withdrawn.since && (since >= self.newest_source || is_merged())
     }
 
     /// Whether a key of these ranges without an entry gets one when rows are offered.
@@ -249,7 +274,10 @@ impl Coverage {
     /// Whether a key without an entry has no rows that are visible at a time.
     pub(super) fn knows_without_entry(&self, key: &[u8], at: TimestampUs) -> bool {
         let is_merged = || !self.incomplete_ranges().has_key(key);
-        self.is_complete && at >= self.valid_from && is_merged() && self.ranges.has_key(key)
+        self.is_complete
+            && at >= self.valid_from.max(self.withdrawn.since)
+            && is_merged()
+            && self.ranges.has_key(key)
     }
 
     /// Notes that there are keys with rows but without an entry.

@@ -14,7 +14,7 @@ use lineate_types::{Bucket, BucketRanges, TimestampUs};
 
 use super::{
     budget::Budget,
-    coverage::{Coverage, Source},
+    coverage::{Coverage, Source, Withdrawn},
     key_rows::{KEPT, KeyRows, Winner},
 };
 use crate::{
@@ -374,6 +374,17 @@ impl HotRows {
     pub(crate) fn end(&mut self, has_failed: bool) {
         self.clear();
         self.coverage.end(has_failed);
+    }
+
+    /// The rows that the table leaves out.
+    pub(crate) fn withdrawn(&self) -> &Withdrawn {
+        self.coverage.withdrawn()
+    }
+
+    /// Ends the table, so that it is filled again without these rows.
+    pub(super) fn withdraw(&mut self, withdrawn: Withdrawn) {
+        self.end(false);
+        self.coverage.set_withdrawn(withdrawn);
     }
 
     /// Follows a change of the history. Returns whether there is background work.

@@ -35,12 +35,12 @@ use lineate_replica::{Error, Result, expressions::CompileExpression};
 use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema};
 use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
 use lineate_types::{
-    BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId,
+    BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId, Withdrawals,
 };
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-use self::{budget::Budget, events::Evicted, lock::TableLock};
+use self::{budget::Budget, coverage::Withdrawn, events::Evicted, lock::TableLock};
 use crate::{
     api::CacheStats,
     row::{PackedRow, RowHeader, RowLayout},
@@ -134,6 +134,7 @@ impl HotTable {
             compile,
         };
         table.follow_catalog(meta);
+        table.follow_withdrawals(meta);
         table
     }
 
@@ -173,6 +174,32 @@ impl HotTable {
         }
         drop(known);
         self.changed.notify_one();
+    }
+
+    /// Observes withdrawals, before they become readable. A table that has their rows is filled again.
+    pub(crate) fn follow_withdrawals(&self, meta: &Meta) {
+        if meta.withdrawals().is_empty() {
+            return;
+        }
+        let withdrawn = |history: HistoryId| {
+            let rows = meta.withdrawn(history);
+            let last = rows.spans().iter().map(|span| span.at).max();
+            Withdrawn { rows, since: last.map(|at| meta.clock_corrections().time_of(at)).unwrap_or_default() }
+        };
+        for history in self.histories() {
+            let withdrawn = withdrawn(history.id);
+            if *history.read().withdrawn() != withdrawn {
+                history.write().withdraw(withdrawn);
+                self.changed.notify_one();
+            }
+        }
+        for table in self.event_tables() {
+            let withdrawn = withdrawn(table.recorded_history);
+            if *table.read().coverage().withdrawn() != withdrawn {
+                table.write().withdraw(withdrawn);
+                self.changed.notify_one();
+            }
+        }
     }
 
     /// Keeps a table for each of these views of aggregates, and for no others.
@@ -538,7 +565,13 @@ impl HotHistory {
             snapshot: TimestampUs::MAX,
             ttl: None,
             corrections,
+            withdrawals: Withdrawals::default(),
         }
+    }
+
+    /// The rows that the table leaves out. Locks it for reading.
+    pub(crate) fn withdrawn(&self) -> Withdrawals {
+        self.read().withdrawn().rows.clone()
     }
 
     /// Adds rows that were written or read at `now`. Unlocks the table regularly for lookups.

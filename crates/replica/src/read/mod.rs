@@ -18,7 +18,7 @@ pub use history_reads::HistoryReads;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
-pub use row_counts::{RowRange, count_rows};
+pub use row_counts::{RowRange, count_rows, count_rows_without};
 pub use service_plan::{KeyFromFeature, ServicePlan, ViewPlan};
 pub use snapshot::{HistoryRuns, Snapshot};
 pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};

@@ -3,26 +3,29 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch, UInt64Array},
+    array::{ArrayRef, AsArray, RecordBatch, TimestampMicrosecondArray, UInt64Array},
     datatypes::{DataType as ArrowType, Field, Int64Type, Schema, SchemaRef, TimestampMicrosecondType},
 };
-use lineate_segment::schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN, ViewSchema};
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN, ViewSchema, timestamp_type};
 use lineate_state::LoadId;
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition, Withdrawals};
 
 use super::ViewRows;
 use crate::{Error, Result};
 
 /// The number of the load that brought a row; null if the row was streamed.
 const LOAD_COLUMN: &str = "__load";
+/// The commit time at which a row was withdrawn; null if it was not.
+const WITHDRAWN_COLUMN: &str = "__withdrawn";
 /// The ordinal of the first row of a load in format 2.
 const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 
-/// The columns of [`ViewRows::read_recorded`]: those of stored rows, and `__load`.
+/// The columns of [`ViewRows::read_recorded`]: those of stored rows, `__load` and `__withdrawn`.
 pub fn recorded_schema(view: &ViewDefinition) -> SchemaRef {
     let stored = ViewSchema::of(view).stored(true);
     let load = Arc::new(Field::new(LOAD_COLUMN, ArrowType::UInt64, true));
-    Arc::new(Schema::new(stored.fields().iter().cloned().chain([load]).collect::<Vec<_>>()))
+    let withdrawn = Arc::new(Field::new(WITHDRAWN_COLUMN, timestamp_type(), true));
+    Arc::new(Schema::new(stored.fields().iter().cloned().chain([load, withdrawn]).collect::<Vec<_>>()))
 }
 
 impl ViewRows {
@@ -53,7 +56,9 @@ impl ViewRows {
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
         let schema = recorded_schema(self.view());
-        self.read_stored(buckets, &ViewSchema::of(self.view()).stored(true), None, |batch| {
+        // The hashes of the records cover withdrawn rows, too.
+        let (all, withdrawals) = (self.clone().without(Withdrawals::default()), self.withdrawals());
+        all.read_stored(buckets, &ViewSchema::of(self.view()).stored(true), None, |batch| {
             let column = |name: &str| {
                 batch
                     .column_by_name(name)
@@ -67,7 +72,10 @@ impl ViewRows {
                 loads.get(&TimestampUs(*time)).filter(|_| !is_streamed).map(|load| load.0)
             };
             let load: UInt64Array = committed.iter().zip(ordinals.iter()).map(load_of).collect();
-            let columns = batch.columns().iter().cloned().chain([Arc::new(load) as ArrayRef]);
+            let withdrawn = committed.iter().map(|time| withdrawals.at(TimestampUs(*time)).map(|at| at.0));
+            let withdrawn = withdrawn.collect::<TimestampMicrosecondArray>().with_timezone("UTC");
+            let added: [ArrayRef; 2] = [Arc::new(load), Arc::new(withdrawn)];
+            let columns = batch.columns().iter().cloned().chain(added);
             take(RecordBatch::try_new(schema.clone(), columns.collect())?)
         })
     }

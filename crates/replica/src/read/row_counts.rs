@@ -6,7 +6,7 @@ use lineate_segment::{
     run::{RowSource, RunKeys, UnsortedRun},
     segment::SegmentInfo,
 };
-use lineate_types::{HistoryId, TimestampUs, limits};
+use lineate_types::{HistoryId, TimestampUs, Withdrawals, limits};
 
 use crate::{Result, cancellation::Cancellation, replica::Replica};
 
@@ -24,7 +24,7 @@ pub struct RowRange {
     pub buckets: Range<u16>,
 }
 
-/// Returns the number of rows in each range. Blocks.
+/// Returns the number of rows in each range that are not withdrawn by now. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged, or the work is cancelled.
@@ -34,7 +34,22 @@ pub fn count_rows(
     ranges: &[RowRange],
     cancellation: &Cancellation,
 ) -> Result<Vec<u64>> {
-    let mut counted = CountedRanges { ranges, rows: vec![0; ranges.len()] };
+    let withdrawals = replica.meta().withdrawn(history);
+    count_rows_without(replica, history, ranges, withdrawals, cancellation)
+}
+
+/// Like [`count_rows`], as if these were the withdrawn rows.
+///
+/// # Errors
+/// Those of [`count_rows`].
+pub fn count_rows_without(
+    replica: &Replica,
+    history: HistoryId,
+    ranges: &[RowRange],
+    withdrawals: Withdrawals,
+    cancellation: &Cancellation,
+) -> Result<Vec<u64>> {
+    let mut counted = CountedRanges { ranges, rows: vec![0; ranges.len()], withdrawals };
     // Only needed while opening: open segments remain readable.
     let opening = replica.blobs.pin();
     let (segments, unsealed): (Vec<SegmentInfo>, Vec<UnsortedRun>) = match replica.rows().history(history) {
@@ -74,6 +89,7 @@ fn steps(info: &SegmentInfo) -> impl Iterator<Item = Range<u16>> {
 struct CountedRanges<'r> {
     ranges: &'r [RowRange],
     rows: Vec<u64>,
+    withdrawals: Withdrawals,
 }
 
 impl CountedRanges<'_> {
@@ -93,7 +109,11 @@ impl CountedRanges<'_> {
                 && range.buckets.start <= first
                 && last < range.buckets.end
         };
-        if self.ranges.iter().any(|range| overlaps(range) && !has_all(range)) {
+        if info.is_withdrawn(&self.withdrawals) {
+            return true;
+        }
+        let is_mixed = info.has_withdrawn(&self.withdrawals);
+        if self.ranges.iter().any(|range| overlaps(range) && (is_mixed || !has_all(range))) {
             return false;
         }
         for (_, rows) in self.ranges.iter().zip(&mut self.rows).filter(|(range, _)| has_all(range)) {
@@ -119,6 +139,9 @@ impl CountedRanges<'_> {
                 cancellation.check()?;
                 for entry in run.rows_of(key) {
                     let committed = run.commit_time(entry);
+                    if self.withdrawals.has(committed) {
+                        continue;
+                    }
                     for (range, rows) in &mut here {
                         **rows += u64::from(range.after < committed && committed <= range.up_to);
                     }
@@ -162,7 +185,8 @@ mod tests {
     #[test]
     fn only_segments_across_the_end_of_a_range_are_read() {
         let ranges = [range(0, 10, 0..1024), range(10, 20, 0..512), range(10, 20, 512..1024)];
-        let mut counted = CountedRanges { ranges: &ranges, rows: vec![0; 3] };
+        let mut counted =
+            CountedRanges { ranges: &ranges, rows: vec![0; 3], withdrawals: Withdrawals::default() };
         assert!(counted.add_segment(&segment(5, 0..1024, (1, 10))));
         assert!(counted.add_segment(&segment(7, 64..128, (11, 20))));
         assert!(counted.add_segment(&segment(9, 0..1024, (21, 30))), "in no range");

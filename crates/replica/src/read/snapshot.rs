@@ -7,7 +7,7 @@ use lineate_segment::{
     run::RowSource,
     segment::{Segment, SegmentInfo},
 };
-use lineate_types::{BucketRange, BucketRanges, HistoryId, TimestampUs};
+use lineate_types::{BucketRange, BucketRanges, HistoryId, TimestampUs, ViewDefinition, Withdrawals};
 
 use super::{HistoryReads, ViewPlan};
 use crate::{
@@ -37,6 +37,11 @@ impl Snapshot {
     /// The commit time of the snapshot, inclusive.
     pub fn at(&self) -> TimestampUs {
         self.at
+    }
+
+    /// The rows that a view reads and that were withdrawn up to the snapshot. Its runs still have them.
+    pub fn withdrawn(&self, view: &ViewDefinition) -> Withdrawals {
+        self.replica.meta().withdrawn(view.recorded_history()).until(self.at)
     }
 
     /// The index of the last log entry that is applied here. Another node that has applied the log as far has the same snapshot.

@@ -18,7 +18,7 @@ use lineate_segment::{
     segment::{ReadCounts, Segment, SegmentInfo, TimeRange},
 };
 use lineate_state::rows::History;
-use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits};
 
 use super::{HistoryRuns, RowRange, history::ShownColumns};
 use crate::{Error, Result, replica::Replica};
@@ -62,6 +62,7 @@ pub enum WantedVersions {
 }
 
 /// Rows of a view that are open for reading. They stay readable, whatever happens to their segments.
+#[derive(Clone)]
 pub struct ViewRows {
     view: Arc<ViewDefinition>,
     versions: WantedVersions,
@@ -147,6 +148,7 @@ impl ViewRows {
             snapshot: up_to,
             ttl: view.ttl,
             corrections: replica.commands.clock_corrections(),
+            withdrawals: replica.meta().withdrawn(view.recorded_history()).until(up_to),
         };
         let mut opened = Self {
             view,
@@ -197,6 +199,13 @@ impl ViewRows {
         Self { visible_at: Some(at), ..self }
     }
 
+    /// Leaves out these rows, instead of those that were withdrawn up to the commit time of the last wanted ones.
+    #[must_use]
+    pub fn without(mut self, withdrawals: Withdrawals) -> Self {
+        self.visibility.withdrawals = withdrawals;
+        self
+    }
+
     /// The segments that may have wanted rows.
     fn wanted_segments(&self, history: &History) -> Vec<SegmentInfo> {
         let buckets: Option<BTreeSet<Bucket>> =
@@ -235,6 +244,11 @@ impl ViewRows {
     /// The view.
     pub(super) fn view(&self) -> &ViewDefinition {
         &self.view
+    }
+
+    /// The rows that are left out.
+    pub(super) fn withdrawals(&self) -> &Withdrawals {
+        &self.visibility.withdrawals
     }
 
     /// The runs that have the wanted rows, and others. Some of those may have been committed later.
@@ -334,7 +348,7 @@ impl ViewRows {
         let mut merged: Vec<&dyn RowSource> = Vec::new();
         for (place, run) in self.runs.iter().enumerate() {
             match self.segments.get(place) {
-                Some(_) if except.contains(&place) => {}
+                Some(segment) if except.contains(&place) || self.is_withdrawn(segment) => {}
                 Some(segment) if self.is_read_whole(segment.info()) => {
                     let rows = segment.info().share_of(&buckets);
                     segment.read_rows(rows, &columns.stored, batch_rows, &mut take)?;
@@ -367,9 +381,14 @@ impl ViewRows {
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
             && segment.commit_times().is_some_and(is_committed)
+            && !segment.has_withdrawn(&self.visibility.withdrawals)
             && self
                 .visible_at
                 .is_none_or(|at| !self.visibility.uses_created_time() && segment.event_times.max <= at)
+    }
+
+    fn is_withdrawn(&self, segment: &Segment) -> bool {
+        segment.info().is_withdrawn(&self.visibility.withdrawals)
     }
 
     /// As [`Self::read`], in columns as they are stored.
@@ -380,7 +399,10 @@ impl ViewRows {
         limit: Option<usize>,
         take: impl FnMut(&RecordBatch) -> Result<()>,
     ) -> Result<()> {
-        let runs: Vec<&dyn RowSource> = self.runs.iter().map(AsRef::as_ref).collect();
+        let is_wanted =
+            |place: usize| self.segments.get(place).is_none_or(|segment| !self.is_withdrawn(segment));
+        let runs = self.runs.iter().enumerate().filter(|(place, _)| is_wanted(*place));
+        let runs: Vec<&dyn RowSource> = runs.map(|(_, run)| run.as_ref()).collect();
         self.merge(&runs, buckets, schema, limit, take)
     }
 
@@ -426,7 +448,7 @@ impl ViewRows {
         match self.versions {
             WantedVersions::All => {
                 let is_committed =
-                    |rank: &Rank| *after < rank.commit_time && rank.commit_time <= visibility.snapshot;
+                    |rank: &Rank| *after < rank.commit_time && visibility.includes(rank.commit_time);
                 let is_visible = |rank: &Rank| self.visible_at.is_none_or(|at| visibility.admits(rank, at));
                 scan.versions(|_, rank| is_committed(rank) && is_in_time(rank) && is_visible(rank), take)
             }

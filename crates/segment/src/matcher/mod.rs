@@ -24,7 +24,7 @@ use lineate_types::{EntityKey, TimestampUs};
 
 pub use spine::{Spine, SpinePart, SpineTimes};
 pub use spine_keys::{NumberedColumn, SpineKeys};
-pub use visibility::{Candidate, Outcome, Visibility};
+pub use visibility::{Candidate, Outcome, Visibility, WithdrawalTimes};
 
 use self::winners::Winners;
 use crate::{
@@ -82,7 +82,7 @@ fn search<'s>(
 }
 
 /// Returns the winner of every probe of a part of a spine, in the order of [`SpinePart::probes`]. The winning rows of
-/// each run are in ascending order. The runs must have ranks ([`RunKeys::has_ranks`]).
+/// each run are in ascending order, unless some are withdrawn between two probes. The runs must have ranks ([`RunKeys::has_ranks`]).
 pub fn match_runs<'a>(
     runs: impl IntoIterator<Item = &'a RunKeys>,
     part: &SpinePart<'_>,
@@ -118,6 +118,7 @@ fn match_run(
 ) {
     let spine = part.spine();
     let (mut asked, mut held) = (part.keys().start, 0);
+    let withdrawal_times = visibility.withdrawal_times();
     while asked < part.keys().end {
         let (Some(asked_key), Some(held_key)) = (spine.keys().get(asked), run.keys().get(held)) else {
             return;
@@ -128,11 +129,15 @@ fn match_run(
             asked = spine.keys().lower_bound(asked, held_key);
         } else {
             let probes = spine.probes_of(asked);
-            let times = spine.times_of(probes.clone());
-            let Some(mut cursor) = Cursor::new(run, run.rows_of(held), visibility) else { return };
-            for (probe, time) in probes.zip(times).rev() {
-                let Some(index) = cursor.seek(TimestampUs(*time)) else { break };
-                found(probe, Found { key: held, index });
+            let mut first = probes.start;
+            // A row that is skipped after its withdrawal can be visible before, so the cursor begins again there.
+            for times in withdrawal_times.split(spine.times_of(probes)) {
+                let Some(mut cursor) = Cursor::new(run, run.rows_of(held), visibility) else { return };
+                for (probe, time) in (first..first + times.len()).zip(times).rev() {
+                    let Some(index) = cursor.seek(TimestampUs(*time)) else { break };
+                    found(probe, Found { key: held, index });
+                }
+                first += times.len();
             }
             asked += 1;
             held += 1;
@@ -159,15 +164,23 @@ impl<'a> Cursor<'a> {
     /// Returns `None` if the snapshot contains no row of the run.
     fn new(run: &'a RunKeys, rows: Range<usize>, visibility: &'a Visibility) -> Option<Self> {
         let all_committed = run.latest_commit() <= visibility.snapshot;
-        if !all_committed && matches!(run.times().commit, CommitTimes::Constant(_)) {
-            return None;
+        let mut may_be_withdrawn = !visibility.withdrawals.is_empty();
+        if let CommitTimes::Constant(commit_time) = run.times().commit {
+            let withdrawn_from = visibility.withdrawn_from(commit_time);
+            if !all_committed || withdrawn_from == Some(TimestampUs::MIN) {
+                return None;
+            }
+            may_be_withdrawn = withdrawn_from.is_some();
         }
         Some(Self {
             run,
             visibility,
             first: rows.start,
             event_times: run.times().event.get(rows).expect("invariant: every key has rows"),
-            may_be_late: !all_committed || visibility.uses_created_time() || visibility.uses_commit_time(),
+            may_be_late: !all_committed
+                || may_be_withdrawn
+                || visibility.uses_created_time()
+                || visibility.uses_commit_time(),
         })
     }
 

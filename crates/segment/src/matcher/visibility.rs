@@ -1,6 +1,6 @@
 //! The point-in-time contract for a single row: whether it is visible at a time, and what it answers if it wins.
 
-use lineate_types::{ClockCorrections, DurationUs, MatchMode, TimestampUs};
+use lineate_types::{ClockCorrections, DurationUs, MatchMode, TimestampUs, Withdrawals};
 
 use crate::Rank;
 
@@ -17,6 +17,27 @@ pub struct Visibility {
     pub ttl: Option<DurationUs>,
     /// Corrects commit times before they are compared with the time of a label.
     pub corrections: ClockCorrections,
+    /// Rows that are invisible although they are in the snapshot. In [`MatchMode::Served`], they are visible until their withdrawal.
+    pub withdrawals: Withdrawals,
+}
+
+/// The times at which visible rows become invisible. Between two of them, rows only appear.
+#[derive(Debug, Clone)]
+pub struct WithdrawalTimes(Vec<i64>);
+
+impl WithdrawalTimes {
+    /// Splits ascending times where one of these is in between.
+    #[inline]
+    pub fn split<'t>(&self, mut times: &'t [i64]) -> impl Iterator<Item = &'t [i64]> {
+        std::iter::from_fn(move || {
+            let first = times.first()?;
+            let next = self.0.get(self.0.partition_point(|time| time <= first));
+            let length = next.map_or(times.len(), |next| times.partition_point(|time| time < next));
+            let (part, rest) = times.split_at(length);
+            times = rest;
+            Some(part)
+        })
+    }
 }
 
 /// What the winning row means for the answer.
@@ -72,7 +93,40 @@ impl Visibility {
     /// Returns true if a row is visible at a time. This ignores the time to live, because the winner has the greatest
     /// event time: if it has expired, so have all other rows (see [`Self::outcome`]).
     pub fn admits(&self, rank: &Rank, at: TimestampUs) -> bool {
-        rank.commit_time <= self.snapshot && self.visible_at(rank) <= at
+        rank.commit_time <= self.snapshot
+            && self.visible_at(rank) <= at
+            && self.withdrawn_from(rank.commit_time).is_none_or(|end| at < end)
+    }
+
+    /// Returns true if the rows with a commit time are in the snapshot, and are not withdrawn at any time.
+    #[inline]
+    pub fn includes(&self, commit_time: TimestampUs) -> bool {
+        commit_time <= self.snapshot && !self.withdrawals.has(commit_time)
+    }
+
+    /// Returns the first time at which the rows with a commit time are invisible because they are withdrawn, if there is one.
+    #[inline]
+    pub fn withdrawn_from(&self, commit_time: TimestampUs) -> Option<TimestampUs> {
+        let at = self.withdrawals.at(commit_time)?;
+        Some(if self.uses_commit_time() { self.corrections.time_of(at) } else { TimestampUs::MIN })
+    }
+
+    /// Keeps only the withdrawals that count at a time, so that [`Self::includes`] holds for it.
+    #[must_use]
+    pub fn at_time(self, at: TimestampUs) -> Self {
+        match self.uses_commit_time() {
+            true => Self { withdrawals: self.withdrawals.until(self.corrections.commit_time_at(at)), ..self },
+            false => self,
+        }
+    }
+
+    /// Returns the times at which visible rows become invisible.
+    pub fn withdrawal_times(&self) -> WithdrawalTimes {
+        let spans = if self.uses_commit_time() { self.withdrawals.spans() } else { &[] };
+        let mut times: Vec<i64> = spans.iter().map(|span| self.corrections.time_of(span.at).0).collect();
+        times.sort_unstable();
+        times.dedup();
+        WithdrawalTimes(times)
     }
 
     /// Returns the corrected commit time of a row. It replaces a null created time.

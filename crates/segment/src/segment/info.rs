@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use lineate_types::{Bucket, BucketRange, Hash, HistoryId, TimestampUs};
+use lineate_types::{Bucket, BucketRange, Hash, HistoryId, TimestampUs, Withdrawals};
 use minicbor::{Decode, Encode};
 
 /// Describes a segment, so that readers can decide whether to open it.
@@ -75,6 +75,16 @@ pub enum SegmentCommit {
 }
 
 impl SegmentInfo {
+    /// Whether some of its rows may be withdrawn.
+    pub fn has_withdrawn(&self, withdrawals: &Withdrawals) -> bool {
+        self.commit_times().is_some_and(|times| !withdrawals.touching(times.min, times.max).is_empty())
+    }
+
+    /// Whether all its rows are withdrawn.
+    pub fn is_withdrawn(&self, withdrawals: &Withdrawals) -> bool {
+        self.commit_times().is_some_and(|times| withdrawals.has_all(times.min, times.max))
+    }
+
     /// Sets the commit time of a segment of a bulk load. Does not change a segment with a column of commit times.
     #[must_use]
     pub fn committed_at(self, commit_time: TimestampUs) -> Self {

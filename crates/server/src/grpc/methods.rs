@@ -19,10 +19,10 @@ use lineate_proto::v1::{
     RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunEventRequest, RunListing, Session,
     SetDefaultProjectRequest, ShowDatasetRequest, ShowNodeRequest, SignRequest, SignedHead, StartRunRequest,
     StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply, UploadRequest,
-    VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, Writer, access_server::Access,
-    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, datasets_server::Datasets,
-    ledger_server::Ledger, lineage_server::Lineage, models_server::Models, online_server::Online,
-    runs_server::Runs, store_server::Store,
+    VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest,
+    Writer, access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
+    datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage, models_server::Models,
+    online_server::Online, runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -33,7 +33,7 @@ use lineate_service::{
     streams::Events,
     verify,
     views::{delta_tables, row_counts},
-    writes::{loads, refreshes, sessions, uploads},
+    writes::{loads, refreshes, sessions, uploads, withdrawals},
 };
 use tonic::{Request, Status, Streaming};
 
@@ -67,6 +67,7 @@ grpc_service! {
         type IngestStream = Events<IngestEvent>;
         type FillStream = Events<FillEvent>;
         type RefreshStream = Events<RefreshEvent>;
+        type WithdrawStream = Events<WithdrawEvent>;
         type PushStream = Events<PushAck>;
 
         fn upload(Streaming<UploadRequest>) -> UploadReply = {
@@ -77,6 +78,8 @@ grpc_service! {
         fn ingest(IngestRequest) -> Events<IngestEvent> = loads::ingest(app, request.into_inner())?;
         fn fill(FillRequest) -> Events<FillEvent> = loads::fill(app, request.into_inner())?;
         fn refresh(RefreshRequest) -> Events<RefreshEvent> = refreshes::refresh(app, request.into_inner())?;
+        fn withdraw(WithdrawRequest) -> Events<WithdrawEvent> =
+            withdrawals::withdraw(app, request.into_inner())?;
         fn open_session(OpenSessionRequest) -> Session =
             sessions::open_session(app, request.into_inner()).await?;
         fn open_writer(OpenWriterRequest) -> Writer = sessions::open_writer(app, request.into_inner()).await?;

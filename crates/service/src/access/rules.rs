@@ -117,6 +117,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Store/Push", WRITE),
     ("/lineate.v1.Store/Refresh", WRITE),
     ("/lineate.v1.Store/Upload", WRITE),
+    ("/lineate.v1.Store/Withdraw", WRITE),
     ("/metrics", READ),
     ("/node", READ),
     ("/push", WRITE),

@@ -4,6 +4,7 @@ pub mod diff;
 pub mod links;
 pub mod recall;
 pub mod show;
+pub(crate) mod withdrawn;
 
 use lineate_ledger::{
     Commitment, Record,

@@ -92,8 +92,11 @@ pub async fn converted(
     Ok(read_rows(app, permit, schema, move |send| convert(opened, send)))
 }
 
-/// The number of rows of a history up to a commit time. `None` if a segment also has later ones.
+/// The number of rows of a history up to a commit time. `None` if a segment also has later ones, or if rows are withdrawn.
 fn rows_up_to(app: &App, history: HistoryId, up_to: TimestampUs) -> Option<i64> {
+    if !app.node().meta().read().withdrawn(history).is_empty() {
+        return None;
+    }
     let rows = app.node().rows().read();
     let mut total = 0;
     for run in rows.history(history).into_iter().flat_map(|history| history.sealed.values()) {
@@ -130,7 +133,10 @@ impl ViewPart {
             .await?;
         let (schema, loads) = (columns.schema(&view), loads(app, view.history));
         let upgraded_until = app.node().meta().read().ledger().upgraded_until();
+        let withdrawn = app.node().meta().read().withdrawn(view.history);
         let rows = app.node().reads().open_row_range(view, &range).await?;
+        // A copy elsewhere asks for earlier ranges again, to lose the rows that were withdrawn since.
+        let rows = if columns == Columns::Ranked { rows.without(withdrawn) } else { rows };
         let all: Vec<usize> = (0..schema.fields().len()).collect();
         Ok(read_rows(app, permit, schema, move |send| match columns {
             Columns::Shown | Columns::Ranked => Ok(rows.read(range.buckets, &all, None, send)?),

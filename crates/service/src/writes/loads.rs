@@ -7,6 +7,7 @@ use lineate_proto::v1::{
 };
 use lineate_types::{NameError, VersionedName};
 
+use super::withdrawals;
 use crate::{
     App, Error, Result,
     messages::{
@@ -19,11 +20,12 @@ use crate::{
 
 /// Loads files. Streams progress, then the report.
 pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> {
-    let IngestRequest { view, files, again, position, run, columns, strict } = request;
+    let IngestRequest { view, files, again, position, run, columns, strict, replace, reason } = request;
     let requester = parse::requester(app.principal(), position)?;
     let reference = parse::reference("view", &view)?;
     trace::about("view", &view);
     let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
+    let named = view;
     let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(&run)?);
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { project, view, files, again, run, reading };
@@ -31,9 +33,24 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
     work::run(
         app,
         |progress| async move {
-            let report = worker.node().writes().ingest(requester, request, progress).await?;
+            let replaced = match replace.as_str() {
+                "" => None,
+                load => Some(withdrawals::replaced(&worker, load, &named, reason).await?),
+            };
+            let left = replaced.as_ref().map(|load| withdrawals::planned(&worker, &load.rows)).transpose()?;
+            let is_replacing = left.is_some_and(|left| !left.spans.is_empty());
+            let replacing = replaced.clone().filter(|_| is_replacing);
+            let report =
+                worker.node().writes().ingest_replacing(requester, request, replacing, progress).await?;
             worker.metrics().rows_written(if report.repeated { 0 } else { report.rows });
-            Ok(message(&worker, report))
+            // If other loads have brought all files, this is what withdraws.
+            let withdrawal = match &replaced {
+                Some(load) => Some(withdrawals::carry_out(&worker, load, false).await?),
+                None => None,
+            };
+            let already_withdrawn = !is_replacing && !report.repeated;
+            let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
+            Ok(v1::LoadReport { withdrawal, ..message(&worker, report) })
         },
         |progress| IngestEvent { event: Some(Event::Progress(progress)) },
         |report| IngestEvent { event: Some(Event::Report(report)) },
@@ -100,6 +117,7 @@ fn message(app: &App, report: LoadReport) -> v1::LoadReport {
         segment_bytes: report.segment_bytes,
         record: report.record.to_string(),
         notices: notices(report.notices),
+        withdrawal: None,
     }
 }
 

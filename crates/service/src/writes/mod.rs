@@ -6,3 +6,4 @@ pub mod push;
 pub mod refreshes;
 pub mod sessions;
 pub mod uploads;
+pub mod withdrawals;

@@ -52,6 +52,8 @@ pub(super) const INCOMPLETE_COPY: u8 = b'C';
 pub(super) const POSITION: u8 = b'P';
 /// `R` history, time → a time for which a derived view was refreshed.
 pub(super) const REFRESH: u8 = b'R';
+/// `w` commit time → a withdrawal.
+pub(super) const WITHDRAWAL: u8 = b'w';
 /// `L` → the level of the store, and a release that supports it.
 pub(super) const LEVEL: u8 = b'L';
 /// `E` → the log index of the last erasure or removal.
@@ -85,6 +87,10 @@ pub(super) fn refresh(history: HistoryId, at: TimestampUs) -> Vec<u8> {
     let mut key = number(REFRESH, &history.0.to_be_bytes());
     key.extend(at.0.to_be_bytes());
     key
+}
+
+pub(super) fn withdrawal(at: TimestampUs) -> Vec<u8> {
+    number(WITHDRAWAL, &at.0.to_be_bytes())
 }
 
 pub(super) fn load(load: LoadId) -> Vec<u8> {

@@ -47,6 +47,8 @@ pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetS
 pub use objects::{Objects, StoredObject};
 pub use refreshes::Refreshes;
 pub use removal::erase::Text;
+pub use removal::withdrawals::Withdrawal;
+use removal::withdrawals::WithdrawalIndex;
 pub use texts::{SpillFile, SpillWriter, Texts};
 
 /// The definitions and records of a store.
@@ -63,6 +65,7 @@ pub struct Meta {
     /// The record and the first commit time of each sealed run.
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
     refreshes: BTreeMap<HistoryId, Refreshes>,
+    withdrawals: WithdrawalIndex,
     datasets: BTreeMap<(Name, Name), Vec<DatasetState>>,
     models: BTreeMap<(Name, Name), Vec<ModelState>>,
     /// The record of the last promotion of each alias, by project and model.
@@ -164,7 +167,8 @@ impl Meta {
         self.loads.get(&load)
     }
 
-    /// The first load that brought a file, by the BLAKE3 of its bytes, into a history, or into one that it was filled from.
+    /// The first load that brought a file, by the BLAKE3 of its bytes, into a history, or into one that it was filled from. Withdrawn
+    /// loads do not count.
     pub fn load_of_file(&self, history: HistoryId, file: &Hash) -> Option<LoadId> {
         self.load_of_file_until(history, file, TimestampUs::MAX, &mut BTreeMap::new())
     }
@@ -182,10 +186,14 @@ impl Meta {
             return None;
         }
         searched.insert(history, until);
-        let is_early = |load: &LoadState| load.commit_time <= until;
-        let first = self.loaded_files.get(&(history, *file));
-        if let Some(load) = first.filter(|load| self.loads.get(*load).is_some_and(is_early)) {
-            return Some(*load);
+        let is_early = |load: &LoadState| load.commit_time <= until && self.withdrawn_at(load).is_none();
+        if let Some(first) = self.loaded_files.get(&(history, *file)) {
+            // Usually the first one is it. If that was withdrawn, the file may have been loaded again.
+            let mut loads = self.loads.range(first..).filter(|(_, load)| load.history == history);
+            if let Some((id, _)) = loads.find(|(_, load)| is_early(load) && load.files.contains(&Some(*file)))
+            {
+                return Some(*id);
+            }
         }
         let mut fills = self.fills_of(history).filter(|(load, _)| is_early(load));
         fills.find_map(|(_, FilledFrom { view, up_to })| {

@@ -47,6 +47,7 @@ impl Meta {
         scan_kind(kv, tree, layout::LEVEL, |_, value| meta.restore_level(codec::decode("level", value)?))?;
         meta.restore_catalog(kv, tree)?;
         meta.restore_refreshes(kv, tree)?;
+        meta.restore_withdrawals(kv, tree)?;
         meta.restore_clock_corrections(kv, tree)?;
         meta.restore_texts_and_files(kv, tree, blobs, on_progress)?;
         meta.restore_ledger(kv, tree)?;

@@ -26,3 +26,4 @@ mod signing_key;
 mod state_hash;
 mod stored;
 mod texts;
+mod withdrawals;

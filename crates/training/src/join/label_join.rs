@@ -31,7 +31,7 @@ use super::{
     features,
     key_features::{Matcher, keys_of, sort_by_features},
     labels::{KeySets, SortedLabels},
-    matches::{RunMatches, held_bytes, match_runs},
+    matches::{RunMatches, held_bytes, match_runs, withdrawn},
     memory::{Room, aggregate_bytes},
     schedule::{Schedule, Task},
     window::lock,
@@ -127,6 +127,7 @@ impl LabelJoin {
             snapshot: up_to,
             ttl: view.view.ttl,
             corrections: node.time().clock_corrections(),
+            withdrawals: withdrawn(node, view).until(up_to),
         });
         Ok(Self {
             intake: spine_intake(&plan, time_column)?,

@@ -7,12 +7,12 @@ use arrow::{
     compute::take_record_batch,
     datatypes::SchemaRef,
 };
-use lineate_node::{HistoryReads, Snapshot, ViewPlan};
+use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
     matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
     run::{RowSource, batch_bytes},
 };
-use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, TimestampUs};
+use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, TimestampUs, Withdrawals};
 
 use crate::{Result, worker::Worker};
 
@@ -50,7 +50,13 @@ pub(crate) struct Found {
 
 /// Returns which rows of a view are visible to a training set.
 pub(super) fn visibility(worker: &Worker, plan: &ViewPlan) -> Visibility {
-    visibility_in(plan, worker.mode, worker.snapshot.at(), &worker.corrections)
+    visibility_in(
+        plan,
+        worker.mode,
+        worker.snapshot.at(),
+        &worker.corrections,
+        worker.snapshot.withdrawn(&plan.view),
+    )
 }
 
 /// Returns which rows of a view are visible in a mode, or else in its own, at a snapshot.
@@ -59,6 +65,7 @@ pub(crate) fn visibility_in(
     mode: Option<MatchMode>,
     snapshot: TimestampUs,
     corrections: &ClockCorrections,
+    withdrawals: Withdrawals,
 ) -> Visibility {
     let default_mode = plan.view.default_mode();
     Visibility {
@@ -67,7 +74,13 @@ pub(crate) fn visibility_in(
         snapshot,
         ttl: plan.view.ttl,
         corrections: corrections.clone(),
+        withdrawals,
     }
+}
+
+/// Returns the rows that a view reads and that are withdrawn by now.
+pub(crate) fn withdrawn(node: &Node, plan: &ViewPlan) -> Withdrawals {
+    node.meta().read().withdrawn(plan.view.recorded_history())
 }
 
 /// Matches the labels whose keys are in a range of buckets with the rows of a view.
@@ -133,6 +146,10 @@ pub(super) fn match_runs(
         }
     }
     matches.retain(|matches| !matches.rows.is_empty());
+    // After a withdrawal, a later label can get an earlier row.
+    if !visibility.withdrawals.is_empty() {
+        matches.iter_mut().for_each(RunMatches::sort);
+    }
     Ok((matches, found))
 }
 
@@ -143,6 +160,17 @@ pub(super) fn held_bytes(matches: &[RunMatches]) -> usize {
         MatchedRun::Received(rows) => batch_bytes(rows),
     };
     matches.iter().map(of_run).sum()
+}
+
+impl RunMatches {
+    fn sort(&mut self) {
+        if !self.rows.is_sorted() {
+            let mut pairs: Vec<(u32, u32)> =
+                self.rows.iter().copied().zip(self.labels.iter().copied()).collect();
+            pairs.sort_unstable();
+            (self.rows, self.labels) = pairs.into_iter().unzip();
+        }
+    }
 }
 
 impl MatchedRun {

@@ -1,7 +1,7 @@
 //! Compares aggregates, and views with keys from features. No single row decides their values, so the labels are joined again, with and
 //! without the late rows.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, make_comparator},
@@ -15,7 +15,7 @@ use lineate_types::TimestampUs;
 use super::stored_values::StoredValues;
 use crate::{
     Result,
-    join::{LabelJoin, labels_at_once, visibility_in},
+    join::{LabelJoin, labels_at_once, visibility_in, withdrawn},
 };
 
 /// The joins of one training set.
@@ -45,10 +45,13 @@ impl JoinedAgain {
         let corrections = node.time().clock_corrections().recorded_by(dataset.created);
         let join =
             LabelJoin::open(node, service.clone(), &draft.spine.time_column, up_to, &Arc::default()).await?;
+        let withdrawn: BTreeMap<_, _> =
+            service.views.iter().map(|plan| (plan.alias.clone(), withdrawn(node, plan))).collect();
         let until = |time: TimestampUs| {
             join.seeing(|plan| {
+                let withdrawals = withdrawn.get(&plan.alias).cloned().unwrap_or_default();
                 let snapshot = if is_corrected(plan) { time } else { draft.snapshot };
-                visibility_in(plan, draft.mode, snapshot, &corrections)
+                visibility_in(plan, draft.mode, snapshot, &corrections, withdrawals)
             })
         };
         Ok(Self { before: until(before)?, after: until(up_to)?, service, views })

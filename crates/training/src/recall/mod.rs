@@ -24,7 +24,9 @@ use arrow::{array::RecordBatch, compute::concat_batches};
 use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::matcher::{SpinePart, Visibility, Winner, match_runs};
 use lineate_state::meta::DatasetState;
-use lineate_types::{ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{
+    ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
+};
 
 use self::{
     joined_again::JoinedAgain,
@@ -88,6 +90,8 @@ struct Pinned {
     before: TimestampUs,
     /// How commit times were read when it was made.
     clock_corrections: ClockCorrections,
+    /// The withdrawn rows of each view. They are left out with and without the late rows, so that only these make a difference.
+    withdrawn: BTreeMap<ViewId, Withdrawals>,
 }
 
 /// A label for which a late row wins.
@@ -222,7 +226,9 @@ async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> R
         on_demand: plan.on_demand.clone(),
     };
     let clock_corrections = node.time().clock_corrections().recorded_by(dataset.created);
-    Ok(Some(Pinned { dataset, plan, joined_again, read_again, before, clock_corrections }))
+    let withdrawn =
+        plan.views.iter().map(|view| (view.view.id, crate::join::withdrawn(node, view))).collect();
+    Ok(Some(Pinned { dataset, plan, joined_again, read_again, before, clock_corrections, withdrawn }))
 }
 
 impl Comparison {
@@ -350,6 +356,7 @@ impl Comparison {
             snapshot,
             ttl: plan.view.ttl,
             corrections: pinned.clock_corrections.clone(),
+            withdrawals: pinned.withdrawn.get(&plan.view.id).cloned().unwrap_or_default(),
         };
         match_runs(late_rows.keys(), labels, &visibility)
     }

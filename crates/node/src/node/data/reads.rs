@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use lineate_replica::{
     Cancellation,
-    read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows},
+    read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
 };
 use lineate_segment::segment::ReadCounts;
-use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{HistoryId, TimestampUs, ViewDefinition, Withdrawals};
 
 use crate::{
     Result,
@@ -94,5 +94,23 @@ impl ReadsHandle<'_> {
         let counting =
             |cancellation| async move { tokio::task::spawn_blocking(move || count(cancellation)).await? };
         self.node.tasks().work(counting).await
+    }
+
+    /// Like [`Self::count_rows`] for one range, as if these were the withdrawn rows.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    pub async fn count_rows_without(
+        self,
+        history: HistoryId,
+        range: RowRange,
+        left_out: Withdrawals,
+    ) -> Result<u64> {
+        let replica = self.node.inner.replica.clone();
+        let count =
+            move |cancellation| count_rows_without(&replica, history, &[range], left_out, &cancellation);
+        let counting =
+            |cancellation| async move { tokio::task::spawn_blocking(move || count(cancellation)).await? };
+        Ok(self.node.tasks().work(counting).await?.into_iter().sum())
     }
 }

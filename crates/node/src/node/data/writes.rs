@@ -1,14 +1,17 @@
 //! Writes rows. A retried request of a session takes effect only once and gets the same answer.
 
 use lineate_replica::Cancellation;
-use lineate_state::command::{Command, Reply};
-use lineate_types::{Name, Principal, Requester, SessionId, VersionedName, ViewDefinition};
+use lineate_state::{
+    command::{Command, Reply},
+    level::Level,
+};
+use lineate_types::{Hash, Name, Principal, Requester, SessionId, VersionedName, ViewDefinition};
 
 use crate::{
     Error, Result,
     api::{Filled, LoadReport, LoadRequest, OnProgress, Reading},
     node::{Inner, Node},
-    write::{self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, Versions},
+    write::{self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, Versions, WithdrawRequest},
 };
 
 /// Writes rows. Returned by [`Node::writes`].
@@ -48,15 +51,50 @@ impl<'a> WritesHandle<'a> {
         request: LoadRequest,
         progress: OnProgress,
     ) -> Result<LoadReport> {
+        self.ingest_replacing(requester, request, None, progress).await
+    }
+
+    /// Like [`Self::ingest`]. The command that commits the new rows withdraws a load, whose files are not skipped. If there are no files
+    /// to load, nothing is withdrawn.
+    ///
+    /// # Errors
+    /// Those of [`Self::ingest`] and [`Self::withdraw`]. Then nothing is loaded or withdrawn.
+    pub async fn ingest_replacing(
+        self,
+        requester: impl Into<Requester>,
+        request: LoadRequest,
+        replaced: Option<WithdrawRequest>,
+        progress: OnProgress,
+    ) -> Result<LoadReport> {
+        if replaced.is_some() {
+            self.node.inner.replica.require_level(Level::WITHDRAWALS).await?;
+        }
         let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();
         let progress =
             self.node.tasks().list_work("load", project, request.view.to_string()).following(progress);
         let (node, requester) = (self.node.clone(), requester.into());
         let load = |cancellation: Cancellation| async move {
             let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
-            write::ingest(replica, uploads, notices, &requester, &request, &progress, &cancellation).await
+            write::ingest(
+                replica,
+                uploads,
+                notices,
+                &requester,
+                (&request, replaced.as_ref()),
+                &progress,
+                &cancellation,
+            )
+            .await
         };
         self.node.tasks().work(load).await
+    }
+
+    /// Withdraws rows, and returns the record of that.
+    ///
+    /// # Errors
+    /// They do not exist or are withdrawn already, or a node runs an earlier release.
+    pub async fn withdraw(self, principal: &Principal, request: &WithdrawRequest) -> Result<Hash> {
+        write::withdraw(&self.node.inner.replica, principal, request).await
     }
 
     /// Fills a version of a view, the newest if none is named, with rows that it lacks: those of the version `from`, which can be of another

@@ -49,6 +49,7 @@ impl Online {
     ) -> Result<()> {
         let visibility = table.visibility(self.present().corrections);
         let oldest = table.read().oldest_needed();
+        let withdrawn = table.withdrawn();
         let at_once = (BYTES_AT_ONCE / source.row_bytes(&table.columns).max(1)).clamp(1, EVENTS_AT_ONCE);
         let (mut rows, mut events) = (Vec::new(), Vec::new());
         for position in positions {
@@ -57,7 +58,7 @@ impl Online {
             if needed.is_empty() || !table.read().takes(key, hash) {
                 continue;
             }
-            for index in needed {
+            for index in needed.filter(|index| !withdrawn.has(keys.commit_time(*index))) {
                 let (rank, deleted) = (keys.rank(index), keys.is_deleted(index));
                 let row =
                     EventRow { row: rows.len(), rank, visible_at: visibility.visible_at(&rank), deleted };

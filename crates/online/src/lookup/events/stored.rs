@@ -159,6 +159,7 @@ fn sweep(
     let visibility = Visibility {
         mode: moment.mode.unwrap_or(table.default_mode),
         snapshot: moment.as_of,
+        withdrawals: table.withdrawn().until(moment.as_of),
         ..table.visibility(moment.corrections.clone())
     };
     let aggregates = table.plan.sweep(runs, &labels.whole(), &visibility)?;

@@ -18,7 +18,9 @@ use lineate_aggregate::{
 use lineate_replica::{Result, expressions::CompileExpression, read::EventPlan};
 use lineate_segment::{Rank, matcher::Visibility};
 use lineate_state::catalog::Catalog;
-use lineate_types::{Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
+};
 
 use self::trees::EventTrees;
 use super::{budget::Budget, lock::TableLock};
@@ -32,6 +34,8 @@ pub(crate) struct EventTable {
     pub(crate) id: HistoryId,
     /// The history with the events.
     pub(crate) read_history: HistoryId,
+    /// The same, or the one that it is a copy of.
+    pub(super) recorded_history: HistoryId,
     pub(crate) default_mode: MatchMode,
     /// The plan of all features of the view.
     pub(crate) plan: EventPlan,
@@ -76,6 +80,7 @@ impl EventTable {
         Ok(Self {
             id: view.history,
             read_history: view.read_history(),
+            recorded_history: view.recorded_history(),
             default_mode: view.default_mode(),
             layout: Arc::new(RowLayout::of([view])?),
             columns: Arc::new(Schema::new(columns)),
@@ -109,7 +114,19 @@ impl EventTable {
     /// The visibility of events in the table: mode `served`.
     pub(crate) fn visibility(&self, corrections: ClockCorrections) -> Visibility {
         let (mode, default_mode) = (MatchMode::Served, self.default_mode);
-        Visibility { mode, default_mode, snapshot: TimestampUs::MAX, ttl: None, corrections }
+        Visibility {
+            mode,
+            default_mode,
+            snapshot: TimestampUs::MAX,
+            ttl: None,
+            corrections,
+            withdrawals: Withdrawals::default(),
+        }
+    }
+
+    /// The events that the table leaves out. Locks it for reading.
+    pub(crate) fn withdrawn(&self) -> Withdrawals {
+        self.read().coverage().withdrawn().rows.clone()
     }
 
     /// The approximate memory of some events.

@@ -13,7 +13,10 @@ use lineate_state::rows::History;
 use lineate_types::{BucketRanges, DurationUs, TimestampUs};
 
 use super::KeyedEvent;
-use crate::table::{budget::Budget, coverage::Coverage};
+use crate::table::{
+    budget::Budget,
+    coverage::{Coverage, Withdrawn},
+};
 
 /// The events of a history by key. Callers hash the keys.
 pub(crate) struct EventTrees {
@@ -233,6 +236,12 @@ impl EventTrees {
         }
         self.coverage.end(has_failed);
         self.answers_from = TimestampUs::MAX;
+    }
+
+    /// Ends the table, so that it is filled again without these events.
+    pub(in crate::table) fn withdraw(&mut self, withdrawn: Withdrawn) {
+        self.end(false);
+        self.coverage.set_withdrawn(withdrawn);
     }
 
     /// Follows a change of the history. Returns whether there is background work.

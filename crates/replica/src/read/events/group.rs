@@ -3,7 +3,7 @@
 //! Times are read first, and then the columns of the rows that the labels reach. Event times usually decide the order and tell events
 //! apart, so ranks and ids are only read for rows whose event times are equal.
 
-use std::ops::Range;
+use std::{collections::HashMap, ops::Range};
 
 use arrow::{
     array::{RecordBatch, RecordBatchOptions},
@@ -13,9 +13,10 @@ use arrow::{
 use lineate_aggregate::{EventColumns, Sweep, Version, event_rank};
 use lineate_segment::{
     Rank,
-    matcher::Visibility,
+    matcher::{Visibility, WithdrawalTimes},
     run::{CommitTimes, RowSource, RowTimes, WantedTimes},
 };
+use lineate_types::TimestampUs;
 
 use super::{EventPlan, reach::reach};
 use crate::{Error, Result};
@@ -34,6 +35,9 @@ pub(super) struct Group<'a> {
     versions: Vec<Version>,
     /// The versions of each key.
     keys: Vec<Range<usize>>,
+    /// Of the versions that count until their withdrawal, that time by [`Version::row`].
+    withdrawn: HashMap<u32, i64>,
+    withdrawal_times: WithdrawalTimes,
 }
 
 /// The rows of a group in one run.
@@ -65,6 +69,8 @@ impl<'a> Group<'a> {
             rows: 0,
             versions: Vec::new(),
             keys: Vec::new(),
+            withdrawn: HashMap::new(),
+            withdrawal_times: visibility.withdrawal_times(),
         }
     }
 
@@ -103,7 +109,18 @@ impl<'a> Group<'a> {
         let columns =
             EventColumns::new(self.plan.windows(), &inputs, ids.as_ref().map(RecordBatch::columns))?;
         for (labels, versions) in self.labels.drain(..).zip(self.keys.drain(..)) {
-            sweep.answer(&columns, self.versions.get(versions).expect(READ), labels, Sweep::exact_start);
+            let versions = self.versions.get(versions).expect(READ);
+            if self.withdrawn.is_empty() {
+                sweep.answer(&columns, versions, labels, Sweep::exact_start);
+                continue;
+            }
+            for labels in self.withdrawal_times.split(labels) {
+                let counts = |version: &&Version| {
+                    self.withdrawn.get(&version.row).is_none_or(|end| labels.first() < Some(end))
+                };
+                let versions: Vec<Version> = versions.iter().filter(counts).copied().collect();
+                sweep.answer(&columns, &versions, labels, Sweep::exact_start);
+            }
         }
         self.runs.iter_mut().for_each(|run| run.of_keys.clear());
         self.rows = 0;
@@ -120,9 +137,12 @@ impl<'a> Group<'a> {
             next_row += run.reached.len() as u32;
         }
         self.versions.clear();
+        self.withdrawn.clear();
         for _ in &self.labels {
             let first = self.versions.len();
-            of_runs.iter_mut().for_each(|run| run.add_next_key(self.visibility, &mut self.versions));
+            for run in &mut of_runs {
+                run.add_next_key(self.visibility, &mut self.versions, &mut self.withdrawn);
+            }
             let (_, of_key) = self.versions.split_at_mut(first);
             if !of_key.is_sorted_by_key(|version| version.time) {
                 of_key.sort_by_key(|version| version.time);
@@ -223,7 +243,12 @@ impl RunRows<'_> {
 
 impl RunTimes {
     /// Adds the versions of the next key that are in the snapshot.
-    fn add_next_key(&mut self, visibility: &Visibility, versions: &mut Vec<Version>) {
+    fn add_next_key(
+        &mut self,
+        visibility: &Visibility,
+        versions: &mut Vec<Version>,
+        withdrawn: &mut HashMap<u32, i64>,
+    ) {
         let entries = self.reached.next().expect(READ);
         let rows = self.next_row..self.next_row + entries.len() as u32;
         self.next_row = rows.end;
@@ -231,14 +256,16 @@ impl RunTimes {
         let is_on_time = !visibility.uses_created_time()
             && !visibility.uses_commit_time()
             && times.deleted.is_none()
-            && matches!(times.commit, CommitTimes::Constant(commit) if commit <= visibility.snapshot);
+            && matches!(times.commit, CommitTimes::Constant(commit) if visibility.includes(commit));
         if is_on_time {
             let version = |(&time, row)| Version { time, visible: time, row, id_row: 0, deleted: false };
             return versions.extend(times.event.get(entries).expect(READ).iter().zip(rows).map(version));
         }
         for (entry, row) in entries.zip(rows) {
             let rank = times.rank(entry);
-            if rank.commit_time <= visibility.snapshot {
+            let end = visibility.withdrawn_from(rank.commit_time);
+            if rank.commit_time <= visibility.snapshot && end != Some(TimestampUs::MIN) {
+                withdrawn.extend(end.map(|end| (row, end.0)));
                 let (time, visible) = (rank.event_time.0, visibility.visible_at(&rank).0);
                 versions.push(Version { time, visible, row, id_row: 0, deleted: times.is_deleted(entry) });
             }

@@ -78,7 +78,7 @@ impl Replica {
                 return raised.and(Err(Error::NotReady));
             };
             return Err(Error::State(lineate_state::Error::Conflict(format!(
-                "nothing was applied: these definitions need level {needed} of the store, which all nodes must support; {remedy}"
+                "nothing was applied: this change needs level {needed} of the store, which all nodes must support; {remedy}"
             ))));
         }
         Ok(())

@@ -92,7 +92,9 @@ impl Segment {
             WantedTimes::ToSee(visibility) => visibility,
         };
         // The commit time also replaces a missing created time.
-        let sees_commits = visibility.uses_commit_time() || visibility.uses_created_time();
+        let sees_commits = visibility.uses_commit_time()
+            || visibility.uses_created_time()
+            || self.info.has_withdrawn(&visibility.withdrawals);
         TimeColumns {
             created: visibility.uses_created_time() && self.info.created_times.is_some(),
             commit: has_commit_times && (sees_commits || self.latest_commit() > visibility.snapshot),

@@ -117,6 +117,7 @@ impl Case {
             snapshot: TimestampUs(self.snapshot),
             ttl: self.ttl.map(DurationUs),
             corrections: ClockCorrections::default(),
+            withdrawals: lineate_types::Withdrawals::default(),
         }
     }
 
@@ -390,6 +391,7 @@ fn visibility(mode: MatchMode) -> Visibility {
         snapshot: TimestampUs::MAX,
         ttl: None,
         corrections: ClockCorrections::default(),
+        withdrawals: lineate_types::Withdrawals::default(),
     }
 }
 

@@ -129,6 +129,7 @@ fn check(run: &OpenRun, plain: &[PlainRow]) -> Result<(), TestCaseError> {
             snapshot,
             ttl: None,
             corrections: ClockCorrections::default(),
+            withdrawals: lineate_types::Withdrawals::default(),
         };
         for (flight, at) in (0..6).flat_map(|flight| [i64::MIN, 0, 3, 7, i64::MAX].map(|at| (flight, at))) {
             let (key, at) = (key("A", flight), TimestampUs(at));
@@ -235,7 +236,7 @@ proptest! {
         }
         let visibility = Visibility {
             mode: MatchMode::Event, default_mode: MatchMode::Known, snapshot: TimestampUs::MAX, ttl: None,
-            corrections: ClockCorrections::default(),
+            corrections: ClockCorrections::default(), withdrawals: lineate_types::Withdrawals::default(),
         };
         let order_of = |row: usize| (rows[row].event_time, rows[row].created_time, row);
         for at in -1_400..1_400 {

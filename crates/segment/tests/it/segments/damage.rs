@@ -31,6 +31,7 @@ fn read_all(blobs: &MemBlobs, info: &SegmentInfo) -> Result<String, Error> {
         snapshot: TimestampUs::MAX,
         ttl: None,
         corrections: ClockCorrections::default(),
+        withdrawals: lineate_types::Withdrawals::default(),
     };
     let mut found = Vec::new();
     for key in keys.keys().iter().step_by(5) {

@@ -178,6 +178,7 @@ fn stored_segments_can_be_read() {
             snapshot: TimestampUs::MAX,
             ttl: None,
             corrections: ClockCorrections::default(),
+            withdrawals: lineate_types::Withdrawals::default(),
         };
         let keys = run.run_keys();
         assert_eq!(kept.keys().expect("readable").keys(), keys.keys());

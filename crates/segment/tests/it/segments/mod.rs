@@ -346,6 +346,7 @@ fn a_lookup_reads_a_small_part_of_a_segment() {
         snapshot: TimestampUs::MAX,
         ttl: None,
         corrections: ClockCorrections::default(),
+        withdrawals: lineate_types::Withdrawals::default(),
     };
     blobs.read.store(0, Ordering::Relaxed);
     let found =

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{Record, record::Collection};
-use lineate_types::{Hash, HistoryId, Name, TimestampUs, limits};
+use lineate_types::{Hash, HistoryId, MatchMode, Name, TimestampUs, limits};
 
 use crate::{
     Result,
@@ -34,7 +34,18 @@ impl Meta {
         histories: &BTreeSet<HistoryId>,
         snapshot: TimestampUs,
     ) -> Result<Inputs> {
-        let of_histories = self.records_at(histories, snapshot)?;
+        self.inputs_in_mode(project, histories, snapshot, None)
+    }
+
+    /// Like [`Self::inputs_at`]. Loads that were withdrawn by the snapshot are only inputs in mode `served`, where earlier labels see them.
+    pub(super) fn inputs_in_mode(
+        &self,
+        project: &Name,
+        histories: &BTreeSet<HistoryId>,
+        snapshot: TimestampUs,
+        mode: Option<MatchMode>,
+    ) -> Result<Inputs> {
+        let of_histories = self.records_at(histories, snapshot, mode)?;
         let count: usize = of_histories.values().map(BTreeMap::len).sum();
         let mut inputs = Inputs { collections: Vec::new(), listed: BTreeSet::new() };
         for records in of_histories.into_values() {
@@ -55,8 +66,11 @@ impl Meta {
         &self,
         histories: &BTreeSet<HistoryId>,
         snapshot: TimestampUs,
+        mode: Option<MatchMode>,
     ) -> Result<BTreeMap<HistoryId, BTreeMap<u64, Hash>>> {
-        let loads = self.loads.values().map(|load| (load.history, load.commit_time, load.record));
+        let is_seen = |withdrawn: TimestampUs| snapshot < withdrawn || mode == Some(MatchMode::Served);
+        let loads = self.loads.values().filter(|load| self.withdrawn_at(load).is_none_or(is_seen));
+        let loads = loads.map(|load| (load.history, load.commit_time, load.record));
         let seals = self.seals.iter().map(|(run, (record, first))| (run.history, *first, *record));
         let mut records: BTreeMap<HistoryId, BTreeMap<u64, Hash>> = BTreeMap::new();
         for (history, first_commit, record) in loads.chain(seals) {

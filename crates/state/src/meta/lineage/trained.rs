@@ -90,7 +90,8 @@ impl Meta {
         let service = self.catalog.service(&draft.project, &wanted)?.clone();
         let key = (draft.project.clone(), draft.name.clone());
         let version = self.next_version(NodeKind::Dataset, &draft.project, &draft.name);
-        let inputs = self.inputs_at(&draft.project, &self.histories_of(&service)?, draft.snapshot)?;
+        let histories = self.histories_of(&service)?;
+        let inputs = self.inputs_in_mode(&draft.project, &histories, draft.snapshot, draft.mode)?;
         let source = draft.source.as_ref().map(|source| source_record(&draft.project, source));
         let source = source.transpose()?.map(Record::Source);
         let mut record = self.dataset_record(&draft, &service, version, inputs.listed, agent)?;

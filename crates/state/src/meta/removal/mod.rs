@@ -4,3 +4,4 @@ pub(super) mod erase;
 mod erased_rows;
 mod remove;
 mod retention;
+pub(super) mod withdrawals;

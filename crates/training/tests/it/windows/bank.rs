@@ -20,10 +20,11 @@ use arrow::{
     },
 };
 use lineate_node::{
-    CompactionBounds, HostClock, InputRows, Node, SystemDisk,
+    CompactionBounds, HostClock, InputRows, Node, SystemDisk, WithdrawRequest,
     api::{LoadFile, LoadRequest, LookupRequest, Options, Status},
     expressions::{CompiledExpression, Expression},
 };
+use lineate_state::command::WithdrawnRows;
 use lineate_training::{DatasetRows, erase_rows, verify};
 use lineate_types::{
     DataType, DurationUs, EntityKey, HistoryId, KeyValue, MatchMode, PastTime, TimestampUs, limits,
@@ -57,7 +58,7 @@ pub(super) struct Keys {
 pub(super) struct Bank {
     pub(super) setup: Setup,
     pub(super) payments: Vec<Row>,
-    homes: Vec<Row>,
+    pub(super) homes: Vec<Row>,
     features: &'static [Feature],
     has_second_key: bool,
     clock: Arc<Clock>,
@@ -171,6 +172,7 @@ impl Bank {
         self.payments.extend(rows.into_iter().enumerate().map(|(ordinal, row)| Row {
             commit,
             ordinal,
+            withdrawn: None,
             ..row
         }));
     }
@@ -180,6 +182,31 @@ impl Bank {
         let columns = Self::shared_columns(std::slice::from_ref(&row), "home_merchant");
         let commit = self.write("cards", columns, false).await;
         self.homes.push(Row { commit, created: None, ..row });
+    }
+
+    /// Withdraws the load with the first commit time if there is one, else the pushes from the first to the last.
+    pub(super) async fn withdraw(&mut self, view: &str, first: i64, last: i64) {
+        let catalog = self.node().catalog();
+        let defined = catalog.views().find(|defined| defined.name.as_str() == view).expect("defined");
+        let loads: BTreeMap<i64, _> =
+            self.node().meta().read().loads().map(|(id, load)| (load.commit_time.0, id)).collect();
+        let pushed = WithdrawnRows::Pushed {
+            views: vec![defined.id],
+            first: TimestampUs(first),
+            last: TimestampUs(last),
+        };
+        let rows = loads.get(&first).map_or(pushed, |load| WithdrawnRows::Load(*load));
+        let is_taken = |commit: i64| match loads.contains_key(&first) {
+            true => commit == first,
+            false => (first..=last).contains(&commit) && !loads.contains_key(&commit),
+        };
+        let request = WithdrawRequest { rows, reason: String::new() };
+        let record = self.node().writes().withdraw(&tester(), &request).await.expect("withdraws");
+        let at = self.node().meta().read().ledger().entry(&record).expect("recorded").commit_time.0;
+        let written = if view == "cards" { &mut self.homes } else { &mut self.payments };
+        for row in written.iter_mut().filter(|row| is_taken(row.commit)) {
+            row.withdrawn.get_or_insert(at);
+        }
     }
 
     pub(super) async fn erase_card(&mut self, card: u64) {

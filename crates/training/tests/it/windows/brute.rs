@@ -40,6 +40,8 @@ pub(super) struct Row {
     pub(super) created: Option<i64>,
     pub(super) commit: i64,
     pub(super) ordinal: usize,
+    /// The commit time of its withdrawal.
+    pub(super) withdrawn: Option<i64>,
     pub(super) deleted: bool,
     pub(super) id: Option<u64>,
     pub(super) merchant: Option<i64>,
@@ -75,7 +77,9 @@ pub(super) struct Moment {
 impl Row {
     fn is_visible(&self, Moment { at, mode, snapshot }: Moment) -> bool {
         let is_known = self.created.unwrap_or(self.commit) <= at;
+        let is_withdrawn = |time: i64| time <= snapshot && (mode != MatchMode::Served || time <= at);
         self.commit <= snapshot
+            && !self.withdrawn.is_some_and(is_withdrawn)
             && match mode {
                 MatchMode::Event => true,
                 MatchMode::Known => is_known,

@@ -1,7 +1,7 @@
 //! Compares aggregates over windows with a brute force that shares no code with them, in every bit.
 //!
 //! The histories are random, and have late, repeated, corrected and deleted events, ties, nulls and floats that are not finite. In
-//! between, runs are sealed and compacted, and the store is restarted.
+//! between, loads and pushes are withdrawn, runs are sealed and compacted, and the store is restarted.
 
 mod bank;
 mod brute;
@@ -176,8 +176,8 @@ impl Random {
     /// A time at which something changes, or one beside it.
     fn moment(&mut self, rows: &[Row]) -> i64 {
         let (row, (_, window)) = (self.pick(rows), self.pick(&WINDOWS));
-        self.pick(&[row.time, row.time + window, row.created.unwrap_or(row.time), row.commit])
-            + self.between(-1, 1)
+        let (created, withdrawn) = (row.created.unwrap_or(row.time), row.withdrawn.unwrap_or(row.commit));
+        self.pick(&[row.time, row.time + window, created, row.commit, withdrawn]) + self.between(-1, 1)
     }
 }
 
@@ -202,6 +202,15 @@ async fn live(setup: Setup, mut check: impl AsyncFnMut(&Bank, &mut Random)) -> B
         if random.one_in(2) {
             let home = Row { deleted: random.one_in(8), ..random.event(bank.now()) };
             bank.move_home(home).await;
+        }
+        let (view, written) =
+            if random.one_in(3) { ("cards", &bank.homes) } else { ("payments", &bank.payments) };
+        let kept: Vec<i64> =
+            written.iter().filter(|row| row.withdrawn.is_none()).map(|row| row.commit).collect();
+        if !kept.is_empty() && random.one_in(4) {
+            let first = random.pick(&kept);
+            let last = random.pick(&kept).clamp(first, first + 8 * MINUTE);
+            bank.withdraw(view, first, last).await;
         }
         match random.below(10) {
             0 | 1 => bank.seal().await,

@@ -26,6 +26,7 @@ pub(super) const LOADS: SystemTable = SystemTable {
         ("segments", Number),
         ("bytes", Number),
         ("record", Text),
+        ("withdrawn", Time),
     ],
     read: |session, node| loads(session, node, None),
 };
@@ -50,6 +51,7 @@ fn loads(session: &Session, node: &Node, last: Option<LoadId>) -> Page {
             load.segments,
             load.segment_bytes,
             load.record,
+            meta.withdrawn_at(load).map(|at| session.corrections.time_of(at)),
         ]);
     }
     Page::part(shown, end, loads)

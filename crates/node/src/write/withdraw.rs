@@ -1,0 +1,63 @@
+//! Proposes withdrawals (`docs/design/withdrawals.md`).
+
+use std::collections::BTreeSet;
+
+use lineate_replica::Replica;
+use lineate_state::{
+    command::{Command, Reply, Withdraw, WithdrawnRows},
+    level::Level,
+    meta::Meta,
+};
+use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
+
+use crate::{Error, Result};
+
+/// Rows to withdraw.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithdrawRequest {
+    /// The rows.
+    pub rows: WithdrawnRows,
+    /// Why. It is an erasable text of the record.
+    pub reason: String,
+}
+
+impl WithdrawRequest {
+    /// The files that a history loses.
+    pub(super) fn files(&self, meta: &Meta, history: HistoryId) -> Result<BTreeSet<Hash>> {
+        let WithdrawnRows::Load(id) = self.rows else { return Ok(BTreeSet::new()) };
+        let loads = meta.loads_with(id)?.into_iter().filter(|(_, load)| load.history == history);
+        Ok(loads.flat_map(|(_, load)| load.files.iter().flatten().copied()).collect())
+    }
+
+    /// The text of the record. A record about a view does not say which rows, so the text does.
+    pub(super) fn note(&self, replica: &Replica) -> Vec<u8> {
+        let WithdrawnRows::Pushed { first, last, .. } = self.rows else { return self.reason.clone().into() };
+        let time = |commit_time: TimestampUs| replica.commands.clock_corrections().time_of(commit_time);
+        let reason = if self.reason.is_empty() { String::new() } else { format!(": {}", self.reason) };
+        format!("rows pushed from {} to {}{reason}", time(first), time(last)).into()
+    }
+
+    pub(super) fn command(&self, note: Option<Hash>, replacement: Option<Command>) -> Result<Command> {
+        let note = note.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
+        let replacement = replacement.map(Box::new);
+        Ok(Command::Withdraw(Withdraw { rows: self.rows.clone(), note, replacement }))
+    }
+}
+
+/// Withdraws rows, and returns the record of that.
+///
+/// # Errors
+/// They do not exist or are withdrawn already, or a node runs an earlier release.
+pub(crate) async fn withdraw(
+    replica: &Replica,
+    principal: &Principal,
+    request: &WithdrawRequest,
+) -> Result<Hash> {
+    replica.require_level(Level::WITHDRAWALS).await?;
+    let texts = replica.commands.store_texts(principal, &[&request.note(replica)]).await?;
+    let command = request.command(texts.commitments().first().copied(), None)?;
+    match replica.commands.propose_with_texts(texts, None, command).await?.reply {
+        Reply::Recorded { record } => Ok(record),
+        other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
+    }
+}

@@ -1,0 +1,197 @@
+//! Withdraws loads and pushed rows.
+
+mod report;
+
+use std::cmp::Reverse;
+
+use lineate_node::{RowRange, WithdrawRequest, api::Freshness};
+use lineate_proto::v1::{self, WithdrawEvent, WithdrawalReport, withdraw_event::Event};
+use lineate_state::{LoadId, command::WithdrawnRows, meta::Withdrawal};
+use lineate_types::{TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
+
+use crate::{
+    App, Error, Result, blocking, catalog, lineage, lookup,
+    messages::parse,
+    streams::{Events, work},
+    trace,
+};
+
+/// Withdraws rows, or only says what that would do. Streams the report.
+///
+/// # Errors
+/// The request does not name a load, or a view and a time. Or too much work is running.
+pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<WithdrawEvent>> {
+    trace::about("node", &request.node);
+    let worker = app.clone();
+    work::run(
+        app,
+        |_| async move {
+            let now = lookup::time(&worker, None, Freshness::default()).await?.read_point();
+            let rows = wanted_rows(&worker, &request, now).await?;
+            let wanted = WithdrawRequest { rows, reason: request.reason };
+            carry_out(&worker, &wanted, request.plan).await
+        },
+        |progress| WithdrawEvent { event: Some(Event::Progress(progress)) },
+        |report| WithdrawEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Returns the load that a load into a view is to replace.
+///
+/// # Errors
+/// It is no load of this view, or the caller lacks the role in its project.
+pub(super) async fn replaced(app: &App, node: &str, view: &str, reason: String) -> Result<WithdrawRequest> {
+    let (load, view) = (load_named(app, node).await?, catalog::view_named(app, view)?);
+    let meta = app.node().meta().read();
+    let of_load =
+        meta.load(load).and_then(|load| meta.catalog().every_view().find(|view| view.id == load.view));
+    match of_load.filter(|other| (&other.project, &other.name) == (&view.project, &view.name)) {
+        Some(_) => Ok(WithdrawRequest { rows: WithdrawnRows::Load(load), reason }),
+        None => Err(Error::Invalid(format!(
+            "load:l{0} is no load of view `{1}`; withdraw it with `lineate withdraw load:l{0}`, and load the files without replacing it",
+            load.0, view.name
+        ))),
+    }
+}
+
+/// Returns what is left to withdraw of some rows.
+///
+/// # Errors
+/// They do not exist any more.
+pub(super) fn planned(app: &App, rows: &WithdrawnRows) -> Result<Withdrawal> {
+    Ok(app.node().meta().read().plan_withdrawal(rows, TimestampUs::MAX)?)
+}
+
+/// Withdraws rows, unless that is only planned or was done before, and reports it.
+///
+/// # Errors
+/// There are no such rows, or a node runs an earlier release.
+pub(super) async fn carry_out(
+    app: &App,
+    wanted: &WithdrawRequest,
+    is_plan: bool,
+) -> Result<WithdrawalReport> {
+    let plan = planned(app, &wanted.rows)?;
+    let is_new = !plan.spans.is_empty();
+    let withdrawal = if is_new { Some(plan) } else { committed(app, &wanted.rows) };
+    let no_rows = || {
+        let why = "no rows were pushed in that time, or they are withdrawn already";
+        Error::Invalid(format!("{why}; `__commit_time` in the table VIEW__history says when rows arrived"))
+    };
+    let mut withdrawal = withdrawal.ok_or_else(no_rows)?;
+    let rows = count(app, &withdrawal).await?;
+    if rows == 0 && is_new && matches!(wanted.rows, WithdrawnRows::Pushed { .. }) {
+        return Err(no_rows());
+    }
+    if is_new && !is_plan {
+        let outcome = app.node().writes().withdraw(app.principal(), wanted).await;
+        // Also after an error: a copy of this request may have been faster.
+        withdrawal = match (committed(app, &wanted.rows), outcome) {
+            (Some(committed), _) => committed,
+            (None, Err(error)) => return Err(error.into()),
+            (None, Ok(record)) => Withdrawal { record: Some(record), ..withdrawal },
+        };
+    }
+    let app = app.clone();
+    let report = blocking(move || report::of(&app, &withdrawal)).await?;
+    Ok(WithdrawalReport { rows, already_withdrawn: !is_new, ..report })
+}
+
+/// The withdrawal that took exactly these rows.
+fn committed(app: &App, rows: &WithdrawnRows) -> Option<Withdrawal> {
+    let meta = app.node().meta().read();
+    let withdrawn_at = match rows {
+        WithdrawnRows::Load(id) => {
+            meta.loads_with(*id).ok()?.iter().find_map(|(_, load)| meta.withdrawn_at(load))
+        }
+        WithdrawnRows::Pushed { .. } => None,
+    };
+    meta.withdrawals().iter().find(|one| one.rows == *rows || Some(one.at) == withdrawn_at).cloned()
+}
+
+/// The number of rows of a withdrawal. If several versions of the view got them, they count once.
+async fn count(app: &App, withdrawal: &Withdrawal) -> Result<u64> {
+    let (first, last) = match withdrawal.rows {
+        WithdrawnRows::Load(id) => return Ok(app.node().meta().read().load(id).map_or(0, |load| load.rows)),
+        WithdrawnRows::Pushed { first, last, .. } => (first, last),
+    };
+    let range =
+        RowRange { after: TimestampUs(first.0.saturating_sub(1)), up_to: last, buckets: 0..limits::BUCKETS };
+    let mut most = 0;
+    for (history, spans) in &withdrawal.spans {
+        let own = Withdrawals::default().with(spans.iter().copied());
+        let others =
+            Withdrawals::default().with(own.rest_of(WithdrawnSpan { first, last, at: withdrawal.at }));
+        most = most.max(app.node().reads().count_rows_without(*history, range.clone(), others).await?);
+    }
+    Ok(most)
+}
+
+async fn wanted_rows(app: &App, request: &v1::WithdrawRequest, now: TimestampUs) -> Result<WithdrawnRows> {
+    let v1::WithdrawRequest { node, since_us, until_us, plan, .. } = request;
+    let Some(view) = node.strip_prefix("view:") else {
+        if since_us.or(*until_us).is_some() {
+            return Err(Error::Invalid(
+                "a load is withdrawn as a whole; times are for the rows that were pushed to a view".into(),
+            ));
+        }
+        return Ok(WithdrawnRows::Load(load_named(app, node).await?));
+    };
+    let views = histories(app, view)?.iter().map(|view| view.id).collect();
+    let corrections = app.node().time().clock_corrections();
+    let missing = |what: &str| Error::Invalid(format!("say {what} when the rows were pushed: `{what}`"));
+    let since = since_us.map(TimestampUs).ok_or_else(|| missing("since"))?;
+    let now_of_day = corrections.time_of(now);
+    // A retry must not take later rows, so only a plan may leave the end open.
+    let until = until_us.map(TimestampUs).or(plan.then_some(now_of_day)).ok_or_else(|| missing("until"))?;
+    if until > now_of_day {
+        return Err(Error::Invalid(format!(
+            "{until} is in the future; only rows that were pushed by now can be withdrawn"
+        )));
+    }
+    if since > until {
+        return Err(Error::Invalid(format!(
+            "the time of the pushes would begin at {since}, which is after its end at {until}"
+        )));
+    }
+    let before = corrections.commit_time_at(TimestampUs(since.0.saturating_sub(1)));
+    let (first, last) = (TimestampUs(before.0.saturating_add(1)), corrections.commit_time_at(until).min(now));
+    Ok(WithdrawnRows::Pushed { views, first, last })
+}
+
+/// The newest version of each history of a view, or the version that is named.
+fn histories(app: &App, name: &str) -> Result<Vec<ViewDefinition>> {
+    let named = catalog::view_named(app, name)?;
+    if parse::reference("view", name)?.name.version.is_some() {
+        return Ok(vec![named]);
+    }
+    let meta = app.node().meta().read();
+    let versions =
+        meta.catalog().views().filter(|view| view.project == named.project && view.name == named.name);
+    let mut versions: Vec<&ViewDefinition> = versions.filter(|view| view.aggregates().is_none()).collect();
+    versions.sort_by_key(|view| Reverse(view.version));
+    let mut found = vec![named.clone()];
+    for view in versions {
+        if found.iter().all(|other| other.history != view.history) {
+            found.push(view.clone());
+        }
+    }
+    Ok(found)
+}
+
+async fn load_named(app: &App, text: &str) -> Result<LoadId> {
+    let (app, text) = (app.clone(), text.to_owned());
+    blocking(move || {
+        let wanted = lineage::checked_node(&app, &text)?;
+        let meta = app.node().meta().read();
+        let node = meta.resolve(&wanted)?;
+        let load = meta.loads().find(|(_, load)| load.record == node.id);
+        load.map(|(id, _)| id).ok_or_else(|| {
+            Error::Invalid(format!(
+                "{} is not a load; name one as load:l2, or pushed rows as view:NAME with the time since when",
+                node.title()
+            ))
+        })
+    })
+    .await
+}

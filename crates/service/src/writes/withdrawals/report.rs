@@ -1,0 +1,117 @@
+//! Says what a withdrawal concerns: views, services, training sets, models, and loads that were computed from its rows.
+
+use std::collections::BTreeSet;
+
+use lineate_intake::{Notice, NoticeKind};
+use lineate_proto::v1::{
+    WithdrawalReport,
+    withdrawal_report::{ComputedLoad, Model},
+};
+use lineate_state::{
+    LoadId,
+    command::WithdrawnRows,
+    meta::{LoadState, Meta, Withdrawal},
+};
+use lineate_types::{Hash, HistoryId, Name, ViewDefinition};
+
+use crate::{App, Result, lineage::withdrawn, messages};
+
+/// The most entries of each list.
+const LISTED: usize = 1_000;
+
+/// Returns the report, without the number of rows. Blocks.
+///
+/// # Errors
+/// A record is damaged.
+pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport> {
+    let reached = withdrawn::reached_by(app, withdrawal)?;
+    let views = newest_views(&app.node().meta().read(), withdrawal);
+    let notices = views.iter().filter_map(|view| removed_rows(app, view)).collect();
+    let meta = app.node().meta().read();
+    let title =
+        |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
+    let is_kept = |record: &Hash| reached.contains(record) && meta.ledger().removed_at(record).is_none();
+    let loads = meta.loads().filter(|(_, load)| is_kept(&load.record) && meta.withdrawn_at(load).is_none());
+    let loads: Vec<(LoadId, &LoadState)> = loads.collect();
+    let histories =
+        withdrawal.spans.keys().copied().chain(loads.iter().map(|(_, load)| load.history)).collect();
+    let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
+    let models = meta.models().filter(|model| is_kept(&model.record)).map(|model| Model {
+        model: title(&model.record),
+        aliases: model.aliases.iter().map(Name::to_string).collect(),
+    });
+    let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
+    let mut left_out = 0;
+    Ok(WithdrawalReport {
+        title: withdrawn::title(&meta, &withdrawal.rows),
+        views: views.iter().map(ToString::to_string).collect(),
+        until_us: match withdrawal.rows {
+            WithdrawnRows::Pushed { last, .. } => Some(time_us(last)),
+            WithdrawnRows::Load(_) => None,
+        },
+        services: listed(services(&meta, &histories), &mut left_out),
+        datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
+        models: listed(models, &mut left_out),
+        computed: listed(loads.iter().filter_map(|(id, load)| computed(&meta, *id, load)), &mut left_out),
+        left_out,
+        record: withdrawal.record.map(|record| record.to_string()).unwrap_or_default(),
+        commit_time_us: withdrawal.record.map(|_| time_us(withdrawal.at)),
+        notices: messages::notices(notices),
+        ..WithdrawalReport::default()
+    })
+}
+
+fn listed<T>(mut all: impl Iterator<Item = T>, left_out: &mut u64) -> Vec<T> {
+    let first = all.by_ref().take(LISTED).collect();
+    *left_out += all.count() as u64;
+    first
+}
+
+/// The newest version of each history that loses rows.
+fn newest_views(meta: &Meta, withdrawal: &Withdrawal) -> Vec<ViewDefinition> {
+    let versions = |history: &HistoryId| {
+        let versions = meta.catalog().views().filter(|view| view.history == *history);
+        versions.max_by_key(|view| view.version).cloned()
+    };
+    withdrawal.spans.keys().filter_map(versions).collect()
+}
+
+/// The versions of services that read some histories.
+fn services(meta: &Meta, histories: &BTreeSet<HistoryId>) -> impl Iterator<Item = String> {
+    let catalog = meta.catalog();
+    let is_read =
+        move |view| catalog.view_by_id(view).is_some_and(|view| histories.contains(&view.recorded_history()));
+    let reading = catalog
+        .services()
+        .filter(move |service| service.features.iter().any(|feature| is_read(feature.view)));
+    reading.map(|service| format!("service:{}/{}@v{}", service.project, service.name, service.version))
+}
+
+/// `None` if its view was removed.
+fn computed(meta: &Meta, id: LoadId, load: &LoadState) -> Option<ComputedLoad> {
+    let versions = meta.catalog().views().filter(|view| view.history == load.history);
+    let view = versions.max_by_key(|view| view.version)?;
+    let title = format!("load:{}/l{}", view.project, id.0);
+    let again = match (view.derived(), load.filled_from) {
+        (Some(_), _) => format!(" && lineate refresh {}/{view}", view.project),
+        (None, Some(from)) => match meta.catalog().view_by_id(from.view) {
+            Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
+            None => String::new(),
+        },
+        (None, None) => String::new(),
+    };
+    Some(ComputedLoad {
+        command: format!("lineate withdraw {title}{again}"),
+        load: title,
+        view: view.to_string(),
+    })
+}
+
+/// Says that a retention has removed rows that might win again.
+fn removed_rows(app: &App, view: &ViewDefinition) -> Option<Notice> {
+    let before = app.node().rows().read().history(view.history)?.removal?.before;
+    let message = format!(
+        "the retention of {view} has removed its rows from before {before}, so these do not win again; load them again if you need them"
+    );
+    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
+}

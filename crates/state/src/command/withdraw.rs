@@ -1,0 +1,42 @@
+//! The command that takes rows back (`docs/design/withdrawals.md`).
+
+use lineate_types::{Hash, TimestampUs, ViewId};
+use minicbor::{Decode, Encode};
+
+use super::Command;
+use crate::LoadId;
+
+/// Rows are withdrawn.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Withdraw {
+    /// The rows.
+    #[n(0)]
+    pub rows: WithdrawnRows,
+    /// The commitment to a text with the reason.
+    #[n(1)]
+    pub note: Hash,
+    /// A load that takes their place, at the same commit time. If it is refused, nothing is withdrawn.
+    #[n(2)]
+    pub replacement: Option<Box<Command>>,
+}
+
+/// Which rows are withdrawn.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum WithdrawnRows {
+    /// Those of a load, and of the loads that its command wrote into other versions of the view.
+    #[n(0)]
+    Load(#[n(0)] LoadId),
+    /// Those that were pushed within some time. Loads of that time stay.
+    #[n(1)]
+    Pushed {
+        /// A view version for each history.
+        #[n(0)]
+        views: Vec<ViewId>,
+        /// The first commit time.
+        #[n(1)]
+        first: TimestampUs,
+        /// The last commit time, inclusive.
+        #[n(2)]
+        last: TimestampUs,
+    },
+}

@@ -1,0 +1,233 @@
+//! Withdraws rows, and records it (`docs/design/withdrawals.md`). The rows stay in their runs, and readers skip them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_ledger::{Record, record::Assertion};
+use lineate_storage::kv::{KvBatch, OrderedKv};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId, Withdrawals, WithdrawnSpan};
+use minicbor::{Decode, Encode};
+
+use crate::{
+    Error, LoadId, Position, Result, codec,
+    command::{Reply, WithdrawnRows},
+    level::Level,
+    meta::{LoadState, Meta, layout, ledger::ledger_state::erasable},
+    scan::scan_kind,
+};
+
+/// The predicate of an assertion that a load, or rows that were pushed to a view, are withdrawn.
+const WITHDRAWAL: &str = "withdrawal";
+
+/// A withdrawal that is committed or planned.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Withdrawal {
+    /// Its commit time.
+    #[n(0)]
+    pub at: TimestampUs,
+    /// The rows that were asked for.
+    #[n(1)]
+    pub rows: WithdrawnRows,
+    /// Those of them that were not withdrawn before, by history. The copies of a history follow it.
+    #[n(2)]
+    pub spans: BTreeMap<HistoryId, Vec<WithdrawnSpan>>,
+    /// Its last record. `None` while it is planned.
+    #[n(3)]
+    pub record: Option<Hash>,
+}
+
+/// The withdrawals of a store.
+#[derive(Debug, Default)]
+pub(in crate::meta) struct WithdrawalIndex {
+    /// Oldest first.
+    all: Vec<Withdrawal>,
+    /// Derived from `all`.
+    of_histories: BTreeMap<HistoryId, Withdrawals>,
+}
+
+impl WithdrawalIndex {
+    fn add(&mut self, withdrawal: Withdrawal) {
+        for (history, spans) in &withdrawal.spans {
+            let of_history = self.of_histories.entry(*history).or_default();
+            *of_history = of_history.with(spans.iter().copied());
+        }
+        self.all.push(withdrawal);
+    }
+}
+
+impl Meta {
+    /// All withdrawals, oldest first.
+    pub fn withdrawals(&self) -> &[Withdrawal] {
+        &self.withdrawals.all
+    }
+
+    /// The withdrawn rows of a history that has records. For a view, that is [`ViewDefinition::recorded_history`].
+    pub fn withdrawn(&self, history: HistoryId) -> Withdrawals {
+        self.withdrawals.of_histories.get(&history).cloned().unwrap_or_default()
+    }
+
+    /// The commit time at which a load was withdrawn, if it was.
+    pub fn withdrawn_at(&self, load: &LoadState) -> Option<TimestampUs> {
+        self.withdrawals.of_histories.get(&load.history)?.at(load.commit_time)
+    }
+
+    /// Returns a load, and those that its command wrote into other versions of the view.
+    ///
+    /// # Errors
+    /// There is no such load.
+    pub fn loads_with(&self, id: LoadId) -> Result<Vec<(LoadId, &LoadState)>> {
+        let missing =
+            || Error::NotFound { what: "load".into(), name: format!("l{}", id.0), hint: String::new() };
+        let load = self.loads.get(&id).ok_or_else(missing)?;
+        let view_of = |load: &LoadState| self.catalog.every_view().find(|view| view.id == load.view);
+        let name_of = |load: &LoadState| view_of(load).map(|view| (&view.project, &view.name));
+        // Loads of format 2 into different views can have the same commit time.
+        let is_sibling =
+            |other: &LoadState| other.commit_time == load.commit_time && name_of(other) == name_of(load);
+        Ok(self.loads().filter(|(_, other)| is_sibling(other)).collect())
+    }
+
+    /// Returns what a withdrawal at a commit time would take. It has no spans if all these rows are withdrawn already.
+    ///
+    /// # Errors
+    /// The load or a view does not exist any more, or the times are not in order.
+    pub fn plan_withdrawal(&self, rows: &WithdrawnRows, at: TimestampUs) -> Result<Withdrawal> {
+        let mut spans = BTreeMap::new();
+        match rows {
+            WithdrawnRows::Load(id) => {
+                let (loads, read) = (self.loads_with(*id)?, self.catalog.histories());
+                for (_, load) in loads.into_iter().filter(|(_, load)| read.contains(&load.history)) {
+                    let span = WithdrawnSpan { first: load.commit_time, last: load.commit_time, at };
+                    spans.insert(load.history, self.withdrawn(load.history).rest_of(span));
+                }
+                if spans.is_empty() {
+                    let why = format!("load:l{} has no rows any more, because its view was removed", id.0);
+                    return Err(Error::Conflict(why));
+                }
+            }
+            WithdrawnRows::Pushed { views, first, last } => {
+                if first > last || *last >= at {
+                    return Err(Error::Invalid(
+                        "the time of the pushes must end after it begins, and before now".into(),
+                    ));
+                }
+                for view in views {
+                    let history = self.pushed_view(*view)?.history;
+                    let span = WithdrawnSpan { first: *first, last: *last, at };
+                    spans.insert(history, self.not_pushed(history).rest_of(span));
+                }
+            }
+        }
+        spans.retain(|_, spans| !spans.is_empty());
+        Ok(Withdrawal { at, rows: rows.clone(), spans, record: None })
+    }
+
+    fn pushed_view(&self, id: ViewId) -> Result<&ViewDefinition> {
+        let view = self.catalog.views().find(|view| view.id == id).ok_or_else(|| Error::no_view(id))?;
+        self.catalog.check_has_rows(view)?;
+        Ok(view)
+    }
+
+    /// The commit times of a history that have no pushed rows to withdraw: those that are withdrawn, and those of its loads.
+    fn not_pushed(&self, history: HistoryId) -> Withdrawals {
+        let loads =
+            self.loads.values().filter(|load| load.history == history && self.withdrawn_at(load).is_none());
+        let times: BTreeSet<TimestampUs> = loads.map(|load| load.commit_time).collect();
+        self.withdrawn(history).with(times.into_iter().map(|at| WithdrawnSpan { first: at, last: at, at }))
+    }
+
+    /// Returns the records of the loads or sealed runs that have the rows of a withdrawal. A sealed run can have others, too.
+    ///
+    /// # Errors
+    /// A record is damaged.
+    pub fn records_withdrawn_by(&self, withdrawal: &Withdrawal) -> Result<Vec<Hash>> {
+        let (first, last) = match &withdrawal.rows {
+            WithdrawnRows::Load(id) => {
+                return Ok(self.loads_with(*id)?.into_iter().map(|(_, load)| load.record).collect());
+            }
+            WithdrawnRows::Pushed { first, last, .. } => (*first, *last),
+        };
+        let mut records = Vec::new();
+        for (run, (id, first_commit)) in &self.seals {
+            // The last commit is before the seal, so most records need not be read.
+            let may_have = withdrawal.spans.contains_key(&run.history)
+                && *first_commit <= last
+                && self.ledger.entry(id).is_some_and(|entry| entry.commit_time >= first);
+            if may_have
+                && matches!(self.ledger.record(id)?, Some(Record::Seal(seal)) if seal.last_commit >= first)
+            {
+                records.push(*id);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Checks a withdrawal before anything is changed. Returns it with its records.
+    pub(crate) fn check_withdrawal(
+        &self,
+        at: Position,
+        agent: Hash,
+        rows: &WithdrawnRows,
+        note: Hash,
+    ) -> Result<(Withdrawal, Vec<Record>)> {
+        if self.level() < Level::WITHDRAWALS {
+            return Err(Error::Conflict(format!(
+                "a withdrawal needs level {} of the store, which has level {}; upgrade all nodes first",
+                Level::WITHDRAWALS,
+                self.level()
+            )));
+        }
+        let withdrawal = self.plan_withdrawal(rows, at.commit_time)?;
+        let mut subjects = BTreeMap::new();
+        match rows {
+            WithdrawnRows::Load(id) => {
+                subjects
+                    .extend(self.loads_with(*id)?.into_iter().map(|(_, load)| (load.history, load.record)));
+            }
+            WithdrawnRows::Pushed { views, .. } => {
+                for view in views {
+                    subjects.insert(self.pushed_view(*view)?.history, self.recorded_view(*view)?);
+                }
+            }
+        }
+        let mut records = Vec::new();
+        for (_, about) in subjects.into_iter().filter(|(history, _)| withdrawal.spans.contains_key(history)) {
+            let project = self.ledger.project_of(&about);
+            records.push(Record::Assertion(Assertion {
+                project: project.ok_or_else(|| crate::meta::unrecorded(format!("record {about}")))?,
+                about,
+                predicate: Name::new(WITHDRAWAL).expect("invariant: lowercase letters are a name"),
+                value: Some(erasable(note)),
+                replaces: None,
+                principal: erasable(agent),
+                foreign: None,
+            }));
+        }
+        // Refused and not ignored, so that the text of the reason is not kept without a record.
+        if records.is_empty() {
+            return Err(Error::Conflict("these rows are withdrawn already".into()));
+        }
+        Ok((withdrawal, records))
+    }
+
+    /// Records a withdrawal that [`Self::check_withdrawal`] returned.
+    pub(crate) fn record_withdrawal(
+        &mut self,
+        (mut withdrawal, records): (Withdrawal, Vec<Record>),
+        batch: &mut KvBatch,
+    ) -> Result<Reply> {
+        for record in &records {
+            withdrawal.record = Some(self.ledger.append(record, withdrawal.at, batch)?);
+        }
+        let record = withdrawal.record.expect("invariant: a checked withdrawal has a record");
+        batch.put(layout::withdrawal(withdrawal.at), codec::encode(&withdrawal));
+        self.withdrawals.add(withdrawal);
+        Ok(Reply::Recorded { record })
+    }
+
+    pub(in crate::meta) fn restore_withdrawals(&mut self, kv: &dyn OrderedKv, tree: &str) -> Result<()> {
+        scan_kind(kv, tree, layout::WITHDRAWAL, |_, value| {
+            self.withdrawals.add(codec::decode("withdrawal", value)?);
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! Withdrawals of loads, and the loads that replace them.
+
+use lineate_state::{
+    LoadId, codec,
+    command::{Command, Reply, Withdraw, WithdrawnRows},
+    level::{Level, RaiseLevel},
+    meta::Withdrawal,
+};
+use lineate_types::{Hash, HistoryId, TimestampUs, ViewId, WithdrawnSpan};
+
+use crate::host::{Host, hash, load, refusal};
+
+fn withdraw(id: u64, replacement: Option<Command>) -> Command {
+    let (rows, replacement) = (WithdrawnRows::Load(LoadId(id)), replacement.map(Box::new));
+    Command::Withdraw(Withdraw { rows, note: hash(70), replacement })
+}
+
+fn with_two_loads() -> Host {
+    let (mut host, level) = (Host::new(), Level::WITHDRAWALS);
+    host.load(1, &[1], false);
+    host.load(1, &[2], false);
+    assert!(refusal(host.apply(withdraw(1, None))).to_string().contains("level"));
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    host
+}
+
+fn withdrawn(host: &Host) -> Vec<bool> {
+    host.store.meta.loads().map(|(_, load)| host.store.meta.withdrawn_at(load).is_some()).collect()
+}
+
+#[test]
+fn a_load_is_withdrawn_once_and_its_file_can_come_again() {
+    let mut host = with_two_loads();
+    assert!(matches!(host.apply(withdraw(1, None)), Reply::Recorded { .. }));
+    host.restart();
+    assert!(refusal(host.apply(withdraw(1, None))).to_string().contains("withdrawn already"));
+    assert!(matches!(host.load(1, &[1], false), Reply::Loaded { .. }));
+    assert!(matches!(host.load(1, &[1], false), Reply::Refused(_)));
+    assert_eq!(withdrawn(&host), [true, false, false]);
+}
+
+#[test]
+fn a_refused_replacement_changes_nothing() {
+    let mut host = with_two_loads();
+    let records = host.store.meta.ledger().graph().size();
+    for refused in [withdraw(1, Some(load(1, &[2], false))), withdraw(9, Some(load(1, &[3], false)))] {
+        assert!(matches!(host.apply(refused), Reply::Refused(_)));
+    }
+    assert_eq!((withdrawn(&host), host.store.meta.ledger().graph().size()), (vec![false; 2], records));
+    assert!(matches!(host.apply(withdraw(1, Some(load(1, &[3], false)))), Reply::Loaded { .. }));
+    host.restart();
+    assert_eq!(withdrawn(&host), [true, false, false]);
+}
+
+#[test]
+fn golden_bytes_of_withdrawals() {
+    let (first, last, at) = (TimestampUs(5), TimestampUs(7), TimestampUs(9));
+    let note = Hash::from_bytes([0xab; 32]);
+    let rows = WithdrawnRows::Pushed { views: vec![ViewId(3)], first, last };
+    let replacement = Some(Box::new(Command::CompareStates));
+    let commands = [
+        Withdraw { rows: WithdrawnRows::Load(LoadId(2)), note, replacement },
+        Withdraw { rows: rows.clone(), note, replacement: None },
+    ];
+    let spans = [(HistoryId(4), vec![WithdrawnSpan { first, last, at }])].into();
+    let stored = Withdrawal { at, rows, spans, record: Some(note) };
+    let note = format!("5820{}", "ab".repeat(32));
+    assert_eq!(
+        commands.map(|command| hex::encode(codec::encode(&Command::Withdraw(command)))),
+        [format!("04821823818382008102{note}82181880"), format!("04821823818282018381030507{note}")]
+    );
+    assert_eq!(hex::encode(codec::encode(&stored)), format!("04840982018381030507a1048183050709{note}"));
+}

@@ -1,0 +1,92 @@
+"""Rows that were taken back, and what they had reached."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from . import _wire
+from ._client import Client, warn
+from ._connection import Retry
+from ._times import Time, from_us
+from .errors import ConflictError
+from .plan import is_confirmed
+
+
+@dataclass(frozen=True)
+class Withdrawal:
+    """A load or pushed rows that are withdrawn, or would be. Each list has at most 1,000 entries."""
+
+    title: str
+    """Such as `load:flights/l2`, or `pushes to view:flights/weather`."""
+    rows: int
+    """How many rows."""
+    at: Time | None
+    """When they were withdrawn. `None` for a plan."""
+    services: list[str]
+    """The services that read them."""
+    datasets: list[str]
+    """The training sets that were made with them."""
+    models: list[str]
+    """The models that learned from them."""
+    computed: dict[str, str]
+    """The loads that were computed from them and stay, each with the command that withdraws it."""
+
+    @classmethod
+    def of(cls, message: Any) -> Withdrawal:
+        """The withdrawal in a message."""
+        return cls(
+            message.title,
+            message.rows,
+            from_us(message.commit_time_us) if message.record else None,
+            list(message.services),
+            list(message.datasets),
+            [model.model for model in message.models],
+            {load.load: load.command for load in message.computed},
+        )
+
+    def __str__(self) -> str:
+        lists = {
+            "read by": self.services,
+            "training sets": self.datasets,
+            "models": self.models,
+            "computed loads, which stay": list(self.computed),
+        }
+        first = f"{'withdrawn' if self.at else 'to be withdrawn'}: {self.title}, {self.rows:,} rows"
+        return "\n".join([first, *(f"  {what}: {', '.join(names)}" for what, names in lists.items() if names)])
+
+
+def withdraw(
+    client: Client, node: str, since_us: int | None, until_us: int | None, reason: str, *, plan: bool, yes: bool
+) -> Withdrawal:
+    """Plans a withdrawal, and carries it out if it is confirmed."""
+    request = _wire.WithdrawRequest(
+        node=client.node(node), since_us=since_us, until_us=until_us, reason=reason, plan=True
+    )
+    report = _send(client, request)
+    if not plan and not report.already_withdrawn:
+        _confirm(report, yes=yes)
+        request.plan = False
+        if report.HasField("until_us"):
+            request.until_us = report.until_us
+        report = _send(client, request)
+    warn(report.notices)
+    return Withdrawal.of(report)
+
+
+def confirm_replacement(client: Client, load: str, *, yes: bool) -> None:
+    """Asks the server also if it is confirmed: an earlier release would only load, but it refuses this request."""
+    planned = _send(client, _wire.WithdrawRequest(node=load, plan=True))
+    _confirm(planned, yes=yes)
+    warn(planned.notices)
+
+
+def _send(client: Client, request: Any) -> Any:
+    return client.connection.follow_again("Store.Withdraw", request, None, Retry.PATIENT_ATTEMPTS)
+
+
+def _confirm(planned: Any, *, yes: bool) -> None:
+    if not yes and not planned.already_withdrawn:
+        print(Withdrawal.of(planned))
+        if not is_confirmed("Withdraw for good?"):
+            raise ConflictError("a withdrawal is final, and was not confirmed; `yes=True` confirms it")
