@@ -9,6 +9,7 @@ allowed_hosts: []             # names by which clients reach it before the first
 # tls: {certificate: server.pem, key: server.key}   # files in PEM; with them, the port takes only TLS
 cache_bytes: 256MiB           # memory from which lookups are answered
 log_bytes: 256MiB             # size of the Raft log at which it is truncated
+keep_for_backups: 1d          # how long the log and merged files are kept for the next backup
 
 bounds:
   connections: 4096

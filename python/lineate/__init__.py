@@ -12,6 +12,7 @@ store.training_set(labels, "delay_model").to_pandas()
 from . import aio
 from ._client import DataWarning
 from ._infer import infer
+from .batch import FeatureBatch
 from .definitions import (
     Aggregate,
     Aggregates,
@@ -54,6 +55,7 @@ from .errors import (
 )
 from .features import Features
 from .lineage import Diff, Lineage
+from .loads import IngestPlan, LiveModel
 from .models import Model
 from .plan import Plan
 from .predictions import PredictionLog
@@ -79,12 +81,15 @@ __all__ = [
     "Distinct",
     "Entity",
     "Feature",
+    "FeatureBatch",
     "Features",
+    "IngestPlan",
     "InternalError",
     "InvalidError",
     "LastK",
     "Lineage",
     "LineateError",
+    "LiveModel",
     "Max",
     "Min",
     "MissingColumnError",

@@ -406,6 +406,10 @@ class Connection:
             self._numbers[retry.node], self._leading = reply.nodes.answering, reply.nodes.leading
         return reply
 
+    def has_seen(self, read_point_us: int) -> None:
+        """Notes the read point of a lookup that was answered in another way."""
+        self._seen.advance(read_point_us)
+
     def _leader(self) -> int:
         """The node that leads, if it is known and has answered since it last failed. Otherwise the one in use."""
         if len(self.addresses) == 1 or not self._leading:

@@ -23,10 +23,13 @@ from ._frames import unreadable
 from ._upload import CHUNK_BYTES, BytesSource, Source
 from ._values import typed_lines
 from .errors import ConflictError, LineateError, MissingColumnError, WrongTypeError, unexpected
+from .rows import Rows
 
 if TYPE_CHECKING:
     import pandas
     import polars
+
+    from .aio import AsyncRows
 
 
 class ArrowStream(Protocol):
@@ -46,6 +49,8 @@ RowsLike = Union[
     pa.RecordBatch,
     pa.RecordBatchReader,
     ArrowStream,
+    Rows,
+    "AsyncRows[Rows]",
     Mapping[str, Any],
     Sequence[Mapping[str, Any]],
 ]
@@ -80,12 +85,23 @@ class TableSource:
         if self._is_read and not isinstance(self.table, pa.Table):
             raise ConflictError(f"cannot send `{self.name}` again, because it can only be read once; make it again")
         self._is_read = True
-        sink = io.BytesIO()
-        with pa.ipc.new_stream(sink, self.table.schema, options=_COMPRESSED) as writer:
-            for batch in batches(self.table):
-                writer.write_batch(batch)
-                yield from _taken(sink)
-        yield from _taken(sink)
+        yield from arrow_chunks(self.table.schema, batches(self.table))
+
+
+def arrow_chunks(schema: pa.Schema, rows: Iterator[pa.RecordBatch]) -> Iterator[bytes]:
+    """Batches as a compressed stream of Arrow messages."""
+    sink = io.BytesIO()
+    with pa.ipc.new_stream(sink, schema, options=_COMPRESSED) as writer:
+        for batch in rows:
+            writer.write_batch(batch)
+            yield from _taken(sink)
+    yield from _taken(sink)
+
+
+def stored_rows(data: object) -> Rows | None:
+    """The data if it comes out of a store, such as the result of a query. Those of `lineate.aio` count, too."""
+    rows = data.sync if type(data).__module__ == f"{__package__}.aio" and hasattr(data, "sync") else data
+    return rows if isinstance(rows, Rows) else None
 
 
 def _taken(sink: io.BytesIO) -> Iterator[bytes]:
@@ -231,6 +247,8 @@ def rows_table(rows: Sequence[Mapping[str, Any]], is_converted: IsConverted = _n
 def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:
     if isinstance(data, pa.Table | pa.RecordBatchReader):
         return data
+    if (rows := stored_rows(data)) is not None:
+        return rows.to_arrow()
     if isinstance(data, pa.RecordBatch):
         return pa.Table.from_batches([data])
     pandas = sys.modules.get("pandas")

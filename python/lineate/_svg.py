@@ -34,10 +34,10 @@ class Box:
 
 
 def draw(boxes: Mapping[str, Box], edges: Iterable[tuple[str, str]]) -> str:
-    """The graph. An edge goes from what was made to what it was made from."""
+    """The graph. An edge goes from what was made to what it was made from. One that closes a circle is left out."""
     shown = dict(list(boxes.items())[:_NODES])
-    known = sorted({edge for edge in edges if edge[0] in shown and edge[1] in shown and edge[0] != edge[1]})
-    known = _without_shortcuts(known)
+    one_way = _without_circles(edge for edge in edges if edge[0] in shown and edge[1] in shown)
+    known = _without_shortcuts(sorted(one_way))
     layers = _ordered(_layers(list(shown), known), known)
     height = max(len(layer) for layer in layers) * (_HEIGHT + _GAP_Y) + _GAP_Y
     width = len(layers) * (_WIDTH + _GAP_X)
@@ -57,6 +57,22 @@ def draw(boxes: Mapping[str, Box], edges: Iterable[tuple[str, str]]) -> str:
         f'style="max-width:100%;height:auto" font-family="system-ui,sans-serif" role="img">'
         f"<title>Lineage</title>{lines}{drawn}</svg>{left_out}"
     )
+
+
+def _without_circles(edges: Iterable[tuple[str, str]]) -> set[tuple[str, str]]:
+    """The edges without those that close a circle with earlier ones."""
+    kept = set()
+    ancestors: dict[str, set[str]] = {}
+    for made, source in edges:
+        further = ancestors.setdefault(source, {source})
+        if made in further:
+            continue
+        kept.add((made, source))
+        if source not in ancestors.setdefault(made, {made}):
+            for known in ancestors.values():
+                if made in known:
+                    known |= further
+    return kept
 
 
 def _without_shortcuts(edges: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
@@ -80,7 +96,7 @@ def _without_shortcuts(edges: Sequence[tuple[str, str]]) -> list[tuple[str, str]
 
 
 def _layers(nodes: Sequence[str], edges: Sequence[tuple[str, str]]) -> list[list[str]]:
-    """Columns of nodes. What something was made from is in a later one, unless relations form a circle."""
+    """Columns of nodes. What something was made from is in a later one."""
     layer = dict.fromkeys(nodes, 0)
     for _ in nodes:
         moved = False

@@ -17,8 +17,10 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 import pyarrow as pa
 
+from .batch import FeatureBatch
 from .definitions import View
 from .features import Features
+from .models import Model
 from .predictions import PredictionLog
 from .rows import BATCH_ROWS, Rows
 from .runs import Run
@@ -100,9 +102,39 @@ class AsyncTrainingSet(TrainingSetFacts, AsyncRows[TrainingSet]):
     to_torch = _awaited(TrainingSet.to_torch)
     verify = _awaited(TrainingSet.verify)
 
+    def split(self, part: str) -> AsyncTrainingSet:
+        """The rows of one part of a training set that is split: `train`, `validation` or `test`."""
+        return AsyncTrainingSet(self.sync.split(part))
+
+    def __len__(self) -> int:
+        return len(self.sync)
+
     async def path(self) -> Path:
         """The downloaded Parquet file. It is removed with this object; `save` makes a copy."""
         return await asyncio.to_thread(lambda: self.sync.path)
+
+
+class AsyncFeatureBatch(AsyncRows[FeatureBatch]):
+    """The features of many entities at one time. `sync` has its times and its service."""
+
+    @property
+    def features(self) -> list[str]:
+        """The columns that are features, in the order that they have in training sets."""
+        return self.sync.features
+
+    def __len__(self) -> int:
+        return len(self.sync)
+
+
+class AsyncModel(_Async[Model]):
+    """A version of a model. `sync` has its fields."""
+
+    @property
+    def node(self) -> str:
+        """Its node in the lineage graph."""
+        return self.sync.node
+
+    download = _awaited(Model.download)
 
 
 class AsyncRun(_Async[Run]):
@@ -183,16 +215,20 @@ class AsyncStore(_Async[Store]):
     export = _awaited(Store.export)
     fill = _awaited(Store.fill)
     get = _awaited(Store.get)
+    get_batch = _made(AsyncFeatureBatch, Store.get_batch)
     ingest = _awaited(Store.ingest)
     log_predictions = _made(AsyncPredictionLog, Store.log_predictions)
+    model = _made(AsyncModel, Store.model)
     models = _awaited(Store.models)
     plan = _awaited(Store.plan)
+    plan_ingest = _awaited(Store.plan_ingest)
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
     refresh = _awaited(Store.refresh)
     withdraw = _awaited(Store.withdraw)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)
+    retire = _awaited(Store.retire)
     services = _awaited(Store.services)
     trace = _awaited(Store.trace)
     training_set = _made(AsyncTrainingSet, Store.training_set)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, SupportsIndex
 
-from . import _html, _svg, _wire
+from . import _html, _picture, _svg, _wire
 from ._client import Client
 from ._times import Time, TimeLike, from_us, to_us
 from .errors import InvalidError
@@ -41,7 +41,7 @@ class Node:
         """The node in a drawing."""
         match self.kind:
             case "source":
-                title = self.note or self.id
+                title = " ".join((self.note or self.id).split())
             case "seal":
                 title = "streamed rows"
             case kind:
@@ -66,21 +66,19 @@ class Lineage:
     nodes: list[Node]
     edges: list[Edge]
     tree: str
+    is_folded: bool = False
+    """Whether the tree and the picture show many loads of a view as one. `nodes` has them all."""
 
     def __repr__(self) -> str:
         return self.tree
 
     def _repr_html_(self) -> str:
-        # The events of a run are drawn as the run.
-        runs = {node.id for node in self.nodes if node.kind == "run"}
-        events = {node.id for node in self.nodes if node.kind == "run_event"}
-        drawn = {edge.made: edge.source for edge in self.edges if edge.made in events and edge.source in runs}
-        boxes = {node.id: node.box() for node in self.nodes if node.id not in drawn}
-        edges = [(drawn.get(edge.made, edge.made), drawn.get(edge.source, edge.source)) for edge in self.edges]
-        return _svg.draw(boxes, edges)
+        return _picture.draw(self.nodes, self.edges, fold=self.is_folded)
 
 
-def trace(client: Client, node: str, down: bool, depth: int | None, at: TimeLike | None) -> Lineage:
+def trace(
+    client: Client, node: str, down: bool, depth: int | None, at: TimeLike | None, all_loads: bool = False
+) -> Lineage:
     """Walks from a node to everything that it was made from, or that was made from it."""
     if depth is not None and not (isinstance(depth, SupportsIndex) and 0 <= depth < 2**32):
         raise InvalidError(f"the depth is {depth!r}; expected a number of steps, such as 3")
@@ -96,9 +94,10 @@ def trace(client: Client, node: str, down: bool, depth: int | None, at: TimeLike
         if page.complete:
             break
         page = client.connection.read("Lineage.Trace", _wire.TraceRequest(cursor=page.cursor))
-    request.drawing = _DRAWING_TREE
-    tree = client.connection.read("Lineage.Trace", request).drawing.rstrip()
-    return Lineage(list(nodes.values()), edges, tree)
+    request.drawing, request.fold = _DRAWING_TREE, not all_loads
+    drawn = client.connection.read("Lineage.Trace", request)
+    advice = "many loads are one line; `all_loads=True` lists each" if drawn.folded else ""
+    return Lineage(list(nodes.values()), edges, f"{drawn.drawing}{advice}".rstrip(), not all_loads)
 
 
 def _edge(message: Any) -> Edge:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import tempfile
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
-from . import _html
+from . import _html, _model_files
+from ._client import Client
+from .errors import InvalidError, unexpected
 
 
 @dataclass(frozen=True)
@@ -40,6 +46,39 @@ class Model:
     def node(self) -> str:
         """Its node in the lineage graph."""
         return f"model:{self.name}"
+
+    def download(self, directory: str | os.PathLike[str] | None = None, *, force: bool = False) -> Path:
+        """Writes the files of the model to a directory, and returns it. Without one, it is a new temporary directory.
+
+        Every file is checked against its hash, and gets its name only when all have arrived. A file that is already
+        there with the same content is kept. Other files in the directory are left alone.
+
+        Raises:
+            AlreadyExistsError: A file exists with other content, and `force` is not set.
+            NotFoundError: The store has no files of the model.
+            CorruptError: A file does not have its hash.
+        """
+        client: Client | None = vars(self).get("_client")
+        if client is None:
+            raise InvalidError(f'this copy of the model has no store; use `store.model("{self.name}").download()`')
+        if not isinstance(directory, str | os.PathLike | None) or directory == "":
+            raise unexpected(directory, "the path of a directory")
+        target = Path(tempfile.mkdtemp(prefix="lineate-model-") if directory is None else directory)
+        try:
+            _model_files.download(client, self.name, self.files, target, force)
+        except BaseException:
+            if directory is None:
+                shutil.rmtree(target, ignore_errors=True)
+            raise
+        return target
+
+    def _in(self, client: Client) -> Model:
+        """Remembers the store of the model. It is not a field, so models stay plain values."""
+        vars(self)["_client"] = client
+        return self
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {name: value for name, value in vars(self).items() if name != "_client"}
 
     def _repr_html_(self) -> str:
         facts = [("code", self.code[:12]), ("aliases", ", ".join(self.aliases)), ("data", ", ".join(self.datasets))]

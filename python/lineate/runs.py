@@ -19,13 +19,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from . import _wire
+from . import _queries, _wire
 from ._connection import Retry
 from ._upload import BytesSource, Source, Uploaded, file_source, local_path
 from .errors import InvalidError, LineateError, unexpected
 
 if TYPE_CHECKING:
+    from .aio import AsyncRows
     from .models import Model
+    from .rows import Rows
     from .store import Store
 
 Files = str | os.PathLike[str] | Mapping[str, bytes | str | os.PathLike[str]]
@@ -73,9 +75,18 @@ class Run:
         """Records metrics, such as `run.metrics(auc=0.71)`."""
         self._record(metrics=_numbers({**(values or {}), **named}))
 
-    def inputs(self, *nodes: str, role: str = "input") -> None:
-        """Records what the run used: `view:weather`, `dataset:delays@v1`, or `source:b3:…` for a file."""
-        self._add_inputs({self._store._client.node(node): role for node in nodes})
+    def inputs(self, *nodes: str | Rows | AsyncRows[Rows], role: str = "input") -> None:
+        """Records what the run used: `view:weather`, `dataset:delays@v1`, `source:b3:…` for a file, or the result of
+        `store.sql`, which stands for the rows that it reads."""
+        client = self._store._client
+        named = [client.node(node) for node in nodes if isinstance(node, str)]
+        for rows in (node for node in nodes if not isinstance(node, str)):
+            query = _queries.query_of(rows)
+            if query is None:
+                raise unexpected(rows, "text such as `view:weather`, or the result of `store.sql`")
+            recorded = _queries.record(client, query, f"{self._message.project}/", self.id)
+            named += [recorded.record] if recorded else []
+        self._add_inputs(dict.fromkeys(named, role))
 
     def outputs(self, *nodes: str) -> None:
         """Records what the run made. What was made inside its `with` block is recorded already."""

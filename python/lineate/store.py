@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
-from . import _wire, flight, lineage, runs
+from . import _large_lookup, _queries, _wire, flight, lineage, runs
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
 from ._described import aggregates_of, view_of
@@ -24,15 +24,17 @@ from ._one_row import OneRowReader
 from ._program import Server
 from ._progress import Progress
 from ._push import Push, Pushed
-from ._rows import Data, RowsLike, labels_source, source
+from ._rows import Data, RowsLike, labels_source, source, stored_rows
 from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
+from .batch import FeatureBatch
 from .definitions import Aggregates, Definition, Duration, Service, View, definitions_document, duration_s, duration_us
 from .errors import (
     ConflictError,
     InvalidError,
     MissingColumnError,
+    ResourceExhaustedError,
     ServerTooOldError,
     WrongTypeError,
     check_texts,
@@ -40,11 +42,13 @@ from .errors import (
 )
 from .features import Features, column_names, read_schema, typed_columns
 from .features import request as features_request
+from .loads import IngestPlan, _log_readers, _plan_of, _send_files, _unmatched
 from .models import Model
 from .plan import Plan, is_confirmed
 from .predictions import PredictionLog
 from .refreshes import Refresh
 from .report import VerifyReport
+from .rows import Rows
 from .runs import Files, Run
 from .training_set import TrainingSet, TrainingSetFacts
 from .withdrawals import Withdrawal, confirm_replacement, withdraw
@@ -188,7 +192,13 @@ class Store:
     def models(self) -> list[Model]:
         """The newest version of each model."""
         request = _wire.ListModelsRequest(project=self._client.project or "")
-        return [Model.of(one) for one in self._client.connection.read("Models.List", request).models]
+        return [Model.of(one)._in(self._client) for one in self._client.connection.read("Models.List", request).models]
+
+    def model(self, name: str) -> Model:
+        """A version of a model, such as `churn@production`, `churn@v2`, or `churn` for the newest one."""
+        check_texts(name=name)
+        request = _wire.ShowModelRequest(model=self._client.reference(name.removeprefix("model:")))
+        return Model.of(self._client.connection.read("Models.Show", request))._in(self._client)
 
     def _definitions(self) -> Any:
         request = _wire.ListCatalogRequest(project=self._client.project or "")
@@ -221,6 +231,8 @@ class Store:
         already is skipped, unless `again` is set. Columns that are not in the view are left out, or refused if `strict`
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls
         data without a file. `replace` names a load that is withdrawn in the same step, as by `withdraw`.
+
+        `data` can also be the result of `sql`. The trace of the load then goes on into the views that the query reads.
         """
         check_texts(name=name, replace=replace, reason=reason)
         _check_columns(columns)
@@ -228,7 +240,6 @@ class Store:
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),
             again=bool(again),
-            run=self._run_id(),
             columns=columns,
             strict=bool(strict),
         )
@@ -242,13 +253,36 @@ class Store:
 
         with self._client.uploads(sources, on_progress) as uploads:
             request.files.extend(_wire.IngestFile(name=sent.source.name, hash=sent.hash) for sent in uploads)
+            request.run = self._run_of(data, request.view)
             with advising(data):
                 report = self._client.change(
                     "Store.Ingest", request, uploads=uploads, fill=fill, on_progress=on_progress
                 )
         skipped = f"nothing was loaded: {report.view} has these rows already; `again=True` loads them again"
-        warn(report.notices, [skipped] if report.already_loaded else [])
+        warn(report.notices, [skipped] if report.already_loaded else report.warnings)
+        _log_readers(report.view, report.live_models)
         return 0 if report.already_loaded else int(report.rows)
+
+    def plan_ingest(
+        self,
+        view: str | View,
+        data: Data,
+        *,
+        columns: Mapping[str, str] | None = None,
+        strict: bool = False,
+        again: bool = False,
+        on_progress: Progress | None = None,
+    ) -> IngestPlan:
+        """What `ingest` would do: how many current values would change, and which live models read them. Writes
+        nothing."""
+        _check_columns(columns)
+        reference = self._client.reference(_name(view))
+        request = _wire.IngestRequest(view=reference, again=bool(again), columns=columns, strict=bool(strict))
+        sources = _sources(data, None)
+        with advising(data):
+            plan = _send_files(self._client, "Store.PlanIngest", request, sources, on_progress)
+        warn(plan.notices, plan.warnings)
+        return _plan_of(plan)
 
     def push(
         self, view: str | View, rows: RowsLike, *, columns: Mapping[str, str] | None = None, strict: bool = False
@@ -267,13 +301,39 @@ class Store:
         return pushed.rows
 
     def fill(
-        self, view: str | View, *, from_view: str | View | None = None, on_progress: Progress | None = None
+        self,
+        view: str | View,
+        *,
+        from_view: str | View | None = None,
+        values: Data | None = None,
+        columns: Mapping[str, str] | None = None,
+        strict: bool = False,
+        name: str | None = None,
+        on_progress: Progress | None = None,
     ) -> int:
         """Loads rows that only earlier versions of a view have into its newest one, and returns their number.
 
         `from_view` is another view of the same entity to take rows from instead, such as the same one before it had
         another name.
+
+        `values` sets features in the rows that the view has instead, such as a new feature for the past. It is data as
+        for `ingest`, with `columns`, `strict` and `name`, but has only the keys, the event time and these features.
+        Rows with equal keys and times get its values, and a warning reports those without a match.
         """
+        if values is not None:
+            if from_view:
+                raise InvalidError("`values` and `from_view` exclude each other; pass one of them")
+            check_texts(name=name)
+            _check_columns(columns)
+            reference, sources = self._client.reference(_name(view)), _sources(values, name)
+            wanted = _wire.FillValuesRequest(view=reference, run=self._run_id(), columns=columns, strict=bool(strict))
+            with advising(values):
+                filled = _send_files(self._client, "Store.FillValues", wanted, sources, on_progress)
+            warn(filled.notices, _unmatched(filled))
+            _log_readers(filled.view, filled.live_models)
+            return int(filled.rows)
+        if columns or strict or name:
+            raise InvalidError("`columns`, `strict` and `name` describe `values`; pass these, too")
         other = _name(from_view) if from_view else ""
         request = _wire.FillRequest(view=self._client.reference(_name(view)), from_view=other)
         # Rows that it has are left out, so the request can be repeated.
@@ -345,7 +405,10 @@ class Store:
         request, looked_up = features_request(name, entities, at_us, mode, self._typed)
         request.known_schema, schema, reader = self._schemas.get(name, (0, None, None))
         try:
-            reply = self._client.connection.look_up(request, max_staleness_us)
+            try:
+                reply = self._client.connection.look_up(request, max_staleness_us)
+            except ResourceExhaustedError as refusal:
+                return _large_lookup.look_up(self._client, request, looked_up, refusal)
         except WrongTypeError:
             raise
         except InvalidError as error:
@@ -358,6 +421,27 @@ class Store:
         warn(reply.notices)
         return Features(reply, schema, looked_up, name.rpartition("/")[0], reader)
 
+    def get_batch(
+        self,
+        service: str | Service | Model,
+        entities: RowsLike | Rows | None = None,
+        *,
+        at: TimeLike | None = None,
+        mode: str | None = None,
+    ) -> FeatureBatch:
+        """The features of any number of entities at one time, for batch scoring. The values are those of `get`.
+
+        `entities` is a table, or the result of `sql`; its order and all its columns stay. Without it, there is a row
+        for each entity that has a current row or an event in a view with all keys of the service. The features come
+        last, in the order of training: `batch.to_pandas(columns=batch.features)` is the input of the model.
+        """
+        if mode is not None:
+            check_texts(mode=mode)
+        at_us = to_us(at)
+        name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
+        request = _wire.GetBatchRequest(service=name, at_us=at_us, mode=mode or "")
+        return FeatureBatch(self._client, request, entities)
+
     def training_set(
         self,
         labels: Data,
@@ -367,20 +451,25 @@ class Store:
         time: str | None = None,
         mode: str | None = None,
         snapshot: TimeLike | None = None,
+        split: str | None = None,
         on_progress: Progress | None = None,
     ) -> TrainingSet:
         """Adds to each label the features that were known at its time, and keeps the result as a new version of a
         training set.
 
-        `labels` is a table or one file, as for `ingest`, with the keys of the service, and a time in the column `time`
+        `labels` is a table, a query or one file, as for `ingest`, with the keys of the service, and a time in the column `time`
         (default `event_timestamp`, or else the one with the name of a view's event time). The order, the duplicates and
         all columns of the labels stay. Without a name, the set is called like the service.
+
+        `split` adds the column `split`, with `train`, `validation` or `test`. `time:2024-05-01,2024-06-01` says when
+        validation and test begin. `key:80,10,10` splits by a hash of the keys, in percent, and `key=COLUMN:80,10,10` by
+        one key. With one time or two percentages, there is no validation. `TrainingSet.split` returns a part.
         """
-        check_texts(time=time, mode=mode)
+        check_texts(time=time, mode=mode, split=split)
         describe = functools.cache(lambda: self._describe("service", _name(service)).service)
         is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
         source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
-        spine, *others = _sources(labels, "labels", source_of)
+        spine, *others = _sources(labels, None if _queries.query_of(labels) else "labels", source_of)
         if others:
             raise InvalidError(f"the labels are in {len(others) + 1} files; read them into one table")
         uploads = [self._client.upload(spine, on_progress)]
@@ -392,8 +481,9 @@ class Store:
             time_column=time or "",
             mode=mode or "",
             snapshot_us=to_us(snapshot),
+            split=split or "",
             spine_name=spine.name,
-            run=self._run_id(),
+            run=self._run_of(labels, name if name and "/" in name else service_name),
         )
 
         def fill(request: Any, sent: list[Uploaded]) -> None:
@@ -407,6 +497,8 @@ class Store:
         except MissingColumnError as error:
             raise explained(error, self._client, service_name, lambda name: name != error.details["column"]) from None
         found = TrainingSet(self._client, made)
+        if split and not made.split:
+            raise ServerTooOldError(f"{found.name} was created, but the server is too old to split it; upgrade it")
         warn(made.notices, [*made.warnings, *found._gaps()])
         return self._used(found)
 
@@ -449,6 +541,18 @@ class Store:
         run = runs.active(self)
         return run.id if run else ""
 
+    def _run_of(self, data: Data, target: str) -> str:
+        """The run that makes a load or a training set of some data. A query is recorded first: as an input of the active
+        run, or else as that run."""
+        query, run = _queries.query_of(data), runs.active(self)
+        if query is None:
+            return self._run_id()
+        if run:
+            run.inputs(query)
+            return run.id
+        recorded = _queries.record(self._client, query, target, "")
+        return recorded.run_id if recorded else ""
+
     def register_model(
         self,
         name: str,
@@ -476,7 +580,8 @@ class Store:
             for file, upload in zip(request.files, sent, strict=True):
                 file.upload_id = upload.upload_id
 
-        return Model.of(self._client.change("Models.Register", request, uploads=uploads.values(), fill=fill))
+        registered = self._client.change("Models.Register", request, uploads=uploads.values(), fill=fill)
+        return Model.of(registered)._in(self._client)
 
     def promote(self, model: str | Model, alias: str) -> None:
         """Points an alias of a model, such as `production`, to a version."""
@@ -512,12 +617,15 @@ class Store:
         self._prediction_logs.add(log)
         return log
 
-    def remove(self, node: Thing, *, reason: str = "", plan: bool = False, yes: bool = False) -> list[str]:
+    def remove(
+        self, node: Thing, *, reason: str = "", plan: bool = False, yes: bool = False, cascade: bool = False
+    ) -> list[str]:
         """Removes a training set, model, service, view or empty project, and returns the names of what was removed.
 
         Takes the same as `trace`, and `project:NAME`. Without a version, all versions are removed. What is in use stays,
         and the error says by what it is used. Rows and files cannot be restored, so this asks on the terminal or in the
-        notebook; `yes` confirms it before. With `plan`, it only returns what would be removed.
+        notebook; `yes` confirms it before. With `plan`, it only returns what would be removed. With `cascade`,
+        everything in the project that uses it is removed, too.
 
         Raises:
             ConflictError: It is in use, or it was not confirmed.
@@ -525,24 +633,55 @@ class Store:
         check_texts(reason=reason)
         named = _node(node)
         named = named if named.startswith("project:") else self._client.node(named)
+        planned: list[str] = []
         if plan or not yes:
-            request = _wire.RemoveRequest(node=named, plan=True)
+            request = _wire.RemoveRequest(node=named, plan=True, cascade=bool(cascade))
             planned = list(self._client.connection.read("Lineage.Remove", request).removed)
             if plan:
                 return planned
             print("\n".join(["to be removed:", *(f"  {name}" for name in planned)]))
             if not is_confirmed("Remove permanently?"):
                 raise ConflictError("removing cannot be undone, and was not confirmed; `yes=True` confirms it")
-        return list(self._client.change("Lineage.Remove", _wire.RemoveRequest(node=named, reason=reason)).removed)
+        request = _wire.RemoveRequest(node=named, reason=reason, cascade=bool(cascade), confirmed=planned)
+        return list(self._client.change("Lineage.Remove", request).removed)
+
+    def retire(self, node: Thing, *, reason: str = "", plan: bool = False, yes: bool = False) -> list[str]:
+        """Stops old services, so that loads need not feed them, and returns their names. They answer no more, but their
+        training sets and models stay.
+
+        `node` is `service:churn@v1`, all versions of a service, or `view:sales@v1` for all services that read the rows of
+        this earlier version. It cannot be undone, so this asks as `remove` does.
+
+        Raises:
+            ConflictError: A model with an alias was trained with the service, or it was not confirmed.
+        """
+        check_texts(reason=reason)
+        request = _wire.RetireRequest(node=self._client.node(_node(node)), reason=reason)
+        if plan or not yes:
+            planned = self._client.connection.read("Lineage.Retire", _wire.RetireRequest(node=request.node, plan=True))
+            if plan:
+                return list(planned.retired)
+            print("\n".join(["to be retired:", *(f"  {line}" for line in (*planned.retired, *planned.effects))]))
+            if not is_confirmed("Retire permanently?"):
+                raise ConflictError("retiring cannot be undone, and was not confirmed; `yes=True` confirms it")
+            request.confirmed.extend(planned.retired)
+        return list(self._client.change("Lineage.Retire", request).retired)
 
     def trace(
-        self, node: Thing, *, down: bool = False, depth: int | None = None, at: TimeLike | None = None
+        self,
+        node: Thing,
+        *,
+        down: bool = False,
+        depth: int | None = None,
+        at: TimeLike | None = None,
+        all_loads: bool = False,
     ) -> lineage.Lineage:
         """What something was made from, or with `down`, what was made from it.
 
         `node` is a training set, a model, a run, a definition, or text such as `model:delay@production` or `view:weather`.
+        The tree and the picture show many loads of a view as one, unless `all_loads` is set.
         """
-        return lineage.trace(self._client, _node(node), down, depth, at)
+        return lineage.trace(self._client, _node(node), down, depth, at, all_loads)
 
     def diff(self, left: Thing, right: Thing) -> lineage.Diff:
         """Compares what two things were made from. Takes the same as `trace`."""
@@ -658,7 +797,8 @@ def _sources(data: Data, name: str | None, in_memory: Callable[..., Source] = so
         return [file_source(data)]
     if isinstance(data, list | tuple) and data and all(isinstance(one, str | os.PathLike) for one in data):
         return [file_source(one) for one in data]
-    return [in_memory(data, name)]
+    rows = stored_rows(data)
+    return [in_memory(data, name) if rows is None else _queries.RowsSource.of(rows, name)]
 
 
 def _check_columns(columns: object) -> None:

@@ -19,7 +19,7 @@ from ._client import Client
 from ._connection import Retry
 from ._progress import shown
 from ._times import Time, from_us
-from .errors import LineateError, lost_connection, needing
+from .errors import InvalidError, LineateError, lost_connection, needing
 from .report import VerifyReport
 from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas, writing
 
@@ -32,6 +32,7 @@ _LABELS_TO_JUDGE = 10
 """In a smaller training set, most labels can lack features by chance."""
 _MANY_ROWS = 100_000
 """With fewer rows, it is faster to decode all columns with one call."""
+_PARTS = ("train", "validation", "test")
 _DATA_TAG = 3 << 3 | 2
 """How the field `data` of a `DownloadDatasetEvent` begins."""
 
@@ -101,6 +102,16 @@ class TrainingSetFacts:
         found = self._message.matches
         return {match.alias: ViewMatches(match.view, match.filled, match.null, match.expired) for match in found}
 
+    @property
+    def split_rule(self) -> str | None:
+        """How its labels are split, if they are."""
+        return str(self._message.split) or None
+
+    @property
+    def split_rows(self) -> dict[str, int]:
+        """The number of rows in each part of its split when it was made; empty if it is not split."""
+        return dict(zip(_PARTS, self._message.split_rows, strict=False))
+
     def __len__(self) -> int:
         return int(self._message.rows)
 
@@ -120,6 +131,7 @@ class TrainingSetFacts:
 
     def _repr_html_(self) -> str:
         facts = [("rows", f"{len(self):,}"), ("service", self.service), ("snapshot", self.snapshot.isoformat())]
+        facts += [("split", self.split_rule)] if self.split_rule else []
         matches = [[alias, match.filled, match.null, match.expired] for alias, match in self.matches.items()]
         joined = _html.table(["View", "Rows with features", "Nothing known", "Expired"], matches)
         columns = [
@@ -232,10 +244,45 @@ class TrainingSet(TrainingSetFacts, Rows):
         with writing(path):
             shutil.copyfile(source, path)
 
+    def split(self, part: str) -> TrainingSet:
+        """The rows of one part of a training set that is split: `train`, `validation` or `test`."""
+        if not self.split_rule:
+            raise InvalidError(f"{self.name} is not split; make a version with `store.training_set(..., split=...)`")
+        if part not in _PARTS:
+            raise InvalidError(f"there is no part `{part}`; the parts are {', '.join(_PARTS)}")
+        return _Part(self, part)
+
     def verify(self) -> VerifyReport:
         """Repeats the join from the stored history, and compares the hash of each column."""
         request = _wire.VerifyDatasetRequest(dataset=self.name)
         return VerifyReport.of(self._client.connection.follow_again("Datasets.Verify", request, None))
+
+
+class _Part(TrainingSet):
+    """The rows of one part of a training set. All else is that of the whole set."""
+
+    def __init__(self, whole: TrainingSet, part: str) -> None:
+        super().__init__(whole._client, whole._message)
+        self._whole = whole
+        self._part = part
+
+    def _download(self, path: Path) -> None:
+        import pyarrow.compute as pc
+
+        schema = _parquet.writable(self._whole.schema.empty_table()).schema
+        with writing(path), pq.ParquetWriter(path, schema) as writer:
+            for batch in self._whole.batches():
+                rows = batch.filter(pc.equal(batch.column("split"), self._part))
+                if rows.num_rows:
+                    writer.write_table(_parquet.writable(pa.Table.from_batches([rows])))
+
+    def __len__(self) -> int:
+        # Rows can have been erased since they were counted.
+        is_counted = sum(self._message.split_rows) == self._message.rows and self._file is None
+        return self.split_rows[self._part] if is_counted else int(pq.read_metadata(self.path).num_rows)
+
+    def __repr__(self) -> str:
+        return f"<TrainingSet {self.name}, {self._part}: {len(self):,} rows, {len(self.features)} features>"
 
 
 def _size_and_data(event: bytes) -> tuple[int, bytes | memoryview]:

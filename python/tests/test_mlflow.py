@@ -176,6 +176,40 @@ def test_a_version_has_the_files_of_the_model_that_it_names(tracked, trained):
         client.create_model_version("Staged", "models:/Staged@champion", trained[0])
 
 
+def test_every_version_has_its_files_for_both_clients(tracked, tmp_path):
+    store, client = tracked.client, MlflowClient()
+
+    def files(directory):
+        return {str(path.relative_to(directory)): path.read_text() for path in directory.rglob("*.txt")}
+
+    def both(name, version):
+        ours, theirs = tmp_path / f"{name}{version}", tmp_path / f"mlflow-{name}{version}"
+        store.json("model", "pull", f"{name}{version.replace('/', '@v')}", "--output", ours)
+        mlflow.artifacts.download_artifacts(f"models:/{name}{version}", dst_path=str(theirs))
+        assert files(ours) == files(theirs)
+        return files(ours)
+
+    first = {"a.txt": "1", "inner/b c.txt": "2"}
+    (tmp_path / "made/inner").mkdir(parents=True)
+    for name, text in first.items():
+        (tmp_path / "made" / name).write_text(text)
+    store.json("model", "register", "native", "--dataset", "sold", "--artifact", tmp_path / "made")
+    store.json("model", "promote", "native@v1", "production")
+    assert both("native", "@production") == first
+    client.copy_model_version("models:/native/1", "copied")
+    store.json("remove", "model:native@production", "--yes")
+    store.json("remove", "model:native@v1", "--yes")
+    assert both("copied", "/1") == first
+
+    run = client.create_run("0").info.run_id
+    client.log_artifacts(run, str(tmp_path / "made"), "made")
+    client.create_registered_model("logged")
+    for source in ("made", "made/a.txt"):
+        client.create_model_version("logged", f"runs:/{run}/{source}", run)
+    client.log_text(run, "replaced", "made/a.txt")
+    assert (both("logged", "/1"), both("logged", "/2")) == (first, {"a.txt": "1"})
+
+
 def test_a_version_keeps_its_files_when_its_source_is_deleted(tracked):
     client, rows = MlflowClient(), pd.DataFrame({"a": [1, 2]})
     with mlflow.start_run(experiment_id=client.create_experiment("kept")) as run:

@@ -11,9 +11,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::stream::Empty;
 use lineate_harness::Server;
 use lineate_proto::v1::{
-    GetFeaturesReply, GetFeaturesRequest,
+    GetBatchEvent, GetBatchRequest, GetFeaturesReply, GetFeaturesRequest, Piece,
     entity_column::Values,
     get_features_request::Entities,
     online_server::{Online, OnlineServer},
@@ -21,7 +22,7 @@ use lineate_proto::v1::{
 use prost::Message;
 use tokio::net::TcpListener;
 use tonic::{
-    Request, Response, Status,
+    Request, Response, Status, Streaming,
     transport::{self, server::TcpIncoming},
 };
 
@@ -70,6 +71,23 @@ pub async fn serve(files: &[PathBuf]) -> Result<()> {
 
 #[tonic::async_trait]
 impl Online for Echo {
+    type GetFeaturesInPiecesStream = Empty<std::result::Result<Piece, Status>>;
+    type GetBatchStream = Empty<std::result::Result<GetBatchEvent, Status>>;
+
+    async fn get_features_in_pieces(
+        &self,
+        _: Request<Streaming<Piece>>,
+    ) -> std::result::Result<Response<Self::GetFeaturesInPiecesStream>, Status> {
+        Err(Status::unimplemented("the floor only answers `GetFeatures`"))
+    }
+
+    async fn get_batch(
+        &self,
+        _: Request<GetBatchRequest>,
+    ) -> std::result::Result<Response<Self::GetBatchStream>, Status> {
+        Err(Status::unimplemented("the floor only answers `GetFeatures`"))
+    }
+
     async fn get_features(
         &self,
         request: Request<GetFeaturesRequest>,

@@ -92,5 +92,5 @@ async fn write(client: Client, job: String, runs: u64) -> Result<String> {
 }
 
 fn input(node: String) -> RunInput {
-    RunInput { node, role: String::new() }
+    RunInput { node, ..RunInput::default() }
 }

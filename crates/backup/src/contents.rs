@@ -2,7 +2,8 @@
 //!
 //! The store removes files that it does not need any more, and may have done so before they were copied. Then it can only be restored to
 //! later times. A file can also be missing because the command that named it was refused, which the log does not tell. So it is not known
-//! exactly since when a file was not needed, and the answer may be later than necessary, but never too early.
+//! exactly since when a file was not needed, and the answer may be later than necessary, but never too early. The backup before
+//! narrows it down: a file that this one lacks, too, was not needed at the times that it has.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,16 @@ use lineate_consensus::{LogBeginning, committed, core::Committed};
 use lineate_node::stored_state::read_checkpoint;
 use lineate_state::{
     codec,
-    command::Request,
+    command::{Command, Request},
     files::{Files, add_files_of_pair},
 };
-use lineate_storage::{blob::BlobStore, log::LogEntry};
+use lineate_storage::{
+    blob::BlobStore,
+    log::{LogEntry, decode_part},
+};
 use lineate_types::{Hash, TimestampUs};
 
-use crate::Result;
+use crate::{Manifest, Result};
 
 /// The files of a checkpoint, and of the commands after it.
 #[derive(Debug)]
@@ -24,6 +28,11 @@ pub(crate) struct Contents {
     files: Files,
     /// Files that a command replaced because of an erasure, unless it was refused, with its commit time.
     replaced: BTreeMap<Hash, TimestampUs>,
+    /// Files that lost only texts of refused commands, with the commit time. After an erasure, they count as replaced.
+    pruned: BTreeMap<Hash, TimestampUs>,
+    /// The index of the last command that names a file, unless only the checkpoint does.
+    named_at: BTreeMap<Hash, u64>,
+    earlier: Option<EarlierBackup>,
     /// The index of the checkpoint.
     checkpoint: u64,
     /// The commit time of the earliest state; `None` if there was no command yet.
@@ -32,6 +41,34 @@ pub(crate) struct Contents {
     last: Option<TimestampUs>,
     /// The last commit time after which some file may not have been needed any more.
     dropped: Option<TimestampUs>,
+}
+
+/// The backup before this one.
+#[derive(Debug)]
+struct EarlierBackup {
+    manifest: Manifest,
+    /// The last entries of its log.
+    entries: BTreeMap<u64, LogEntry>,
+    /// Whether these are entries of this log, too. `None` until one was compared. After a recovery, they can differ.
+    is_same_log: Option<bool>,
+}
+
+impl EarlierBackup {
+    fn compare(&mut self, entry: &LogEntry) {
+        match self.entries.get(&entry.index) {
+            Some(known) if known != entry => self.is_same_log = Some(false),
+            // Empty entries of different logs can be equal.
+            Some(_) if !entry.payload.is_empty() => self.is_same_log = self.is_same_log.or(Some(true)),
+            _ => {}
+        }
+    }
+
+    /// A time from which a file was not needed that was last named at an index, if this backup shows one.
+    fn unneeded_from(&self, file: &Hash, named_at: u64) -> Option<TimestampUs> {
+        let Manifest { files, missing, end, from, .. } = &self.manifest;
+        let is_known = self.is_same_log == Some(true) && named_at <= *end;
+        (is_known && !files.contains_key(file) && !missing.contains(file)).then_some(*from)
+    }
 }
 
 impl Contents {
@@ -51,7 +88,24 @@ impl Contents {
             }
             None => (beginning.cut().index, None),
         };
-        Ok(Self { files, replaced: BTreeMap::new(), checkpoint, from, last: from, dropped: None })
+        Ok(Self {
+            files,
+            replaced: BTreeMap::new(),
+            pruned: BTreeMap::new(),
+            named_at: BTreeMap::new(),
+            earlier: None,
+            checkpoint,
+            from,
+            last: from,
+            dropped: None,
+        })
+    }
+
+    /// Takes the backup before this one into account, unless the end of its log cannot be read. Call this before [`Self::add`].
+    pub(crate) fn follow(&mut self, blobs: &dyn BlobStore, manifest: Manifest) {
+        let part = manifest.log.last().and_then(|part| decode_part(blobs.read(&part.hash).ok()?).ok());
+        let entries = part.into_iter().flatten().map(|entry| (entry.index, entry)).collect();
+        self.earlier = Some(EarlierBackup { manifest, entries, is_same_log: None });
     }
 
     /// Adds the files of the next entry of the log.
@@ -59,6 +113,9 @@ impl Contents {
     /// # Errors
     /// The entry is damaged, or another release wrote it.
     pub(crate) fn add(&mut self, entry: LogEntry) -> Result<()> {
+        if let Some(earlier) = &mut self.earlier {
+            earlier.compare(&entry);
+        }
         let Committed { index, command, .. } = committed(entry)?;
         let Some((commit_time, payload)) = command else { return Ok(()) };
         self.last = Some(commit_time);
@@ -70,7 +127,18 @@ impl Contents {
         }
         let request: Request = codec::decode("command", &payload)?;
         request.add_files(&mut self.files);
-        self.replaced.extend(request.replaced_files().map(|file| (file, commit_time)));
+        let mut named = Files::new();
+        request.add_files(&mut named);
+        self.named_at.extend(named.into_keys().map(|file| (file, index)));
+        let replaced = request.replaced_files().map(|file| (file, commit_time));
+        match request.command {
+            Command::PruneTexts(_) => self.pruned.extend(replaced),
+            Command::Erase(_) | Command::EraseRows(_) => {
+                self.replaced.append(&mut self.pruned);
+                self.replaced.extend(replaced);
+            }
+            _ => self.replaced.extend(replaced),
+        }
         if request.command.may_drop_files() {
             self.dropped = Some(commit_time);
         }
@@ -100,8 +168,10 @@ impl Contents {
     /// Notes that the store does not have a file any more.
     pub(crate) fn remove(&mut self, file: &Hash) {
         self.leave_out(file);
-        let dropped = self.replaced.get(file).copied().or(self.dropped);
-        self.from = self.from.max(dropped);
+        let dropped = self.pruned.get(file).or(self.replaced.get(file)).copied().or(self.dropped);
+        let named_at = self.named_at.get(file).copied().unwrap_or(self.checkpoint);
+        let known = self.earlier.as_ref().and_then(|earlier| earlier.unneeded_from(file, named_at));
+        self.from = self.from.max(known.map_or(dropped, |known| dropped.min(Some(known))));
     }
 
     /// The first and the last commit time to which the store can be restored; `None` if there was no command yet.
@@ -112,7 +182,7 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
-    use lineate_state::command::{Command, RewrittenBlob, TextBlob};
+    use lineate_state::command::{RewrittenBlob, TextBlob};
     use lineate_storage::{blob::MemBlobs, log::Cut};
     use lineate_types::GroupId;
 
@@ -158,7 +228,7 @@ mod tests {
         let contents = contents();
         assert!(contents.files().keys().copied().eq([hash(1), hash(2), hash(3)]));
         assert_eq!(contents.times(), Some((TimestampUs(30), TimestampUs(70))));
-        assert!(contents.is_replaced(&hash(1)) && !contents.is_replaced(&hash(2)));
+        assert!(!contents.is_replaced(&hash(1)), "nothing was erased from it");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Its manifest lists them by their hashes. `docs/formats/backup.md` specifies the directory. Invariants:
 //! - a backup exists when its manifest does, which is written last. Everything that it lists is durable then;
 //! - files are named by their hashes and checked while they are copied. Backups share them;
-//! - a new backup takes nothing over from the directory but files whose hashes the store names;
+//! - a new backup takes no data from the directory but files whose hashes the store names;
 //! - nothing in a manifest is restored before [`Trust`] has accepted it;
 //! - a restored store has a new id, and its ledger names the one before it. What was erased later is erased again before the store
 //!   appears in its directory.

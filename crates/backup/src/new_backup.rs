@@ -86,7 +86,8 @@ pub struct NewBackup {
 /// Adds a backup to the directory `path`. `erased` is what was ever erased from the store.
 ///
 /// A part of the log is only reused if the store names its hash. The same id and the same indexes do not mean the same entries: a recovery
-/// replaces some, and so does a copy of the data directory. Nothing is taken from earlier manifests, so `_trust` has no effect.
+/// replaces some, and so does a copy of the data directory. The last manifest that `trust` accepts only says since when
+/// dropped files were not needed.
 ///
 /// If this is interrupted, there is no new backup, and the next attempt continues with what was copied.
 ///
@@ -97,7 +98,7 @@ pub async fn back_up<S: Source>(
     start: Start,
     erased: Erased,
     source: &mut S,
-    _trust: &dyn Trust,
+    trust: &dyn Trust,
     on_progress: impl FnMut(Progress),
 ) -> Result<NewBackup, S::Error> {
     let directory = BackupDirectory::open_to_add(path, start.store_id)?;
@@ -111,6 +112,10 @@ pub async fn back_up<S: Source>(
         copying.file(Wanted::File(hash), &hash, progress).await?;
     }
     let mut contents = Contents::of_checkpoint(directory.blobs(), &beginning)?;
+    let mut earlier = BackupDirectory::list(path)?.into_iter().rev();
+    if let Some(earlier) = earlier.find_map(|found| found.checked(trust).manifest.ok()) {
+        contents.follow(directory.blobs(), earlier);
+    }
     let log = copying.log(&start, &mut contents).await?;
     copying.files(&mut contents).await?;
     let Copying { copied_bytes, missing, .. } = copying;

@@ -150,6 +150,17 @@ impl StoreCopy {
         Ok(if problem.is_empty() { Ok(signature) } else { Err(problem) })
     }
 
+    /// Tells the server that the backup is complete, so that it drops what it kept for it, and keeps what the next one needs.
+    ///
+    /// # Errors
+    /// The copy has ended.
+    pub async fn finish(mut self) -> Result<()> {
+        if self.start.keeps_for_next {
+            self.ask(Wanted::Finished(true)).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the next bytes of the part that was asked for, or `None` at its end.
     ///
     /// # Errors

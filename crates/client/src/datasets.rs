@@ -5,13 +5,18 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use arrow::{
+    array::{RecordBatch, StringArray},
+    compute::{filter_record_batch, kernels::cmp},
+    datatypes::SchemaRef,
+};
 use arrow_flight::{FlightDescriptor, FlightEndpoint, FlightInfo};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_proto::v1::{
     CreateDatasetRequest, Dataset, DatasetListing, ListDatasetsRequest, Progress, ShowDatasetRequest,
     VerifyDatasetRequest, VerifyReport,
 };
+use lineate_types::SPLIT_COLUMN;
 use tokio::task::{JoinHandle, coop};
 
 use crate::{
@@ -28,6 +33,8 @@ pub struct DatasetRows {
     pub schema: SchemaRef,
     /// The number of rows, if the server returned it.
     pub rows: Option<u64>,
+    /// What a query reads, for [`Client::record_query`]. Empty for other rows, and if the server is older.
+    pub inputs: Vec<lineate_proto::v1::RunInput>,
     batches: Pin<Box<dyn Stream<Item = Result<RecordBatch>> + Send>>,
 }
 
@@ -37,7 +44,19 @@ impl DatasetRows {
         rows: Option<u64>,
         batches: impl Stream<Item = Result<RecordBatch>> + Send + 'static,
     ) -> Self {
-        Self { schema, rows, batches: Box::pin(batches) }
+        Self { schema, rows, inputs: Vec::new(), batches: Box::pin(batches) }
+    }
+
+    /// Only the rows in one part of a training set that is split: `train`, `validation` or `test`.
+    #[must_use]
+    pub fn of_split(self, part: &str) -> Self {
+        let part = StringArray::new_scalar(part);
+        let batches = self.batches.map(move |batch| {
+            let batch = batch?;
+            let parts = batch.column_by_name(SPLIT_COLUMN).ok_or_else(|| Error::answer("it is not split"))?;
+            cmp::eq(parts, &part).and_then(|is_in| filter_record_batch(&batch, &is_in)).map_err(Error::answer)
+        });
+        Self::new(self.schema, None, batches)
     }
 }
 
@@ -65,6 +84,11 @@ impl Client {
             request.position = change.position().await?;
             request.spine_upload_id = spine.iter().map(|file| file.upload_id.as_str()).collect();
             match self.create(request.clone(), &mut on_progress).await {
+                // An older server ignores the field.
+                Ok(Dataset { name, version, split, .. }) if split.is_empty() && !request.split.is_empty() => {
+                    let why = "the server is too old to split it; upgrade it";
+                    return Err(Error::answer(format!("{name}@v{version} was created, but {why}")));
+                }
                 Ok(dataset) => return Ok(dataset),
                 Err(error) => change.again(error, &mut spine).await?,
             }

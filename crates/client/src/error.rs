@@ -114,6 +114,9 @@ pub enum Error {
     /// The rows to push cannot be read.
     #[error("cannot read the rows to push")]
     Rows(#[source] io::Error),
+    /// The entities of a batch cannot be read.
+    #[error("cannot read the entities")]
+    Entities(#[source] io::Error),
     /// The operating system returned no random bytes.
     #[error("the operating system returned no random bytes: {0}")]
     Random(String),
@@ -158,7 +161,7 @@ impl HasKind for Error {
             Self::TlsFile(error) => error.kind(),
             Self::OtherFile { .. } => ErrorKind::Conflict,
             Self::TooManyFiles { .. } => ErrorKind::ResourceExhausted,
-            Self::File { source, .. } | Self::Rows(source) => match source.kind() {
+            Self::File { source, .. } | Self::Rows(source) | Self::Entities(source) => match source.kind() {
                 io::ErrorKind::NotFound => ErrorKind::NotFound,
                 io::ErrorKind::PermissionDenied => ErrorKind::PermissionDenied,
                 _ => ErrorKind::Invalid,

@@ -2,8 +2,9 @@
 
 use lineate_proto::v1::{
     Approval, ApproveRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest, EraseRowsRequest, Erasure,
-    Link, LinkRequest, NodeDetail, Progress, RecallReply, RecallRequest, Removal, RemoveRequest, RowErasure,
-    ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
+    Link, LinkRequest, NodeDetail, Progress, RecallReply, RecallRequest, Removal, RemoveRequest,
+    RetireRequest, Retirement, RowErasure, ShowNodeRequest, TraceReply, TraceRequest, VerifyReport,
+    VerifyRequest,
 };
 
 use crate::{
@@ -136,6 +137,22 @@ impl Client {
         }
         // With the same position, so that it takes effect once even if an earlier attempt reached a newer node.
         send_removal(change.with_one_answer(), request).await
+    }
+
+    /// Retires service versions, or returns which ones would be retired. Fills in the position of the request.
+    ///
+    /// # Errors
+    /// There is no such live service, a model with an alias needs it, or the server is unavailable.
+    pub async fn retire(&self, mut request: RetireRequest) -> Result<Retirement> {
+        request.node = self.node(&request.node);
+        let change = Change::new(self, "retire", &request)?.planned(request.plan);
+        change
+            .send(|attempt, position| {
+                let mut lineage = service!(attempt, lineage_client::LineageClient);
+                let request = RetireRequest { position, ..request.clone() };
+                async move { lineage.retire(request).await }
+            })
+            .await
     }
 
     /// Adds the project of this client to what is to be removed, unless that is a project.

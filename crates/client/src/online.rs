@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use arrow::{array::RecordBatch, compute::concat_batches, datatypes::SchemaRef};
 use lineate_proto::{
     cell_status,
     v1::{
@@ -14,9 +14,10 @@ use lineate_proto::{
         get_features_reply::ViewAnswer, get_features_request::Entities,
     },
 };
-use lineate_types::{PastTime, TimestampUs};
+use lineate_types::{PastTime, TimestampUs, limits};
+use prost::Message;
 
-use crate::{Client, Error, Result, connect::service, ipc, retry::Attempt};
+use crate::{Client, Error, Result, connect::service, ipc, large_lookup::is_too_large, retry::Attempt};
 
 /// The features of some entities.
 #[derive(Debug, Clone, PartialEq)]
@@ -114,13 +115,22 @@ impl Client {
             seen_us: Some(seen_us).filter(|_| !self.max_staleness.is_zero() && seen_us > i64::MIN),
             known_schema: known.as_ref().map_or(0, |known| known.id),
         };
+        if request.encoded_len() > limits::MESSAGE_BYTES {
+            let refusal = tonic::Status::out_of_range("the lookup is too large for this server; split it");
+            return Box::pin(self.large_lookup(&request, refusal.into())).await;
+        }
         let first =
             request.entities.as_ref().map_or_else(|| self.channels().current(), |one| self.choice_for(one));
         let lookup = |attempt: Attempt| {
             let (mut online, request) = (service!(attempt, online_client::OnlineClient), request.clone());
             async move { online.get_features(request).await }
         };
-        let (reply, choice) = self.retry_lookup().read_from(first, lookup).await?;
+        let (reply, choice) = match self.retry_lookup().read_from(first, lookup).await {
+            Err(refusal) if is_too_large(&refusal) => {
+                return Box::pin(self.large_lookup(&request, refusal)).await;
+            }
+            answered => answered?,
+        };
         if let Some(nodes) = &reply.nodes {
             self.channels().hints.learn(self.channels().position(choice), nodes);
         }
@@ -132,9 +142,41 @@ impl Client {
         }
         Ok(answer)
     }
+
+    /// Sends a lookup in pieces. Returns `refusal` if the server is too old for that.
+    async fn large_lookup(&self, request: &GetFeaturesRequest, refusal: Error) -> Result<Answer> {
+        let replies = self.replies_in_pieces(request).await?.ok_or(refusal)?;
+        if let Some(first) = replies.first() {
+            self.seen_us.fetch_max(first.read_point_us, Ordering::Relaxed);
+        }
+        Answer::join(&replies.into_iter().map(Answer::from_reply).collect::<Result<Vec<_>>>()?)
+    }
 }
 
 impl Answer {
+    /// Joins the answers for consecutive parts of the entities of one lookup.
+    fn join(parts: &[Self]) -> Result<Self> {
+        let mut whole = parts.first().cloned().ok_or_else(|| Error::answer("the lookup has no reply"))?;
+        let schema = whole.features.schema();
+        if parts.iter().any(|part| part.as_of != whole.as_of || part.features.schema() != schema) {
+            return Err(Error::answer("the parts of the lookup have different times or columns"));
+        }
+        let features = concat_batches(&schema, parts.iter().map(|part| &part.features));
+        whole.features = features.map_err(Error::answer)?;
+        let of_column = |column: usize| {
+            parts
+                .iter()
+                .flat_map(move |part| (0..part.features.num_rows()).map(move |row| part.status(row, column)))
+        };
+        whole.statuses = (0..schema.fields().len()).flat_map(of_column).collect();
+        for part in parts.iter().skip(1) {
+            for (view, later) in whole.views.iter_mut().zip(&part.views) {
+                view.event_times_us.extend(&later.event_times_us);
+            }
+        }
+        Ok(whole)
+    }
+
     /// Decodes a reply.
     ///
     /// # Errors

@@ -6,7 +6,10 @@ use arrow_flight::{
     sql::{CommandStatementQuery, ProstMessageExt},
 };
 use futures::{TryStreamExt, future};
-use lineate_proto::{QUERY_PROGRESS, v1::Progress};
+use lineate_proto::{
+    QUERY_PROGRESS,
+    v1::{Progress, QueryInputs, RunEventRequest, RunInput, StartRunRequest},
+};
 use prost::Message;
 use tonic::{Request, metadata::MetadataValue};
 
@@ -17,6 +20,8 @@ use crate::{
 
 /// The header with the project of tables that are named without one.
 const PROJECT: &str = "lineate-project";
+/// The job of the runs that stand for queries.
+const JOB: &str = "sql";
 
 type OnProgress = Box<dyn Fn(Progress) + Send>;
 
@@ -43,6 +48,30 @@ impl Client {
         self.query(statement, Some(on_progress)).await
     }
 
+    /// Records a query with its [inputs](DatasetRows::inputs) as a run of the job `sql`, before its result is loaded or used as labels.
+    /// Returns the run that the load or the training set is to name.
+    ///
+    /// `target` is the name of the view or training set, in whose project the run is. If `run` is not empty, it gets the query as an input,
+    /// and is returned. Without inputs, nothing is recorded.
+    ///
+    /// # Errors
+    /// The run does not exist, the caller may not write to the project, or the server is unavailable.
+    pub async fn record_query(&self, inputs: Vec<RunInput>, target: &str, run: String) -> Result<String> {
+        if inputs.is_empty() {
+            return Ok(run);
+        }
+        let job =
+            target.split_once('/').map_or_else(|| JOB.to_owned(), |(project, _)| format!("{project}/{JOB}"));
+        let (parent, state) = (run.clone(), "completed".to_owned());
+        let query =
+            self.start_run(StartRunRequest { job, parent, state, inputs, ..Default::default() }).await?;
+        if run.is_empty() {
+            return Ok(query.run_id);
+        }
+        let inputs = vec![RunInput { node: query.record, ..RunInput::default() }];
+        Ok(self.record_run_event(RunEventRequest { run, inputs, ..Default::default() }).await?.run_id)
+    }
+
     async fn query(&self, statement: &str, on_progress: Option<OnProgress>) -> Result<DatasetRows> {
         let with_progress = on_progress.is_some();
         let command = CommandStatementQuery { query: statement.to_owned(), transaction_id: None };
@@ -60,6 +89,8 @@ impl Client {
             .await?;
         let ticket = info.endpoint.first().and_then(|endpoint| endpoint.ticket.clone());
         let ticket = ticket.ok_or_else(|| Error::answer("the answer has no ticket"))?;
+        let read = QueryInputs::decode(info.app_metadata.clone())
+            .map_err(|cause| Error::answer(cause.to_string()))?;
         let schema = info.try_decode_schema().map_err(|cause| Error::answer(cause.to_string()))?;
         let data = self
             .retry()
@@ -82,6 +113,8 @@ impl Client {
             future::ready(!is_progress)
         });
         // The order of the rows can differ the next time, so an interrupted result cannot be resumed.
-        Ok(DatasetRows::new(SchemaRef::new(schema), None, decoded(data).map_err(flight_error)))
+        let mut rows = DatasetRows::new(SchemaRef::new(schema), None, decoded(data).map_err(flight_error));
+        rows.inputs = read.inputs;
+        Ok(rows)
     }
 }

@@ -13,8 +13,9 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
-    FillReport, FillRequest, HoldUploadsRequest, IngestFile, IngestRequest, LoadReport, OpenSessionRequest,
-    Progress, RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
+    FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest, IngestFile, IngestPlan,
+    IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshReport, RefreshRequest, Session,
+    UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -74,6 +75,12 @@ pub struct Uploaded {
     pub hash: String,
     /// Its size in bytes.
     pub bytes: u64,
+}
+
+impl From<PathBuf> for UploadSource {
+    fn from(path: PathBuf) -> Self {
+        Self::File(path)
+    }
 }
 
 impl UploadSource {
@@ -250,6 +257,51 @@ impl Client {
 
     async fn load(&self, request: IngestRequest, on_progress: impl FnMut(Progress)) -> Result<LoadReport> {
         follow(service!(self, store_client::StoreClient).ingest(request), on_progress).await
+    }
+
+    /// Returns what [`Self::load_files`] would do, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Self::ingest`], or the server runs a release that cannot plan loads.
+    pub async fn plan_ingest(
+        &self,
+        mut request: IngestRequest,
+        mut files: Vec<Uploaded>,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<IngestPlan> {
+        (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
+        let mut attempts = Change::new(self, "plan", &request)?.streamed().planned(true);
+        loop {
+            request.files = files.iter().map(named).collect();
+            let mut store = service!(self, store_client::StoreClient);
+            match follow(store.plan_ingest(request.clone()), &mut on_progress).await {
+                Ok(plan) => return Ok(plan),
+                Err(error) => attempts.again(error, &mut files).await?,
+            }
+        }
+    }
+
+    /// Sets features in rows that a view has, from uploaded files with keys, times and these features. Fills in the files of the request.
+    /// Can be repeated.
+    ///
+    /// # Errors
+    /// The files do not fit the view, or the server is unavailable or runs an earlier release.
+    pub async fn fill_values(
+        &self,
+        mut request: FillValuesRequest,
+        mut files: Vec<Uploaded>,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<FillValuesReport> {
+        (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
+        let mut attempts = Change::new(self, "fill", &request)?.streamed().idempotent();
+        loop {
+            request.files = files.iter().map(named).collect();
+            let mut store = service!(self, store_client::StoreClient);
+            match follow(store.fill_values(request.clone()), &mut on_progress).await {
+                Ok(report) => return Ok(report),
+                Err(error) => attempts.again(error, &mut files).await?,
+            }
+        }
     }
 
     /// Fills a version of a view with rows that it lacks: of one earlier version, of another view, or of all earlier versions. Can be

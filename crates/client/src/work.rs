@@ -33,6 +33,8 @@ macro_rules! work_event {
 }
 
 work_event!(IngestEvent, ingest_event, Report, LoadReport);
+work_event!(IngestPlanEvent, ingest_plan_event, Report, IngestPlan);
+work_event!(FillValuesEvent, fill_values_event, Report, FillValuesReport);
 work_event!(FillEvent, fill_event, Report, FillReport);
 work_event!(RefreshEvent, refresh_event, Report, RefreshReport);
 work_event!(WithdrawEvent, withdraw_event, Report, WithdrawalReport);

@@ -37,6 +37,8 @@ const REMEDY: &str =
 #[derive(Debug, Clone)]
 pub struct SpineIntake {
     time_column: String,
+    /// Whether the rows have times. A list of entities does not.
+    has_time: bool,
     keys: BTreeMap<String, KeyType>,
     /// Keys by the names that they have in the data of their views.
     sources: BTreeMap<String, String>,
@@ -75,6 +77,7 @@ impl SpineIntake {
         }
         Ok(Self {
             time_column: time_column.to_owned(),
+            has_time: true,
             keys: known,
             sources: BTreeMap::new(),
             request: BTreeMap::new(),
@@ -82,6 +85,20 @@ impl SpineIntake {
             naive_times_are_utc,
             notices: Notices::default(),
         })
+    }
+
+    /// Creates an intake for a list of entities, which has no time. These columns become canonical, and must exist.
+    pub fn without_time(columns: impl IntoIterator<Item = (String, DataType)>) -> Self {
+        Self {
+            time_column: String::new(),
+            has_time: false,
+            keys: BTreeMap::new(),
+            sources: BTreeMap::new(),
+            request: columns.into_iter().collect(),
+            outputs: BTreeSet::new(),
+            naive_times_are_utc: false,
+            notices: Notices::default(),
+        }
     }
 
     /// Adds columns that on-demand features are computed from. They become canonical, too, and must exist.
@@ -222,7 +239,7 @@ impl SpineIntake {
 
     /// Returns the canonical type of a column that the join uses, or `None` for any other column.
     pub(crate) fn wanted(&self, name: &str) -> Option<DataType> {
-        if name == self.time_column {
+        if self.has_time && name == self.time_column {
             return Some(DataType::Timestamp);
         }
         let of_key = self.keys.get(name).map(|key_type| key_type.data_type());
@@ -285,7 +302,7 @@ impl SpineIntake {
     /// The columns that the join uses: the time, the keys, and those for on-demand features.
     fn used(&self) -> impl Iterator<Item = &str> {
         let others = self.keys.keys().chain(self.request.keys()).map(String::as_str);
-        std::iter::once(self.time_column.as_str()).chain(others)
+        self.has_time.then_some(self.time_column.as_str()).into_iter().chain(others)
     }
 
     /// Checks the column names of a spine.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use lineate_client::{Client, ConnectOptions};
 use lineate_server::Embedded;
-use lineate_types::{ErrorKind, HasKind, Name};
+use lineate_types::{DurationUs, ErrorKind, HasKind, Name};
 use tempfile::TempDir;
 
 use crate::{
@@ -40,9 +40,12 @@ impl Session {
                 let environment = |name: &str| std::env::var(name).ok();
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
-                let sql = crate::this_build::SQL;
+                let (sql, keep_for_backups) = (crate::this_build::SQL, keep_for_backups()?);
                 let opening = Embedded::open(directory, create, &signing, sql, objects, progress::advance);
                 let embedded = Arc::new(opening.await?);
+                if let Some(limit) = keep_for_backups {
+                    embedded.set_keep_for_backups(limit);
+                }
                 let pipes = embedded.clone();
                 let client = Client::over(move || {
                     let pipes = pipes.clone();
@@ -110,4 +113,11 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// How long an embedded store keeps what the next backup needs, if the environment says so.
+fn keep_for_backups() -> Result<Option<DurationUs>, Error> {
+    const NAME: &str = "LINEATE_KEEP_FOR_BACKUPS";
+    let Some(text) = std::env::var(NAME).ok().filter(|text| !text.is_empty()) else { return Ok(None) };
+    text.parse().map(Some).map_err(|cause| Error::Usage(format!("invalid {NAME}=`{text}`: {cause}")))
 }

@@ -51,7 +51,8 @@ pub use background::{
 #[allow(deprecated)]
 pub use deprecated::Caller;
 pub use meta::{
-    AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, UnsealedRuns,
+    AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, RetiredServices,
+    UnsealedRuns,
 };
 pub use node::{
     AccessHandle, ClusterHandle, DefinitionsHandle, ErasuresHandle, ExportsHandle, FilesHandle, HealthHandle,

@@ -89,6 +89,17 @@ pub struct PlannedQuery {
     pub parameters: SchemaRef,
     /// The commit time up to which its tables are read. The same query with this time returns the same rows.
     pub up_to: TimestampUs,
+    /// What it reads. The tables about the store are left out.
+    pub inputs: BTreeSet<QueryInput>,
+}
+
+/// A view, training set or service that a statement reads.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QueryInput {
+    /// Its version as a node of the lineage graph, such as `view:flights/weather@v1`.
+    pub node: String,
+    /// The commit time up to which rows of views are read. `None` for a training set.
+    pub up_to: Option<TimestampUs>,
 }
 
 /// The result of a query. Dropping it stops the query.

@@ -386,7 +386,7 @@ impl Plans {
         service: &VersionedName,
     ) -> Result<Arc<LookupPlan>> {
         self.find_or_make(replica, hot, (project.cloned(), service.clone()), |catalog| {
-            Ok(catalog.service(&catalog.project(project)?, service)?.clone())
+            Ok(catalog.live_service(&catalog.project(project)?, service)?.clone())
         })
     }
 

@@ -79,7 +79,7 @@ pub enum Error {
     PlanOutdated,
     /// Rows that were written to a view do not fit an earlier version that gets them, too.
     #[error(
-        "{source}; rows of `{name}` also go to {view} while {read_by} reads it: name the version, `{name}@vN`, to write to that one alone"
+        "{source}; rows of `{name}` also go to {view} while {read_by} reads it: run `lineate retire view:{view}` if that version is no longer needed, or name the version, `{name}@vN`, to write only to it and the versions that share its rows"
     )]
     EarlierVersion {
         /// The earlier version.

@@ -53,6 +53,12 @@ pub trait Peers: Send + Sync {
     /// The output of a task that fails is incomplete. The others continue.
     fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)>;
 
+    /// Tells a peer about a backup of this node, so that it keeps what the next one needs.
+    fn note_backup(&self, to: PeerId, step: BackupStep) -> PeerFuture<()> {
+        let _ = (to, step);
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// When other nodes match labels for the training sets of this one.
     fn remote_joins(&self) -> RemoteJoins;
 
@@ -79,6 +85,18 @@ pub struct PromisedBlob {
     pub term: u64,
     /// The size in bytes if it is new data, which must not use the disk space that is reserved for completing earlier work.
     pub new_bytes: Option<u64>,
+}
+
+/// How far a backup is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupStep {
+    /// Its copy of the store is about to begin.
+    Begun,
+    /// It is complete.
+    Finished {
+        /// The index of its last log entry.
+        end: u64,
+    },
 }
 
 /// A part of a blob.

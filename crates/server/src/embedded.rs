@@ -8,6 +8,7 @@ use lineate_proto::v1::Progress;
 use lineate_service::{
     App, Bounds, Result, access::Admission, messages::progress_message, settings::node_options, upkeep,
 };
+use lineate_types::DurationUs;
 use tokio::io::DuplexStream;
 
 use crate::{listener::Connections, router::services};
@@ -59,6 +60,11 @@ impl Embedded {
     /// The store that was opened.
     pub fn opened(&self) -> &Opened {
         &self.opened
+    }
+
+    /// Sets how long after a backup the log and dropped files are kept for the next one, if not for a day.
+    pub fn set_keep_for_backups(&self, limit: DurationUs) {
+        self.node.exports().set_keep_for_backups(limit);
     }
 
     /// A new connection to the services.

@@ -15,6 +15,7 @@ use lineate_service::{
     network::ClusterNetwork, settings::node_options, upkeep,
 };
 use lineate_tls::Acceptor;
+use lineate_types::DurationUs;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -77,6 +78,7 @@ pub struct Server {
     sql: Option<SqlPlugin>,
     store: Store,
     allowed_hosts: Vec<AllowedHost>,
+    keep_for_backups: Option<DurationUs>,
 }
 
 /// The sockets of a server.
@@ -151,7 +153,16 @@ impl Server {
             }
         };
         let listeners = Listeners { main, resp };
-        Ok(Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts: Vec::new() })
+        Ok(Self {
+            listeners,
+            insecure,
+            bounds,
+            signer,
+            sql,
+            store,
+            allowed_hosts: Vec::new(),
+            keep_for_backups: None,
+        })
     }
 
     /// Sets the names by which clients reach the server.
@@ -172,6 +183,12 @@ impl Server {
         self
     }
 
+    /// Sets how long after a backup the log and dropped files are kept for the next one. `None` is the default, a day.
+    #[must_use]
+    pub fn with_keep_for_backups(self, keep_for_backups: Option<DurationUs>) -> Self {
+        Self { keep_for_backups, ..self }
+    }
+
     /// The address it listens on.
     pub fn local_address(&self) -> &ListenAddress {
         self.listeners.main.address()
@@ -188,11 +205,17 @@ impl Server {
     /// # Errors
     /// The store or the node failed.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<()> {
-        let Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts } = self;
+        let Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts, keep_for_backups } = self;
+        let configure = |node: &Node| {
+            if let Some(limit) = keep_for_backups {
+                node.exports().set_keep_for_backups(limit);
+            }
+        };
         let address = listeners.main.address();
         let mut stop = std::pin::pin!(stop);
         let (network, peers, options) = match store {
             Store::Open(node) => {
+                configure(&node);
                 let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
                 upkeep::start(&app);
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
@@ -208,6 +231,7 @@ impl Server {
         }
         loop {
             let node = open_member(&options, &network).await?;
+            configure(&node);
             node.data_dir().set_address(&address.to_string()).map_err(lineate_node::Error::from)?;
             let admission = Admission::Network { insecure };
             let others: Arc<dyn ClusterNetwork> = Arc::new(network.clone());

@@ -33,6 +33,7 @@ pub mod lookup;
 pub mod messages;
 pub mod methods;
 pub mod metrics;
+pub mod model_files;
 pub mod models;
 pub mod network;
 pub mod records;

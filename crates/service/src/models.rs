@@ -13,6 +13,7 @@ use lineate_node::{
 };
 use lineate_proto::v1::{
     ListModelsRequest, Model, ModelFile, ModelListing, PromoteModelRequest, Promotion, RegisterModelRequest,
+    ShowModelRequest,
 };
 use lineate_state::meta::{ModelState, RunFacts};
 use lineate_types::{Hash, Name, Requester};
@@ -39,6 +40,33 @@ pub fn list(app: &App, request: &ListModelsRequest) -> Result<ModelListing> {
     }
     let models = listed.values().map(|state| message(app, state)).collect::<Result<Vec<_>>>()?;
     Ok(ModelListing { models })
+}
+
+/// Describes one version of a model.
+///
+/// # Errors
+/// It does not exist, or the caller lacks the role in its project.
+pub fn show(app: &App, request: &ShowModelRequest) -> Result<Model> {
+    message(app, &find(app, &request.model)?)
+}
+
+/// Resolves `[project/]name`, with `@vN` or `@ALIAS` unless it is the newest version.
+///
+/// # Errors
+/// There is no such model, or the caller lacks the role in its project.
+pub(crate) fn find(app: &App, text: &str) -> Result<ModelState> {
+    let wanted = parse::node(&format!("model:{text}"))?;
+    app.check_node(&wanted)?;
+    let found = {
+        let meta = app.node().meta().read();
+        let node = meta.resolve(&wanted)?;
+        let versions =
+            node.project.zip(node.name).map(|(project, name)| meta.model_versions(&project, &name));
+        versions.into_iter().flatten().find(|state| state.record == node.id).cloned()
+    };
+    let found = found.ok_or_else(|| lineate_node::Error::NotFound(format!("model `{text}` was removed")))?;
+    // The default project can have changed since the first check.
+    app.check_project(&found.draft.project).map(|()| found)
 }
 
 /// Registers the model that a message describes.

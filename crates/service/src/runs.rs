@@ -14,6 +14,9 @@ use lineate_types::{Hash, NodeRef, Requester, RunRef, limits};
 
 use crate::{App, Error, Result, blocking, messages::parse};
 
+/// The most inputs of a request whose rows were read. Each can need a seal.
+const READ_INPUTS: usize = 4 * limits::SQL_TABLES;
+
 /// Starts the run that a message describes.
 ///
 /// # Errors
@@ -35,7 +38,7 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
         uuid,
         parent: app.for_reading()?.checked_run(&request.parent)?,
         state: parse::word("state of a run", &request.state, &RunState::ALL, RunState::Started)?,
-        inputs: inputs(app, &request.inputs)?,
+        inputs: inputs(app, &request.inputs).await?,
         code: Some(request.code).filter(|code| !code.is_empty()),
         environment: Some(request.environment).filter(|environment| !environment.is_empty()),
         parameters: request.parameters.into_iter().collect(),
@@ -73,7 +76,7 @@ pub async fn record_event(app: &App, request: RunEventRequest) -> Result<Run> {
     let event = api::RunEventRequest {
         run,
         state,
-        inputs: inputs(app, &request.inputs)?,
+        inputs: inputs(app, &request.inputs).await?,
         outputs,
         parameters: request.parameters.into_iter().collect(),
         metrics: request.metrics.into_iter().collect(),
@@ -87,13 +90,25 @@ pub async fn record_event(app: &App, request: RunEventRequest) -> Result<Run> {
 }
 
 /// The inputs of a run. A trace of the run shows what they were made from, so the caller must be able to read them.
-fn inputs(app: &App, sent: &[RunInput]) -> Result<Vec<(NodeRef, InputRole)>> {
+async fn inputs(app: &App, sent: &[RunInput]) -> Result<Vec<(NodeRef, InputRole)>> {
+    if sent.iter().filter(|input| input.up_to_us.is_some()).count() > READ_INPUTS {
+        return Err(Error::Invalid(format!(
+            "more than {READ_INPUTS} inputs have `up_to_us`; send them in several events"
+        )));
+    }
     let reading = app.for_reading()?;
     let input = |input: &RunInput| {
         let role = parse::word("role of an input", &input.role, &InputRole::ALL, InputRole::Input)?;
         Ok((reading.own_node(&parse::node(&input.node)?)?, role))
     };
-    sent.iter().map(input).collect()
+    let named: Vec<(NodeRef, InputRole)> = sent.iter().map(input).collect::<Result<_>>()?;
+    let mut of_rows = Vec::new();
+    for ((node, role), input) in named.iter().zip(sent) {
+        let Some(up_to) = parse::time(input.up_to_us) else { continue };
+        let records = app.node().records().of_rows(app.principal(), node, up_to).await?;
+        of_rows.extend(records.into_iter().map(|record| (NodeRef::Id(record), *role)));
+    }
+    Ok([named, of_rows].concat())
 }
 
 /// The newest run of each job that the caller may see, or all. Must run on a blocking thread.
@@ -173,7 +188,11 @@ fn described(meta: &Meta, at: Hash, facts: &RunFacts) -> Result<Option<Run>> {
         return Ok(None);
     };
     let title = |id: &Hash| graph.node(*id).map_or_else(|| id.to_string(), |node| node.title());
-    let input = |input: &record::Input| RunInput { node: title(&input.record), role: input.role.to_string() };
+    let input = |input: &record::Input| RunInput {
+        node: title(&input.record),
+        role: input.role.to_string(),
+        up_to_us: None,
+    };
     let records = meta.run_and_events(at);
     let made = records.iter().flat_map(|id| graph.edges(*id, Direction::Down, At::Newest));
     let made = made.filter(|edge| edge.role == Role::WasGeneratedBy).map(|edge| edge.target);

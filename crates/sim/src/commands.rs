@@ -171,6 +171,7 @@ fn train(name: Name, snapshot: TimestampUs, number: u64) -> Result<Work> {
             rows: 1,
             time_column: "when".into(),
             columns: 2,
+            split: None,
         },
         rows: 1,
         columns: vec![column("when", "timestamp"), column("label", "int64"), column("lasting__x", "int64")],

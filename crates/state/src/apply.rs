@@ -350,6 +350,8 @@ fn execute(
             Ok(removed.reply)
         }
         Command::RemoveEntity(remove) => parts.meta().remove_entity(at, agent, remove, batch),
+        Command::Retire { services, note } => parts.meta().retire(at, agent, &services, note, batch),
+        Command::CollectRows { view, up_to } => parts.meta().collect_rows(at, view, up_to, batch),
         Command::StartRun(start) => parts.meta().start_run(at, agent, start, batch),
         Command::RecordRunEvent(event) => parts.meta().record_run_event(at, agent, event, batch),
         Command::Link(link) => parts.meta().link(at, agent, link, batch),

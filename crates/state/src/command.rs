@@ -216,6 +216,26 @@ pub enum Command {
     /// Withdraws rows, and records it. Since level 2.
     #[n(35)]
     Withdraw(#[n(0)] Withdraw),
+    /// Retires service versions, and records it. Since level 2.
+    #[n(36)]
+    Retire {
+        /// Their records.
+        #[n(0)]
+        services: BTreeSet<Hash>,
+        /// The commitment to the reason.
+        #[n(1)]
+        note: Hash,
+    },
+    /// Records the collections by which a run can name the many loads and seals of a view as its inputs. Since level 2.
+    #[n(37)]
+    CollectRows {
+        /// The view version.
+        #[n(0)]
+        view: ViewId,
+        /// The greatest commit time of the rows.
+        #[n(1)]
+        up_to: TimestampUs,
+    },
 }
 
 impl Command {
@@ -309,6 +329,7 @@ impl Request {
             Command::Erase(erase) => erase.order.into_iter().collect(),
             Command::EraseRows(RowErasureStep::Begin { order, .. }) => vec![*order],
             Command::Approve { note, .. }
+            | Command::Retire { note, .. }
             | Command::Remove(Remove { note, .. })
             | Command::RemoveEntity(RemoveEntity { note, .. })
             | Command::RemoveOldRows(RemoveOldRows { note, .. }) => vec![*note],
@@ -481,7 +502,7 @@ pub struct Load {
     /// The record of the run that made the files.
     #[n(5)]
     pub run: Option<Hash>,
-    /// The rows that it has if it has no files.
+    /// The rows that it copies. Since level 2, these can be rows of its own view, with values from its files.
     #[n(6)]
     pub filled_from: Option<FilledFrom>,
     /// The same rows for each copy of the events. `None` if there is no copy. Since level 2.
@@ -591,6 +612,20 @@ pub struct SpineDraft {
     /// The number of its columns. They are the first columns of the training set.
     #[n(4)]
     pub columns: u32,
+    /// How the last of them splits the labels, if they are split. Since level 2.
+    #[n(5)]
+    pub split: Option<SplitDraft>,
+}
+
+/// The split of a training set.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SplitDraft {
+    /// The rule, in canonical form.
+    #[n(0)]
+    pub rule: String,
+    /// The labels for training, validation and test. They are only informative, and not part of the record.
+    #[n(1)]
+    pub rows: [u64; 3],
 }
 
 /// A column of a training set.

@@ -165,6 +165,8 @@ impl Command {
             | Self::RaiseLevel(_)
             | Self::ChangeObjects(_)
             | Self::RemoveEntity(_)
+            | Self::Retire { .. }
+            | Self::CollectRows { .. }
             | Self::EraseRows(_) => Vec::new(),
         }
     }
@@ -202,6 +204,8 @@ impl Command {
                 | Self::UseSigningKey(_)
                 | Self::ChangeObjects(_)
                 | Self::RemoveEntity(_)
+                | Self::Retire { .. }
+                | Self::CollectRows { .. }
         )
     }
 }

@@ -1,5 +1,6 @@
 //! The data directory of a store: `DIR/{LOCK,FORMAT,CLOCK,MEMBER,HIGH_WATER,log,kv,blobs,tmp}`, and `quarantine-N` for
-//! each `kv` that could not be trusted. `delta` has the Delta tables, if any were requested.
+//! each `kv` that could not be trusted. `delta` has the Delta tables, if any were requested, and `kept` what
+//! the next backup needs of the files that the store has dropped.
 //!
 //! Invariants:
 //! - One process at a time uses the directory. It holds an `flock` on `LOCK`, and on `log`, so that no other process
@@ -41,6 +42,7 @@ const KV: &str = "kv";
 const BLOBS: &str = "blobs";
 const TMP: &str = "tmp";
 const DELTA: &str = "delta";
+const KEPT: &str = "kept";
 pub(crate) const CLOCK: &str = "CLOCK";
 pub(crate) const MEMBER: &str = "MEMBER";
 pub(crate) const MEMBER_UNFINISHED: &str = "MEMBER.tmp";
@@ -103,7 +105,7 @@ pub struct DiskUsage {
     pub log_bytes: u64,
     /// The key-value store.
     pub kv_bytes: u64,
-    /// The blobs.
+    /// The blobs, with those that are only kept for the next backup.
     pub blob_bytes: u64,
     /// Temporary files: uploads, and files that are being written.
     pub tmp_bytes: u64,
@@ -244,7 +246,7 @@ impl DataDir {
             available_bytes: self.available_bytes()?,
             log_bytes: taken(self.log_dir())?,
             kv_bytes: taken(self.kv_dir())?,
-            blob_bytes: taken(self.blobs_dir())?,
+            blob_bytes: taken(self.blobs_dir())? + taken(self.kept_dir())?,
             tmp_bytes: taken(self.tmp_dir())?,
             quarantine_bytes: self.quarantines()?.into_iter().map(taken).sum::<Result<u64>>()?,
         })
@@ -285,6 +287,11 @@ impl DataDir {
     /// The directory of Delta tables. It only exists if one was requested.
     pub fn delta_dir(&self) -> PathBuf {
         self.path.join(DELTA)
+    }
+
+    /// The directory of the files that are only kept for the next backup. It only exists while one is expected.
+    pub fn kept_dir(&self) -> PathBuf {
+        self.path.join(KEPT)
     }
 
     /// The directory of temporary files.

@@ -26,7 +26,8 @@ use crate::{
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
     missing_values::missing_values,
     row_erasure::erased_keys_for,
-    spine::{NewSpine, WindowSize, store_spine},
+    spine::{LabelRules, NewSpine, WindowSize, store_spine},
+    split::Split,
     time_column,
     worker::Worker,
 };
@@ -81,6 +82,21 @@ pub async fn create(
     request: DatasetRequest,
     progress: OnProgress,
 ) -> Result<DatasetReport> {
+    create_split(node, requester, request, None, progress).await
+}
+
+/// Like [`create`], and splits the labels into parts for training, validation and test by a rule, if there is one
+/// (`docs/formats/training-set-files.md#splits`).
+///
+/// # Errors
+/// Those of [`create`], or the rule is invalid.
+pub async fn create_split(
+    node: &Node,
+    requester: impl Into<Requester>,
+    request: DatasetRequest,
+    split: Option<String>,
+    progress: OnProgress,
+) -> Result<DatasetReport> {
     let project = node.meta().read().catalog().project(request.project.as_ref()).ok();
     let progress =
         node.tasks().list_work("training set", project, request.name.to_string()).following(progress);
@@ -88,7 +104,7 @@ pub async fn create(
     let making = |cancellation| async move {
         let (versioned, costs) = match maker.records().version_if_repeated(&requester).await? {
             Some(versioned) => (versioned, Vec::new()),
-            None => make(&maker, &requester, request, progress, cancellation).await?,
+            None => make(&maker, &requester, request, split, progress, cancellation).await?,
         };
         report(&maker, versioned, costs)
     };
@@ -107,14 +123,19 @@ async fn make(
     node: &Node,
     requester: &Requester,
     mut request: DatasetRequest,
+    split: Option<String>,
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let plan = node.definitions().service_plan(request.project.as_ref(), &request.service)?;
+    let plan = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
-    let mut inputs =
-        Inputs { plan, run, upload: node.writes().uploads().take(request.spine)?, chosen_time: None };
+    let upload = node.writes().uploads().take(request.spine)?;
+    let split = split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
+    if split.is_some() {
+        node.records().require_splits().await?;
+    }
+    let mut inputs = Inputs { plan, run, upload, split, chosen_time: None };
     if request.time_column.is_empty() {
         let (plan, upload, name) = (inputs.plan.clone(), inputs.upload.clone(), request.spine_path.clone());
         let choosing = tokio::task::spawn_blocking(move || {
@@ -138,6 +159,7 @@ struct Inputs {
     plan: Arc<ServicePlan>,
     run: Option<Hash>,
     upload: Arc<Upload>,
+    split: Option<Split>,
     /// Says which time column was chosen, unless the caller named it or it is the usual one.
     chosen_time: Option<Notice>,
 }
@@ -150,13 +172,14 @@ async fn make_of(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let Inputs { plan, run, upload, chosen_time } = inputs;
+    let Inputs { plan, run, upload, split, chosen_time } = inputs;
     let intake = spine_intake(&plan, &request.time_column)?;
     let (notices, spine_path) = (intake.notices().clone(), request.spine_path.clone());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
     let erased = erased_keys_for(node, &plan).await?;
     let snapshot = node.reads().snapshot(request.snapshot, &histories(&plan)).await?;
-    let (mode, labels) = (request.mode, ErasedLabels::erased(&plan, &erased));
+    let mode = request.mode;
+    let labels = LabelRules { erased: ErasedLabels::erased(&plan, &erased), split: split.clone() };
     let (node, corrections) = (node.clone(), node.time().clock_corrections());
     let worker =
         Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
@@ -189,6 +212,9 @@ async fn make_of(
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);
     noticed.extend(missing);
     noticed.extend(assumed);
+    if let Some((split, found)) = split.zip(draft.spine.split.as_ref()) {
+        noticed.extend(split.empty_parts(found));
+    }
     let command = |commitments: &[Hash]| {
         let [hashes, of_source, path] =
             *commitments.first_chunk().expect("invariant: every text has a commitment");
@@ -256,7 +282,7 @@ impl Worker {
         request: DatasetRequest,
         intake: &SpineIntake,
         upload: &Upload,
-        erased: ErasedLabels,
+        rules: LabelRules,
         blobs: &NewBlobs,
     ) -> Result<Drafted> {
         let file = ForeignFile::open_as(upload.path(), &request.spine_path)?;
@@ -265,7 +291,7 @@ impl Worker {
             feature_bytes: label_bytes(self)?,
         };
         let (labels, bytes) = (intake.open(&file)?, upload.info.bytes);
-        let stored = store_spine(self, labels, erased, &request.time_column, size, bytes, blobs)?;
+        let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
         let Output { columns, hashes, files, matches, costs, with_values, unanswered, assumed } =
             self.store_output(stored, blobs)?;

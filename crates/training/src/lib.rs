@@ -10,6 +10,7 @@
 //!   of a run;
 //! - verifying never uses the stored output to compute the expected result.
 
+mod batch;
 mod columns;
 mod compare;
 mod create;
@@ -25,14 +26,16 @@ mod recall;
 mod row_erasure;
 mod rows;
 mod spine;
+mod split;
 mod stored_file;
 mod threads;
 mod time_column;
 mod verify;
 mod worker;
 
+pub use batch::{AllEntities, BatchJoin, BatchLabels, BatchTime};
 pub use compare::{LabelChanges, compare_labels};
-pub use create::{DatasetReport, DatasetRequest, create};
+pub use create::{DatasetReport, DatasetRequest, create, create_split};
 pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use recall::{ChangedDataset, Corrections, Recall, recall};

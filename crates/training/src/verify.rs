@@ -6,12 +6,13 @@ use lineate_state::{
     command::CreateDataset,
     meta::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState},
 };
-use lineate_types::{Hash, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{Hash, HistoryId, Name, SPLIT_COLUMN, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{
     Error, Result,
     create::{blob_name, histories},
     join::{Hashed, Join},
+    split::Split,
     worker::Worker,
 };
 
@@ -249,7 +250,7 @@ fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Ve
 }
 
 impl Worker {
-    /// Repeats the join from the stored spine and the segments, and returns the hash of each column by its name.
+    /// Repeats the join from the stored spine and the segments, and its split. Returns the hash of each column by its name.
     fn recompute(&self, dataset: &DatasetState) -> Result<Vec<(String, Hash)>> {
         let spine = &dataset.draft.spine;
         let blobs = self.node.files().blobs().as_ref();
@@ -259,7 +260,13 @@ impl Worker {
         let join = Join::open(self, spine)?;
         let joined = join.run("repeating the join", Hashed::All, None, None)?;
         let names = join.schema().fields().iter().map(|field| field.name().clone());
-        Ok(names.zip(joined.hashes).collect())
+        let mut columns: Vec<(String, Hash)> = names.zip(joined.hashes).collect();
+        if let Some(split) = &spine.split
+            && let Some((_, hash)) = columns.iter_mut().find(|(name, _)| name == SPLIT_COLUMN)
+        {
+            *hash = Split::parse(&split.rule, &self.plan)?.hash_again(blobs, spine)?;
+        }
+        Ok(columns)
     }
 }
 
@@ -279,6 +286,7 @@ mod tests {
             rows: 0,
             time_column: "t".to_owned(),
             columns: 0,
+            split: None,
         };
         let draft = CreateDataset {
             project: name("flights"),

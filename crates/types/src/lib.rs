@@ -31,6 +31,7 @@ mod percent;
 mod period;
 mod principal;
 mod run_ref;
+mod split;
 mod time;
 mod withdrawals;
 
@@ -60,5 +61,6 @@ pub use percent::{PercentError, percent_decode};
 pub use period::{Period, PeriodFinder};
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
 pub use run_ref::RunRef;
+pub use split::{SPLIT_COLUMN, SPLIT_PARTS};
 pub use time::{DurationUs, ParseTimeError, TimestampUs};
 pub use withdrawals::{Withdrawals, WithdrawnSpan};

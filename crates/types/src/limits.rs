@@ -149,6 +149,10 @@ pub const COMPACTION_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Entities of one online lookup.
 pub const LOOKUP_ENTITIES: usize = 10_000;
+/// Bytes of the request of one online lookup. That many entities with the longest keys fit.
+pub const LOOKUP_BYTES: usize = 64 * 1024 * 1024;
+/// Entities of one request for a batch of features. Clients send longer lists in several requests.
+pub const SCORED_ENTITIES: usize = 262_144;
 /// Default size in bytes of the hot table, from which lookups are answered.
 pub const CACHE_BYTES: usize = 256 * 1024 * 1024;
 /// Rows of one key in the hot table: the current one, those that it replaced a moment ago, and the next ones that become

@@ -42,6 +42,10 @@ impl Lineage for FakeStore {
         Ok(Response::new(v1::RecallReply { view: request.into_inner().node, ..Default::default() }))
     }
 
+    async fn retire(&self, _: Request<v1::RetireRequest>) -> Answer<v1::Retirement> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn trace(&self, _: Request<v1::TraceRequest>) -> Answer<v1::TraceReply> {
         Err(Status::unimplemented(""))
     }

@@ -117,6 +117,8 @@ type Events = Pin<Box<dyn Stream<Item = Result<v1::IngestEvent, Status>> + Send>
 impl store_server::Store for FakeStore {
     type IngestStream = Events;
     type FillStream = Pin<Box<dyn Stream<Item = Result<v1::FillEvent, Status>> + Send>>;
+    type PlanIngestStream = Pin<Box<dyn Stream<Item = Result<v1::IngestPlanEvent, Status>> + Send>>;
+    type FillValuesStream = Pin<Box<dyn Stream<Item = Result<v1::FillValuesEvent, Status>> + Send>>;
     type RefreshStream = Pin<Box<dyn Stream<Item = Result<v1::RefreshEvent, Status>> + Send>>;
     type WithdrawStream = Pin<Box<dyn Stream<Item = Result<v1::WithdrawEvent, Status>> + Send>>;
     type PushStream = Acks;
@@ -181,6 +183,20 @@ impl store_server::Store for FakeStore {
 
     async fn fill(&self, _: Request<v1::FillRequest>) -> Result<Response<Self::FillStream>, Status> {
         Err(Status::unimplemented("no test fills a view"))
+    }
+
+    async fn plan_ingest(
+        &self,
+        _: Request<v1::IngestRequest>,
+    ) -> Result<Response<Self::PlanIngestStream>, Status> {
+        Err(Status::unimplemented("no test plans a load"))
+    }
+
+    async fn fill_values(
+        &self,
+        _: Request<v1::FillValuesRequest>,
+    ) -> Result<Response<Self::FillValuesStream>, Status> {
+        Err(Status::unimplemented("no test fills values"))
     }
 
     async fn refresh(&self, _: Request<v1::RefreshRequest>) -> Result<Response<Self::RefreshStream>, Status> {

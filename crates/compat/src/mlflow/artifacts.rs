@@ -17,14 +17,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use lineate_ledger::Commitment;
 use lineate_node::{
     OpenedText,
     api::{ForeignMetadata, ForeignName, Imported, SourceRequest},
 };
 use lineate_service::{App, Error, Result, blocking, writes::uploads};
-use lineate_types::{RunRef, limits};
+use lineate_types::{Name, RunRef, limits};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -32,6 +32,7 @@ use super::{
     MlflowError, logged_models, name, number, past,
     registry::{self, Origin},
     runs, text, unknown,
+    version_files::{self, VersionPath},
 };
 use crate::events_of;
 
@@ -59,6 +60,10 @@ pub(super) async fn write(
 ) -> std::result::Result<Json<Value>, MlflowError> {
     let app = app.for_writing()?;
     check(&path)?;
+    if VersionPath::of(&path).is_some() {
+        let why = "belongs to a version of a model, which never changes; register a new version";
+        return Err(Error::Invalid(format!("`{path}` {why}")).into());
+    }
     let (upload, mut body) = (Uuid::new_v4().simple().to_string(), body.into_data_stream());
     let (mut part, mut bytes) = (Vec::new(), 0);
     while let Some(piece) = body.next().await {
@@ -130,20 +135,29 @@ pub(super) async fn read(
     Extension(app): Extension<App>,
     Path(path): Path<String>,
 ) -> std::result::Result<Response, MlflowError> {
-    let stored = past::read_one(&app, name("artifact", &[&path])).await?;
-    let upload = stored.last().and_then(|last| text(&last.fields, "upload"));
-    let parts = parts(&app, &parts_of(upload.ok_or_else(|| unknown("artifact", &path))?)).await?;
-    let pieces = stream::iter(parts).then(move |part| {
-        let read = read_part(app.clone(), part);
-        async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
-    });
+    let body = match VersionPath::of(&path) {
+        Some(of_version) => Body::from_stream(of_version.read(&app).await?),
+        None => {
+            let of_file = newest(&app, &path).await?.ok_or_else(|| unknown("artifact", &path))?;
+            Body::from_stream(stream::iter(parts(&app, &of_file).await?).then(move |part| {
+                let read = read_part(app.clone(), part);
+                async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
+            }))
+        }
+    };
     // The file is a user's. A browser must save it, and not show it as a page of this server.
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (CONTENT_DISPOSITION, "attachment"),
     ];
-    Ok((headers, Body::from_stream(pieces)).into_response())
+    Ok((headers, body).into_response())
+}
+
+/// The name of the parts of a file as it was written last, if there is such a file.
+async fn newest(app: &App, path: &str) -> Result<Option<ForeignName>> {
+    let stored = past::read_one(app, name("artifact", &[path])).await?;
+    Ok(stored.last().and_then(|last| text(&last.fields, "upload")).map(parts_of))
 }
 
 /// The parts of a file.
@@ -183,7 +197,15 @@ pub(super) async fn list(
 ) -> std::result::Result<Json<Value>, MlflowError> {
     let directory = parameters.get("path").map_or("", |path| path.trim_matches('/'));
     let mut files: BTreeMap<String, Value> = BTreeMap::new();
-    for Artifact { path, bytes, .. } in below(&app, directory).await? {
+    let sizes: Vec<(String, Value)> = match VersionPath::of(directory) {
+        Some(version) => {
+            version.files(&app).await?.into_iter().map(|file| (file.path, file.bytes.into())).collect()
+        }
+        None => {
+            below(&app, directory).await?.into_iter().map(|file| (file.path, file.bytes.into())).collect()
+        }
+    };
+    for (path, bytes) in sizes {
         let (entry, file) = match path.split_once('/') {
             Some((inner, _)) => (inner.to_owned(), json!({"path": inner, "is_dir": true})),
             None => (path.clone(), json!({"path": path, "is_dir": false, "file_size": bytes})),
@@ -210,7 +232,8 @@ pub(super) async fn uri_of_source(app: &App, source: &str) -> std::result::Resul
     }
 }
 
-/// Where the files of a version are: where its source was when it was registered, also if that was deleted since.
+/// Where the files of a version are: where its source was when it was registered, also if that was deleted since. If a file there was
+/// replaced since, or the source is a single file or another version's own files, it is the directory of the version's own files.
 ///
 /// # Errors
 /// The location was not kept with the version, and its source was removed from the store or erased.
@@ -218,6 +241,7 @@ pub(super) async fn uri_of_version(
     app: &App,
     mut origin: Origin,
 ) -> std::result::Result<String, MlflowError> {
+    let (own, registered_ms) = (origin.own.clone(), origin.registered_ms);
     // A version can be a copy of another one, which was there before.
     let mut copied = BTreeSet::new();
     while let Some((title, number)) = version_in(&origin.source) {
@@ -226,7 +250,32 @@ pub(super) async fn uri_of_version(
         }
         origin = registry::origin_even_if_deleted(app, title, number).await?;
     }
-    uri_at(app, &origin.source, origin.registered_ms).await
+    let uri = uri_at(app, &origin.source, origin.registered_ms).await?;
+    let Some((own, path)) = own.zip(uri.strip_prefix(SCHEME)) else { return Ok(uri) };
+    let path = path.trim_matches('/');
+    let is_own = VersionPath::of(path).is_some()
+        || newest(app, path).await?.is_some()
+        || was_replaced(app, path, registered_ms).await?;
+    Ok(if is_own { own } else { uri })
+}
+
+/// Where a version has the files that it was registered with.
+pub(super) fn uri_of_own_files(model: &Name, version: u32) -> String {
+    format!("{SCHEME}{}", version_files::directory(model, version))
+}
+
+/// Whether a file that was in a directory at a time was written again afterwards.
+async fn was_replaced(app: &App, directory: &str, since_ms: i64) -> Result<bool> {
+    let written = past::read_one(app, name("directory", &[directory])).await?;
+    let paths = |is_later: bool| -> BTreeSet<&str> {
+        let files = written.iter().filter(|file| (file.time_ms > since_ms) == is_later);
+        files.filter_map(|file| text(&file.fields, "path")).collect()
+    };
+    Ok(!paths(false).is_disjoint(&paths(true)))
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
 }
 
 /// What a source that is not a version meant at a time.
@@ -274,13 +323,38 @@ fn version_in(source: &str) -> Option<(&str, i64)> {
 /// Makes uploads of the files of a model that are stored here, so that it can be registered with them.
 pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
     let Some(directory) = uri.strip_prefix(SCHEME) else { return Ok(Vec::new()) };
+    let directory = directory.trim_matches('/');
+    if let Some(version) = VersionPath::of(directory) {
+        return upload_version(app, &version).await;
+    }
+    let below = below(app, directory).await?.into_iter();
+    let mut files: Vec<(String, ForeignName)> = below.map(|file| (file.path, file.parts)).collect();
+    if files.is_empty() {
+        // The source can be a single file.
+        files.extend(newest(app, directory).await?.map(|parts| (file_name(directory).to_owned(), parts)));
+    }
     let mut uploads = Vec::new();
-    for Artifact { path, parts: of_file, .. } in below(app, directory.trim_matches('/')).await? {
+    for (path, of_file) in files {
         let mut sink = uploads::begin(app).await?;
         for part in parts(app, &of_file).await? {
             sink.write(read_part(app.clone(), part).await?).await?;
         }
         uploads.push((path, sink.finish().await?.id));
+    }
+    Ok(uploads)
+}
+
+/// Makes uploads of the files of another version.
+async fn upload_version(app: &App, version: &VersionPath) -> Result<Vec<(String, u64)>> {
+    let mut uploads = Vec::new();
+    for file in version.files(app).await? {
+        let (mut sink, mut content) = (uploads::begin(app).await?, version.join(&file.path).read(app).await?);
+        while let Some(bytes) = content.try_next().await.map_err(|failed| {
+            Error::Invalid(format!("`{}` cannot be copied: {}", file.path, failed.message()))
+        })? {
+            sink.write(bytes).await?;
+        }
+        uploads.push((file.path, sink.finish().await?.id));
     }
     Ok(uploads)
 }

@@ -17,6 +17,7 @@ mod past;
 mod place;
 mod registry;
 mod runs;
+mod version_files;
 
 use std::{collections::BTreeMap, sync::Arc};
 

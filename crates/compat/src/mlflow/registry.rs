@@ -49,6 +49,8 @@ pub(super) struct Origin {
     /// Their location, or else the source that the request named.
     pub(super) source: String,
     pub(super) registered_ms: i64,
+    /// Where the version itself has them, if it was registered with any.
+    pub(super) own: Option<String>,
 }
 
 /// A version of a registered model, as its requests made it.
@@ -67,6 +69,7 @@ struct Version {
     description: Option<String>,
     tags: BTreeMap<String, String>,
     is_deleted: bool,
+    has_files: bool,
 }
 
 /// An alias of a version.
@@ -153,6 +156,7 @@ fn version(app: &App, state: &ModelState) -> Result<Option<Version>> {
         tags: pairs(&fields, "tags"),
         fields,
         is_deleted: false,
+        has_files: state.draft.artifact.is_some(),
     }))
 }
 
@@ -220,13 +224,15 @@ impl Version {
     }
 
     /// # Errors
-    /// It was not registered with MLflow.
+    /// It was not registered with MLflow, and has no files.
     fn origin(&self) -> Result<Origin> {
-        let source = text(&self.fields, LOCATION).or_else(|| self.source()).ok_or_else(|| {
-            let why = "was not registered with MLflow, so its clients cannot read its files";
+        let own = self.has_files.then(|| artifacts::uri_of_own_files(&self.name, self.number));
+        let source = text(&self.fields, LOCATION).or_else(|| self.source()).or(own.as_deref());
+        let source = source.map(str::to_owned).ok_or_else(|| {
+            let why = "was not registered with MLflow, and has no files; register a new version with them";
             Error::Invalid(format!("`{}/{}` {why}", self.model, self.number))
         })?;
-        Ok(Origin { source: source.to_owned(), registered_ms: self.created_ms })
+        Ok(Origin { source, registered_ms: self.created_ms, own })
     }
 
     fn uri(&self) -> String {
@@ -270,7 +276,7 @@ async fn version_of(app: &App, title: &str, wanted: i64) -> Result<Version, Mlfl
 /// Returns where the files of a version are from.
 ///
 /// # Errors
-/// It does not exist, or was not registered with MLflow.
+/// It does not exist, or has neither a source nor files.
 pub(super) async fn origin_of(app: &App, title: &str, number: i64) -> Result<Origin, MlflowError> {
     Ok(version_of(app, title, number).await?.origin()?)
 }
@@ -278,7 +284,7 @@ pub(super) async fn origin_of(app: &App, title: &str, number: i64) -> Result<Ori
 /// Like [`origin_of`], for a version that another one was copied from.
 ///
 /// # Errors
-/// The store does not have it, or it was not registered with MLflow.
+/// The store does not have it, or it has neither a source nor files.
 pub(super) async fn origin_even_if_deleted(
     app: &App,
     title: &str,

@@ -58,6 +58,18 @@ pub(crate) struct Freshness {
     pub(crate) seen: TimestampUs,
 }
 
+/// Which steps of a truncation are requested.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum CutSteps {
+    /// Write a checkpoint, and truncate the log up to it.
+    #[default]
+    Both,
+    /// Only write the checkpoint.
+    Prepare,
+    /// Truncate the log up to the checkpoint that was prepared.
+    Finish,
+}
+
 /// The remaining work of a checkpoint.
 pub(crate) struct CheckpointRest(pub(crate) Checkpointing);
 
@@ -81,7 +93,7 @@ pub(crate) enum Event {
         members: Members,
         waiter: Waiter,
     },
-    Cut(Responder<GroupStatus>),
+    Cut(CutSteps, Responder<GroupStatus>),
     /// Another peer is to lead until then.
     HandOver {
         until: Instant,

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::{
     budget::{Budget, Permit},
-    event::{Event, Freshness, Permits, Read, Responder, Waiter},
+    event::{CutSteps, Event, Freshness, Permits, Read, Responder, Waiter},
     gate::{Counts, Gate},
     health::{Failure, Health},
 };
@@ -202,9 +202,30 @@ impl Handle {
     /// # Errors
     /// [`Error::Checkpoint`] if the checkpoint cannot be written, and those of any request.
     pub async fn cut(&self) -> Result<GroupStatus> {
+        self.ask_to_cut(CutSteps::Both).await
+    }
+
+    /// Writes a checkpoint for [`Self::finish_cut`], and leaves the log as it is. The checkpoint is not later than the applied entry of
+    /// the returned status. A later checkpoint or a restart discards it.
+    ///
+    /// # Errors
+    /// Those of [`Self::cut`].
+    pub async fn prepare_cut(&self) -> Result<GroupStatus> {
+        self.ask_to_cut(CutSteps::Prepare).await
+    }
+
+    /// Truncates the log up to the checkpoint of [`Self::prepare_cut`], if there is one, and returns the new status.
+    ///
+    /// # Errors
+    /// Those of any request.
+    pub async fn finish_cut(&self) -> Result<GroupStatus> {
+        self.ask_to_cut(CutSteps::Finish).await
+    }
+
+    async fn ask_to_cut(&self, steps: CutSteps) -> Result<GroupStatus> {
         self.check_alive()?;
         self.check_space()?;
-        self.ask([None, None], Event::Cut).await
+        self.ask([None, None], |reply| Event::Cut(steps, reply)).await
     }
 
     /// Delivers a frame that the peer `from` sent through its [`Outbox`](crate::Outbox). The transport must know the sender: a message in

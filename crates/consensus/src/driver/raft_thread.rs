@@ -138,7 +138,7 @@ impl RaftThread {
             Event::Propose { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
             Event::ChangeMembers { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
             Event::Read(read) if is_stopping => read.reply.refuse(Error::Stopped),
-            Event::Cut(reply) if is_stopping => reply.refuse(Error::Stopped),
+            Event::Cut(_, reply) if is_stopping => reply.refuse(Error::Stopped),
             Event::ChangeMembers { waiter, .. } if is_replacing => waiter.reply.refuse(Error::Replaced),
             Event::Persisted if is_replacing => return Err(Error::Replaced),
             Event::Frame { .. } | Event::LetLead(_) | Event::Applied { .. } | Event::CheckpointBegun(_)
@@ -148,7 +148,7 @@ impl RaftThread {
             Event::ChangeMembers { known, members, waiter } => {
                 self.replica.change_members(&known, members, waiter)?
             }
-            Event::Cut(reply) => self.replica.cut(reply),
+            Event::Cut(steps, reply) => self.replica.cut(steps, reply),
             Event::HandOver { until } => self.state.leaving_until = Some(until),
             Event::LetLead(peer) => self.replica.let_lead(peer)?,
             Event::Frame { from, frame, .. } => self.take_frame(from, frame)?,

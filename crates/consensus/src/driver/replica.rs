@@ -13,7 +13,7 @@ use lineate_types::{HasKind, TimestampUs};
 
 use super::{
     applier::{Due, Job},
-    event::{CheckpointRest, Read, Responder, Waiter},
+    event::{CheckpointRest, CutSteps, Read, Responder, Waiter},
     following::Following,
     gate::Gate,
 };
@@ -89,7 +89,11 @@ struct Batch {
 #[derive(Default)]
 struct Cutting {
     waiting: Vec<Responder<GroupStatus>>,
+    /// What the waiting callers have asked for.
+    steps: CutSteps,
     running: bool,
+    /// A finished checkpoint up to which the log is truncated on request.
+    prepared: Option<(CutPlace, BlobInfo)>,
     /// The position at which the checkpoint was begun.
     place: Option<CutPlace>,
     /// The finished checkpoint.
@@ -204,7 +208,12 @@ impl Replica {
         self.new_reads.push(read);
     }
 
-    pub(super) fn cut(&mut self, reply: Responder<GroupStatus>) {
+    pub(super) fn cut(&mut self, steps: CutSteps, reply: Responder<GroupStatus>) {
+        if steps != self.cut.steps && !self.cut.waiting.is_empty() {
+            reply.refuse(Error::NoQuorum { waited_for: "an earlier truncation of the log" });
+            return;
+        }
+        self.cut.steps = steps;
         self.cut.waiting.push(reply);
     }
 
@@ -236,6 +245,10 @@ impl Replica {
     /// The checkpoint is durable, or failed.
     pub(super) fn checkpointed(&mut self, outcome: lineate_storage::Result<BlobInfo>) {
         match outcome {
+            Ok(checkpoint) if self.cut.steps == CutSteps::Prepare => {
+                self.cut.prepared = self.cut.place.take().map(|place| (place, checkpoint));
+                self.cut.ended = true;
+            }
             Ok(checkpoint) => self.cut.checkpoint = Some(checkpoint),
             Err(error) => {
                 let (reason, kind) = (error.to_string(), error.kind());
@@ -501,7 +514,11 @@ impl Replica {
             return;
         }
         self.cut.running = true;
-        round.out.jobs.push(Job::Checkpoint);
+        match (self.cut.steps, self.cut.prepared.take()) {
+            (CutSteps::Both | CutSteps::Prepare, _) => round.out.jobs.push(Job::Checkpoint),
+            (CutSteps::Finish, None) => self.cut.ended = true,
+            (CutSteps::Finish, prepared) => (self.cut.place, self.cut.checkpoint) = prepared.unzip(),
+        }
     }
 
     /// Answers the callers of a complete truncation. The new status is already published.

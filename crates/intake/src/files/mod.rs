@@ -20,9 +20,11 @@ pub use handle::ForeignFile;
 
 pub(super) use batches::ConvertedBatches;
 
+use std::collections::BTreeSet;
+
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 
-use crate::{Intake, Result};
+use crate::{Intake, Reading, Result, text};
 use parquet_types::Losses;
 
 /// The batches of a file whose format has types.
@@ -48,6 +50,27 @@ pub(super) fn open_typed(file: &ForeignFile, format: FileFormat) -> Result<Optio
 }
 
 impl Intake {
+    /// The columns of the view that a file has, or for which the caller has named one of its columns. In NDJSON, the first row counts.
+    ///
+    /// # Errors
+    /// The file is damaged or of an unknown format, or the caller has named a column that is not in the view.
+    pub fn columns_in(&self, file: &ForeignFile) -> Result<BTreeSet<String>> {
+        file.naming(|| {
+            let format = file.format()?;
+            let names = match open_typed(file, format)? {
+                Some(typed) => typed.schema.fields().iter().map(|field| field.name().clone()).collect(),
+                None => text::column_names(file, format)?,
+            };
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            // Without being strict, which would refuse the index of a data frame. Reading the rows checks that.
+            let lenient = Reading { is_strict: false, ..self.reading().clone() };
+            let found = self.anew().with_reading(lenient).find_columns(&names, &BTreeSet::new(), false)?;
+            let columns = self.columns().iter().zip(found.columns);
+            let present = columns.filter(|(_, position)| position.is_some()).map(|(column, _)| &column.name);
+            Ok(present.chain(self.reading().columns.keys()).cloned().collect())
+        })
+    }
+
     /// The rows of a file as canonical batches, in file order. The notices about them are in [`IntakeBatches::notices`].
     ///
     /// Checks the names of all columns first, and also their types if the format has types.

@@ -33,6 +33,23 @@ use lineate_segment::schema::CanonicalRows;
 
 use crate::{FileFormat, ForeignFile, Intake, Result};
 
+/// Returns the names of the columns of a text file: its header, or the fields of its first object.
+pub(super) fn column_names(file: &ForeignFile, format: FileFormat) -> Result<Vec<String>> {
+    if format == FileFormat::Csv {
+        return Ok(csv::CsvTable::open(Box::new(file.reader(0)))?.header().to_vec());
+    }
+    let (mut lines, mut names) = (Lines::new(Box::new(file.reader(0))), Vec::new());
+    while let Some((line, number)) = lines.next()? {
+        let text = lines::utf8(line, number)?.trim_ascii().trim_end_matches(typed::TAGS_MARK);
+        if !text.is_empty() {
+            let visited = ndjson::visit_object(text, |name, _| names.push(name.to_owned()));
+            visited.map_err(|cause| ndjson::not_an_object(number, text, &cause))?;
+            break;
+        }
+    }
+    Ok(names)
+}
+
 impl Intake {
     /// Returns the rows of a text file as canonical batches.
     pub(super) fn open_text(

@@ -65,6 +65,13 @@ impl Graph {
         removed.filter_map(move |slot| self.entry_at(*slot))
     }
 
+    /// Returns the entry of the assertion that a service version was retired.
+    pub fn retirement_of(&self, record: &Hash) -> Option<Entry> {
+        let says_so =
+            |slot: &&Slot| self.details.get(self.at_slot(**slot).detail) == Some(Assertion::RETIREMENT);
+        self.entry_at(*self.assertions.get(&self.slot(record)?)?.iter().find(says_so)?)
+    }
+
     /// Returns the assertions that a record was removed.
     pub(super) fn removals_of(&self, slot: Slot) -> impl DoubleEndedIterator<Item = Slot> {
         let about = self.assertions.get(&slot).map_or(&[][..], Vec::as_slice).iter().copied();

@@ -38,4 +38,6 @@ impl Assertion {
     pub const REMOVAL: &str = "removal";
     /// The predicate of an assertion that an entity of the project was removed. The value names it.
     pub const ENTITY_REMOVAL: &str = "entity_removal";
+    /// The predicate of an assertion that a service version was retired.
+    pub const RETIREMENT: &str = "retirement";
 }

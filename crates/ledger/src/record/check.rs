@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::limits;
+use lineate_types::{SPLIT_COLUMN, limits};
 
 use super::{
     Artifact, Assertion, Collection, Dataset, Erasure, Evaluation, Foreign, Link, Load, MetricValue, Model,
@@ -124,6 +124,9 @@ fn check_dataset(dataset: &Dataset) -> Result<()> {
     };
     if !spine.iter().any(|column| column.name == dataset.spine.time_column) {
         return invalid(format!("its time column `{}` is not in its spine", dataset.spine.time_column));
+    }
+    if dataset.spine.split.is_some() && spine.last().is_none_or(|column| column.name != SPLIT_COLUMN) {
+        return invalid(format!("it is split, but the last column of its spine is not `{SPLIT_COLUMN}`"));
     }
     // A training set can be pinned without being stored. Then it has no files.
     let stored = sum(dataset.files.iter().map(|file| file.rows));

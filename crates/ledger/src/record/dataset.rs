@@ -20,6 +20,9 @@ pub struct Spine {
     /// The column with the label times.
     #[n(2)]
     pub time_column: String,
+    /// The rule by which the last of the columns splits the labels into parts, if they are split. Since level 2.
+    #[n(3)]
+    pub split: Option<String>,
 }
 
 /// A column of the training set.

@@ -4,6 +4,7 @@
 //! their view. Titles consist of names, numbers and hashes. Sealed text is shown only if the caller provides it, and
 //! control characters are escaped.
 
+mod branches;
 mod context;
 mod cyclonedx;
 mod dot;
@@ -21,7 +22,7 @@ pub use json::json;
 pub use openlineage::{DetailsOf, RunDetails, openlineage, openlineage_name, uuid_like};
 pub use prov::prov_json;
 pub use record::{RecordContext, record, sealed_text};
-pub use tree::tree;
+pub use tree::{FoldedTree, folded_tree, tree};
 
 use std::fmt::Write;
 
@@ -37,6 +38,14 @@ pub fn on_one_line(text: &str) -> String {
         }
     }
     line
+}
+
+/// Joins the lines of a text, such as a query, with single spaces. Other control characters stay.
+pub fn joined_lines(text: &str) -> String {
+    if !text.contains('\n') {
+        return text.to_owned();
+    }
+    text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether a terminal or an editor interprets a character: a control character, a line separator, or a change of direction.

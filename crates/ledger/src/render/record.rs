@@ -229,7 +229,7 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
     let nodes = |ids: &BTreeSet<Hash>| ids.iter().map(|id| (context.node)(*id)).collect::<Vec<_>>();
     let columns = dataset.columns.iter().map(|column| json!({"name": column.name, "type": column.data_type}));
     let files = dataset.files.iter().map(|file| json!({"rows": file.rows, "bytes": file.bytes}));
-    json!({
+    let mut fields = json!({
         "service": (context.node)(dataset.service),
         "views": nodes(&dataset.views),
         "mode": dataset.mode.map(|mode| mode.to_string()),
@@ -246,5 +246,9 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
         "hashes": (context.text)(dataset.hashes),
         "inputs": nodes(&dataset.inputs),
         "run": dataset.run.map(context.node),
-    })
+    });
+    if let (Some(fields), Some(split)) = (fields.as_object_mut(), &dataset.spine.split) {
+        fields.insert("split".to_owned(), split.as_str().into());
+    }
+    fields
 }

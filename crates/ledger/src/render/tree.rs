@@ -1,28 +1,37 @@
 //! Renders a walk as a text tree. A run is one line, together with its events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use lineate_types::{Hash, limits};
 
-use super::{RenderContext, on_one_line, runs::Runs};
-use crate::{
-    graph::{Direction, WalkNode, WalkPage},
-    record::Certainty,
+use super::{
+    RenderContext,
+    branches::{Branch, Branches},
+    on_one_line,
 };
+use crate::graph::WalkPage;
 
-/// A node to draw, with its position in the tree.
+/// A tree in which a line can stand for many nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FoldedTree {
+    /// The text, which ends with a line break.
+    pub text: String,
+    /// Whether a line stands for several nodes.
+    pub is_folded: bool,
+}
+
+/// A branch to draw, with its position in the tree.
 struct Line {
-    id: Hash,
+    branch: Branch,
     /// The lines to the left of the branch.
     prefix: String,
     depth: usize,
-    branch: Branch,
-    /// The certainty of the branch, if it comes from a link.
-    certainty: Option<Certainty>,
+    place: Place,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Branch {
+enum Place {
     Root,
     Middle,
     Last,
@@ -30,111 +39,89 @@ enum Branch {
 
 /// Renders one page of a walk as a tree. A node that occurs again is marked `(↑ seen above)`, without its children.
 /// Nodes below [`limits::TRACE_TREE_DEPTH`] levels are only counted. An event is drawn only if the walk starts at it, or if
-/// its run is not on the page. The text ends with a line break.
+/// its run is not on the page. Loads are ordered by view and time, and drawn in the place of their collections. The text ends with a
+/// line break.
 pub fn tree(walk: &WalkPage, context: RenderContext<'_>) -> String {
-    let nodes: BTreeMap<Hash, &WalkNode> = walk.nodes.iter().map(|node| (node.node.id, node)).collect();
-    let runs = Runs::of(walk);
-    let drawn_as = |id: Hash| if id != walk.start && runs.has_run(&id) { runs.run_of(id) } else { id };
-    let children = children(walk, &nodes, drawn_as);
+    draw(walk, context, Branches::of(walk, context.note, false)).text
+}
+
+/// Like [`tree`], but many loads or seals of a view are one line, and so are their files and their runs of a job. A load with a note keeps
+/// its own line.
+pub fn folded_tree(walk: &WalkPage, context: RenderContext<'_>) -> FoldedTree {
+    draw(walk, context, Branches::of(walk, context.note, true))
+}
+
+fn draw(walk: &WalkPage, context: RenderContext<'_>, mut branches: Branches<'_>) -> FoldedTree {
     let limited = walk.nodes.iter().filter(|node| node.depth_limited);
-    let limited: BTreeSet<Hash> = limited.map(|node| drawn_as(node.node.id)).collect();
-    let mut text = String::new();
+    let limited: BTreeSet<Hash> = limited.map(|node| branches.drawn_as(node.node.id)).collect();
+    let (mut text, mut is_folded) = (String::new(), false);
     let mut drawn = BTreeSet::new();
-    let mut tops: Vec<Hash> = walk.nodes.iter().map(|node| drawn_as(node.node.id)).collect();
     // On later pages, nodes whose parent is on an earlier page start their own trees.
-    tops.reverse();
-    let mut stack = Vec::new();
-    while let Some(top) = tops.pop() {
-        if drawn.contains(&top) {
+    for top in &walk.nodes {
+        let top = branches.drawn_as(top.node.id);
+        if drawn.contains(&top) || branches.is_passed(top) {
             continue;
         }
-        let branch = Branch::Root;
-        stack.push(Line { id: top, prefix: String::new(), depth: 0, branch, certainty: None });
+        let branch = Branch { ids: vec![top], certainty: None };
+        let mut stack = vec![Line { branch, prefix: String::new(), depth: 0, place: Place::Root }];
         while let Some(line) = stack.pop() {
-            let Some(node) = nodes.get(&line.id) else { continue };
-            let is_new = drawn.insert(line.id);
-            text.push_str(&line.prefix);
-            text.push_str(match line.branch {
-                Branch::Root => "",
-                Branch::Middle => "├─ ",
-                Branch::Last => "└─ ",
-            });
-            text.push_str(&label(node, context));
-            if let Some(certainty) = line.certainty {
-                text.push_str(&format!("  ({certainty})"));
-            }
-            let below = children.get(&line.id).map(Vec::as_slice).unwrap_or_default();
-            if !is_new {
+            let ids = &line.branch.ids;
+            let new: Vec<Hash> = ids.iter().copied().filter(|id| drawn.insert(*id)).collect();
+            is_folded |= ids.len() > 1;
+            let (fork, below_fork) = match line.place {
+                Place::Root => ("", ""),
+                Place::Middle => ("├─ ", "│  "),
+                Place::Last => ("└─ ", "   "),
+            };
+            text.push_str(&format!("{}{fork}{}", line.prefix, label(&line.branch, &branches, context)));
+            if new.is_empty() {
                 text.push_str("  (↑ seen above)\n");
                 continue;
             }
-            text.push_str(if limited.contains(&line.id) { "  …\n" } else { "\n" });
-            let prefix = match line.branch {
-                Branch::Root => line.prefix,
-                Branch::Middle => line.prefix + "│  ",
-                Branch::Last => line.prefix + "   ",
-            };
-            if let Some(unsealed) = context.unsealed.get(&line.id) {
-                let branch = if below.is_empty() { "└─ " } else { "├─ " };
-                text.push_str(&format!("{prefix}{branch}{unsealed}\n"));
+            text.push_str(if new.iter().any(|id| limited.contains(id)) { "  …\n" } else { "\n" });
+            let prefix = format!("{}{below_fork}", line.prefix);
+            if let Some(unsealed) = new.iter().find_map(|id| context.unsealed.get(id)) {
+                let is_last = new.iter().all(|id| branches.children(*id).is_empty());
+                text.push_str(&format!("{prefix}{}{unsealed}\n", if is_last { "└─ " } else { "├─ " }));
             }
             if line.depth >= limits::TRACE_TREE_DEPTH {
-                let hidden = hide(line.id, &children, &mut drawn);
+                let hidden = hide(new, &branches, &mut drawn);
                 if hidden > 0 {
                     text.push_str(&format!("{prefix}└─ … and {hidden} deeper, see the JSON form\n"));
                 }
                 continue;
             }
-            let last = below.len().saturating_sub(1);
-            for (position, (id, certainty)) in below.iter().enumerate().rev() {
-                let branch = if position == last { Branch::Last } else { Branch::Middle };
-                let (prefix, depth) = (prefix.clone(), line.depth + 1);
-                stack.push(Line { id: *id, prefix, depth, branch, certainty: *certainty });
+            for (from_end, branch) in branches.below(&new, ids.len() > 1).into_iter().rev().enumerate() {
+                let place = if from_end == 0 { Place::Last } else { Place::Middle };
+                stack.push(Line { branch, prefix: prefix.clone(), depth: line.depth + 1, place });
             }
         }
     }
     if !walk.is_complete() {
         text.push_str(&format!("… not complete: {} nodes on this page, more follow\n", walk.nodes.len()));
     }
-    text
+    FoldedTree { text, is_folded }
 }
 
-fn label(node: &WalkNode, context: RenderContext<'_>) -> String {
-    on_one_line(&match (context.note)(node.node.id) {
-        Some(note) => format!("{}  {note}", node.node),
-        None => node.node.to_string(),
-    })
-}
-
-/// The children of each node, with the certainty of edges that come from a link.
-type Children = BTreeMap<Hash, Vec<(Hash, Option<Certainty>)>>;
-
-/// Returns the distinct children of each node in the order of the walk.
-fn children(walk: &WalkPage, nodes: &BTreeMap<Hash, &WalkNode>, drawn_as: impl Fn(Hash) -> Hash) -> Children {
-    let mut children = Children::new();
-    let mut seen = BTreeSet::new();
-    for edge in &walk.edges {
-        let (later, earlier) = edge.later_and_earlier();
-        let (near, far) = match walk.direction {
-            Direction::Up => (later, earlier),
-            Direction::Down => (earlier, later),
-        };
-        let (near, far) = (drawn_as(near), drawn_as(far));
-        let on_page = nodes.contains_key(&near) && nodes.contains_key(&far);
-        if on_page && near != far && seen.insert((near, far)) {
-            let certainty = edge.link.map(|link| link.certainty);
-            children.entry(near).or_default().push((far, certainty));
+fn label(branch: &Branch, branches: &Branches<'_>, context: RenderContext<'_>) -> String {
+    let mut label = match branch.ids[..] {
+        [id] => {
+            let node = branches.node(id).map(ToString::to_string).unwrap_or_default();
+            (context.note)(id).map_or_else(|| node.clone(), |note| format!("{node}  {note}"))
         }
+        _ => branches.summary(&branch.ids),
+    };
+    if let Some(certainty) = branch.certainty {
+        label.push_str(&format!("  ({certainty})"));
     }
-    children
+    on_one_line(&label)
 }
 
-/// Marks all nodes below `top` as drawn, and returns how many of them are new.
-fn hide(top: Hash, children: &Children, drawn: &mut BTreeSet<Hash>) -> usize {
+/// Marks all nodes below some as drawn, and returns how many of them are new.
+fn hide(mut stack: Vec<Hash>, branches: &Branches<'_>, drawn: &mut BTreeSet<Hash>) -> usize {
     let mut hidden = 0;
-    let mut stack = vec![top];
     while let Some(id) = stack.pop() {
-        for (child, _) in children.get(&id).into_iter().flatten() {
+        for (child, _) in branches.children(id) {
             if drawn.insert(*child) {
                 hidden += 1;
                 stack.push(*child);

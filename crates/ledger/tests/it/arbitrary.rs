@@ -150,7 +150,7 @@ fn dataset() -> impl Strategy<Value = Record> {
                 version,
                 service,
                 views,
-                spine: Spine { source, columns: 1, time_column },
+                spine: Spine { source, columns: 1, time_column, split: None },
                 mode,
                 snapshot,
                 contract_version,

@@ -46,6 +46,44 @@ fn a_tree_shows_each_node_once_and_then_refers_to_it() {
 }
 
 #[test]
+fn many_loads_of_a_view_are_one_line_except_for_those_with_a_note() {
+    let mut ledger = Ledger::with(&[samples::genesis()]);
+    let views = ["weather", "winds"].map(|name| ledger.add(&samples::view(name, 1, None)));
+    let service = ledger.add(&samples::service(1, &views));
+    let mut load = |number: u64| {
+        let source = ledger.add(&samples::source(&format!("{number}.csv")));
+        ledger.add(&samples::load(number, views[usize::from(number.is_multiple_of(5))], &[source]))
+    };
+    let loads: Vec<Hash> = (1..=12).map(&mut load).collect();
+    let collections: Vec<Hash> =
+        loads.chunks(6).map(|loads| ledger.add(&samples::collection(loads))).collect();
+    let dataset = ledger.add(&samples::dataset(1, service, &[], &collections));
+    let page = ledger.graph.walk(dataset, &WalkOptions::default()).expect("there");
+    let note = |id: Hash| (id == loads[2]).then(|| "(marked)".to_owned());
+    let tree = render::folded_tree(&page, RenderContext { note: &note, ..RenderContext::nothing() });
+    assert!(tree.is_folded);
+    expect![[r#"
+        dataset:flights/delays@v1  336,776 rows  b3:96af752f8d13
+        ├─ service:flights/delay_model@v1  b3:ffd8767f605a
+        │  ├─ view:flights/winds@v1  b3:706cf9d8e2b2
+        │  └─ view:flights/weather@v1  b3:b14e19e77d1c
+        ├─ 9 loads of flights/weather@v1  900 rows  first l1 on 1970-01-01, last l12 on 1970-01-01
+        │  ├─ view:flights/weather@v1  b3:b14e19e77d1c  (↑ seen above)
+        │  └─ 9 sources  900 rows  first on 1970-01-01, last on 1970-01-01
+        ├─ load:flights/l3  100 rows  b3:d3d424828b86  (marked)
+        │  ├─ view:flights/weather@v1  b3:b14e19e77d1c  (↑ seen above)
+        │  └─ source  100 rows  b3:356ef6c24df0
+        ├─ load:flights/l5  100 rows  b3:e9d47f747c67
+        │  ├─ view:flights/winds@v1  b3:706cf9d8e2b2  (↑ seen above)
+        │  └─ source  100 rows  b3:2003b154cc4f
+        └─ load:flights/l10  100 rows  b3:f9ef20d7d3e4
+           ├─ view:flights/winds@v1  b3:706cf9d8e2b2  (↑ seen above)
+           └─ source  100 rows  b3:f15018d3baaa
+    "#]]
+    .assert_eq(&tree.text);
+}
+
+#[test]
 fn a_tree_that_starts_at_an_event_shows_it() {
     let walk = walk("b3:d071c717c513", &WalkOptions { depth: Some(1), ..WalkOptions::default() });
     expect![[r#"

@@ -106,7 +106,7 @@ pub(crate) fn dataset(version: u32, service: Hash, views: &[Hash], inputs: &[Has
         version,
         service,
         views: views.iter().copied().collect(),
-        spine: Spine { source: None, columns: 2, time_column: "event_timestamp".into() },
+        spine: Spine { source: None, columns: 2, time_column: "event_timestamp".into(), split: None },
         mode: Some(MatchMode::Known),
         snapshot: TimestampUs(1_370_088_000_000_010),
         contract_version: 1,

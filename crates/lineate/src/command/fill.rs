@@ -1,6 +1,11 @@
 //! `lineate fill`.
 
-use std::time::{Duration, Instant};
+mod values;
+
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
 use lineate_client::{
@@ -10,7 +15,7 @@ use lineate_client::{
 use lineate_types::{NameError, VersionedName};
 use serde_json::{Value, json};
 
-use super::Outcome;
+use super::{Outcome, reading::ReadingArguments};
 use crate::{
     error::Error,
     output::{
@@ -25,6 +30,7 @@ Examples:
   lineate fill weather             the newest version, from all earlier ones
   lineate fill weather@v3 --from v1
   lineate fill climate --from weather    another view, such as one that was renamed
+  lineate fill weather --values wind.csv    a new feature, for the rows that are there
 
 Features are matched by name, also if they were renamed (`was:`); new ones are null. Values may have another type if nothing \
 is lost. If a value does not fit, the rows of that version are not loaded. Event times and created times stay.
@@ -33,11 +39,19 @@ The rows count as written now. So training sets with `--mode served` see them fr
 none of them before.
 
 Rows that the version has already are left out, so the command can be repeated. Of rows with the same key and times, the \
-one that was written last wins.";
+one that was written last wins.
 
-/// Fills a version of a view with rows that only earlier versions or another view have
+A file for --values has the keys, the event time and some features. Copies of the rows with equal keys and times are loaded with \
+these values; rows of the file without such a row are reported and left out. If the file lacks the created time, a value is for all \
+rows of its event time.";
+
+/// Fills a version of a view with rows of earlier versions or another view, or with values from files
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(
+    after_help = EXAMPLES,
+    mut_arg("columns", |argument| argument.requires("values")),
+    mut_arg("strict", |argument| argument.requires("values"))
+)]
 pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
@@ -45,6 +59,14 @@ pub(crate) struct Arguments {
     /// Take only the rows of this earlier version, or of another view with the same entity
     #[arg(long, value_name = "vN|VIEW[@vN]", value_parser = source)]
     from: Option<Source>,
+    /// Set the features in these files, in the rows of the view that have equal keys and times
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with = "from")]
+    values: Vec<PathBuf>,
+    /// The run that made these files (see `lineate run`)
+    #[arg(long, value_name = "RUN", requires = "values")]
+    run: Option<String>,
+    #[command(flatten)]
+    reading: ReadingArguments,
 }
 
 /// Where rows come from.
@@ -71,6 +93,9 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
+    if !arguments.values.is_empty() {
+        return values::run(arguments, client, output).await;
+    }
     let (started, mut bar) = (Instant::now(), Bar::new());
     let mut request = FillRequest { view: arguments.view, ..FillRequest::default() };
     match arguments.from {

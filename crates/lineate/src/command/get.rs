@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use console::{StyledObject, style};
 use lineate_client::{Answer, Client, v1::FeatureStatus};
 use lineate_intake::values;
 use lineate_types::{DurationUs, MatchMode, PastTime, TimestampUs};
 use serde_json::{Map, Value, json};
 
-use super::{Outcome, served_model, served_model::ServedModel};
+use super::{
+    Outcome,
+    get_batch::{self, TableArguments, Wanted},
+    served_model,
+    served_model::ServedModel,
+};
 use crate::{
     cli,
     entity::{self, Entity},
@@ -24,8 +29,8 @@ const EXAMPLES: &str = "\
 Examples:
   lineate get delay_model --entity origin=JFK,dest=LAX
   lineate get delay_model --entity origin=JFK --entity origin=LGA
-  lineate get delay_model --entity origin=JFK --at 2013-06-01T12:00:00Z
   lineate get model:late@production --entity origin=JFK --at 2013-06-01T12:00:00Z
+  lineate get model:late@production --all --output batch.parquet
   lineate get sales_model --entity 'Store ID=7'          a key by its name in the data (`from`)
   lineate get delay_model --entity 'name=a%2Cb'          write : , = % in values as %3A %2C %3D %25
 
@@ -37,18 +42,25 @@ yet, you get what a training set made now has for that time. --mode chooses: `se
 `event` are modes of `lineate dataset create`. The answer says which one it is.
 
 A model stands for the service that it was trained with, and an alias for the version that had it at that time. So \
-one command shows the model and the values behind a prediction.";
+one command shows the model and the values behind a prediction.
+
+A table, for batch scoring, has the columns of the entities, then the features in the order of training, all at one time. \
+Without --output, it is printed as NDJSON.";
 
 /// Looks up the features of a service for one or more entities
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("whose").required(true))]
 pub(crate) struct Arguments {
     /// The service: [project/]name[@vN], or model:[PROJECT/]NAME[@ALIAS]
     #[arg(value_name = "SERVICE")]
     service: String,
     /// The keys of an entity; can be repeated
-    #[arg(long = "entity", required = true, value_name = "KEY=VALUE,...")]
+    #[arg(long = "entity", value_name = "KEY=VALUE,...", group = "whose")]
+    #[arg(conflicts_with_all = ["output", "escape_formulas"])]
     entities: Vec<Entity>,
+    #[command(flatten)]
+    table: TableArguments,
     /// Look up this time, such as 2013-06-01T12:00:00Z [default: now]
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     at: Option<TimestampUs>,
@@ -86,7 +98,7 @@ pub(crate) async fn run(
     let columns = entity::columns(&arguments.entities)?;
     let stale = arguments.stale.map_or(Duration::ZERO, |stale| Duration::from_micros(stale.0.unsigned_abs()));
     let reader = client.clone().reading_within(stale);
-    let Arguments { service, entities, at, mode, .. } = arguments;
+    let Arguments { service, entities, table, at, mode, .. } = arguments;
     let at = at.map(|time| PastTime { time, mode: mode.map(MatchMode::from) });
     let (model, service) = match service.starts_with("model:") {
         true => {
@@ -96,6 +108,10 @@ pub(crate) async fn run(
         }
         false => (None, service),
     };
+    if entities.is_empty() {
+        get_batch::run(table, Wanted { model, service, at }, &reader, output).await?;
+        return Ok(Outcome::Done);
+    }
     let answer = reader.get_features(&service, columns, at).await?;
     output.report(&Features { model, entities, at, answer })?;
     Ok(Outcome::Done)

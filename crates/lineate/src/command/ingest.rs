@@ -1,19 +1,22 @@
 //! `lineate ingest`.
 
+mod plan;
+
 use std::{path::PathBuf, time::Instant};
 
 use clap::Args;
 use lineate_client::{
-    Client, IntoView, UploadSource,
+    Client, IntoView, UploadSource, Uploaded,
     v1::{IngestRequest, LoadReport},
 };
+use lineate_ledger::render::joined_lines;
 use serde_json::{Value, json};
 
-use super::{Outcome, reading::ReadingArguments, withdraw};
+use super::{Outcome, dataset::RowsToSend, reading::ReadingArguments, withdraw};
 use crate::{
     error::Error,
     output::{
-        Output, Page, Report, notices, number, plain,
+        Output, Page, Report, failure, live_models, notices, number, plain,
         progress::Bar,
         table::{Side, Table},
     },
@@ -24,7 +27,9 @@ Examples:
   lineate ingest weather weather.parquet
   lineate ingest weather 2013/*.csv            many files, one atomic load
   lineate ingest weather weather.parquet --again
+  lineate ingest weather weather.parquet --plan    what would change, and for which live models
   lineate ingest spend sales.csv --column amount='Total Amount'
+  lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__history GROUP BY id\"
 
 Columns are matched by name: the view's keys, its event time, its created time if it has one, every \
 feature, and optionally the boolean `__deleted`, which deletes the key and needs no features. Rows may be \
@@ -46,11 +51,17 @@ pub(crate) struct Arguments {
     #[arg(value_name = "VIEW")]
     view: String,
     /// Files to load; if rows have the same keys and times, the last one wins
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(required_unless_present = "sql", value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Load the result of a query instead; its trace goes on into the views that it reads
+    #[arg(long, value_name = "STATEMENT", conflicts_with = "files")]
+    sql: Option<String>,
     /// Load files even if they are already in the view
     #[arg(long)]
     again: bool,
+    /// Load nothing: count the current values that would change, and name the live models that read them
+    #[arg(long, conflicts_with = "replace")]
+    plan: bool,
     /// Withdraw this load in the same step, such as load:l3 (see `lineate withdraw`)
     #[arg(long, value_name = "LOAD")]
     replace: Option<String>,
@@ -73,16 +84,30 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
-    let Arguments { view, files, again, replace, reason, yes, run, reading } = arguments;
+    let Arguments { view, files, sql, again, plan, replace, reason, yes, run, reading } = arguments;
     if let Some(load) = replace.as_deref().filter(|_| !yes) {
         withdraw::confirm_load(client, load).await?;
     }
     let (replace, reason) = (replace.unwrap_or_default(), reason.unwrap_or_default());
     let IntoView { view, columns, strict } = reading.into_view(&view);
+    let result = match sql {
+        Some(statement) => Some(RowsToSend::of_query(client, statement).await?),
+        None => None,
+    };
+    let run = match &result {
+        Some(result) if !plan => client.record_query(result.inputs.clone(), &view, run).await?,
+        _ => run,
+    };
+    let of_query = result.as_ref().map(|result| result.source.clone());
+    let files: Vec<UploadSource> = files.into_iter().map(UploadSource::File).chain(of_query).collect();
     let request =
         IngestRequest { view, again, run, columns, strict, replace, reason, ..IngestRequest::default() };
-    let report = load(client, request, files).await?;
-    output.report(&Loaded { report, elapsed: started.elapsed() })?;
+    if plan {
+        return plan::run(client, request, files, output).await;
+    }
+    let loaded = Loaded { report: load(client, request, files).await?, elapsed: started.elapsed() };
+    output.report(&loaded)?;
+    loaded.report.warnings.iter().for_each(|warning| failure::warn(warning, output.format()));
     Ok(Outcome::Done)
 }
 
@@ -90,18 +115,31 @@ pub(crate) async fn run(
 pub(crate) async fn load(
     client: &Client,
     request: IngestRequest,
-    files: Vec<PathBuf>,
+    files: Vec<impl Into<UploadSource>>,
 ) -> Result<LoadReport, Error> {
-    let client = client.for_load(files.len()).await?;
     let mut bar = Bar::new();
-    let mut uploaded = Vec::with_capacity(files.len());
-    for path in files {
-        let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
-        let bytes = std::fs::metadata(&path).ok().map(|metadata| metadata.len());
-        let sent = bar.bytes(&format!("sending {}", plain(&name)), bytes);
-        uploaded.push(client.upload(UploadSource::File(path), sent).await?);
-    }
+    let (client, uploaded) = upload(client, files, &mut bar).await?;
     Ok(client.load_files(request, uploaded, |progress| bar.show(&progress)).await?)
+}
+
+/// Uploads files. The returned client holds them until it is dropped.
+pub(super) async fn upload(
+    client: &Client,
+    files: Vec<impl Into<UploadSource>>,
+    bar: &mut Bar,
+) -> Result<(Client, Vec<Uploaded>), Error> {
+    let client = client.for_load(files.len()).await?;
+    let mut uploaded = Vec::with_capacity(files.len());
+    for source in files.into_iter().map(Into::into) {
+        let name = match &source {
+            UploadSource::File(path) => path.file_name().unwrap_or(path.as_os_str()).to_string_lossy(),
+            _ => "the rows".into(),
+        };
+        let bytes = source.path().and_then(|path| std::fs::metadata(path).ok()).map(|file| file.len());
+        let sent = bar.bytes(&format!("sending {}", plain(&name)), bytes);
+        uploaded.push(client.upload(source, sent).await?);
+    }
+    Ok((client, uploaded))
 }
 
 /// A finished load, and how long the caller waited for it.
@@ -154,6 +192,7 @@ impl Report for Loaded {
                 "skipped {skipped} of {of} that are already in the view; use --again to load them anyway"
             ));
         }
+        live_models::text(page, &report.live_models);
         notices::text(page, &report.notices);
     }
 
@@ -186,6 +225,8 @@ impl Report for Loaded {
             "record": number::text_or_null(&report.record),
             "sources": sources,
             "notices": notices::documents(&report.notices),
+            "live_models": live_models::documents(&report.live_models),
+            "warnings": report.warnings,
         });
         if let (Some(fields), Some(withdrawal)) = (document.as_object_mut(), &report.withdrawal) {
             fields.insert("withdrawal".to_owned(), withdrawal.json());
@@ -211,7 +252,7 @@ impl Loaded {
         let mut table = Table::new(columns);
         for source in sources {
             let mut cells = vec![
-                source.name.clone(),
+                joined_lines(&source.name),
                 source.format.clone(),
                 number::count(source.rows),
                 number::short_hash(&source.hash),

@@ -89,9 +89,9 @@ impl Unfinished {
             ),
             Command::Infer(_) => always("no definition was printed, and nothing was changed"),
             Command::Export(arguments) => always(arguments.if_interrupted()),
-            Command::Evidence(_) | Command::Dataset(dataset::Command::Certify(_)) => {
-                always("no file was written")
-            }
+            Command::Evidence(_)
+            | Command::Dataset(dataset::Command::Certify(_))
+            | Command::Model(model::Command::Pull(_)) => always("no file was written"),
             Command::Verify(_) | Command::Dataset(dataset::Command::Verify(_)) => {
                 always("the check is not complete")
             }
@@ -100,7 +100,7 @@ impl Unfinished {
             Command::Upgrade(_) => always("nothing is lost; run it again, which completes the upgrade"),
             Command::Erase(_) => always("it may have taken effect; run it again to see what is left"),
             // The store completes a removal even if its caller disconnects.
-            Command::Remove(_) => {
+            Command::Remove(_) | Command::Retire(_) => {
                 always("it may have taken effect, or still take effect; see `lineate show`")
             }
             Command::Cluster(

@@ -19,6 +19,7 @@ mod export;
 mod fill;
 mod foreign_metadata;
 mod get;
+mod get_batch;
 mod infer;
 mod ingest;
 mod init;
@@ -26,12 +27,14 @@ mod interruption;
 mod ledger;
 mod link;
 mod model;
+mod model_pull;
 mod push;
 mod reading;
 mod recall;
 mod refresh;
 mod remove;
 mod restore;
+mod retire;
 mod run;
 mod serve;
 mod served_model;
@@ -89,7 +92,7 @@ pub(crate) enum Command {
     Show(show::Arguments),
     /// Load files into a feature view, atomically
     Ingest(ingest::Arguments),
-    /// Fill a version of a view with rows that only earlier versions or another view have
+    /// Fill a view with rows of earlier versions or another view, or with values from files
     Fill(fill::Arguments),
     /// Compute the rows of a derived view with its query
     Refresh(refresh::Arguments),
@@ -106,7 +109,7 @@ pub(crate) enum Command {
     /// Create, list, show, download and verify training sets
     #[command(subcommand)]
     Dataset(dataset::Command),
-    /// Register, list and promote models
+    /// Register, list, promote and download models
     #[command(subcommand)]
     Model(model::Command),
     /// Record runs of jobs, such as trainings and imports
@@ -127,6 +130,8 @@ pub(crate) enum Command {
     /// Remove training sets, models, services, views, entities and empty projects
     #[command(alias = "delete")]
     Remove(remove::Arguments),
+    /// Stop old services, so that loads need not feed them
+    Retire(retire::Arguments),
     /// Check every hash and proof of a node, or of the whole store
     Verify(verify::Arguments),
     /// Write an archive with everything that proves what a node was made from
@@ -299,6 +304,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Approve(arguments) => approve::run(arguments, client, output).await,
         Command::Erase(arguments) => erase::run(arguments, client, output).await,
         Command::Remove(arguments) => remove::run(arguments, client, output).await,
+        Command::Retire(arguments) => retire::run(arguments, client, output).await,
         Command::Verify(arguments) => verify::run(arguments, client, output).await,
         Command::Evidence(arguments) => evidence::run(arguments, client, output).await,
         Command::Ledger(command) => ledger::run(command, client, output).await,

@@ -10,7 +10,7 @@ use lineate_client::{
 use lineate_types::NodeRef;
 use serde_json::{Value, json};
 
-use super::{Outcome, artifact, foreign_metadata::ForeignArguments};
+use super::{Outcome, artifact, foreign_metadata::ForeignArguments, model_pull};
 use crate::{
     error::Error,
     output::{
@@ -37,7 +37,7 @@ Examples:
 The model stays, and so does the record of what the alias pointed to. A model without an alias can be removed \
 (`lineate remove`).";
 
-/// Registers, lists and promotes models
+/// Registers, lists, promotes and downloads models
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Record a trained model with its training sets, code and metrics
@@ -45,6 +45,8 @@ pub(crate) enum Command {
     Register(Register),
     /// List models
     List(List),
+    /// Download the files of a model to a directory, and check their hashes
+    Pull(model_pull::Arguments),
     /// Point an alias to a version of a model
     #[command(after_help = PROMOTE_EXAMPLES)]
     Promote(Promote),
@@ -120,6 +122,7 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
             output.report(&registered)?;
         }
         Command::List(arguments) => output.report(&client.list_models("", arguments.all).await?)?,
+        Command::Pull(arguments) => output.report(&model_pull::pull(arguments, client).await?)?,
         Command::Promote(Promote { model, alias, foreign }) => {
             output.report(&client.promote_model(&model, &alias, foreign.read()?).await?)?;
         }
@@ -130,7 +133,7 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
                     "`{model}` and `{alias}` are not the names of a model and an alias, such as `late` and `production`"
                 )));
             }
-            let request = RemoveRequest { node, plan: false, reason, position: None };
+            let request = RemoveRequest { node, reason, ..RemoveRequest::default() };
             output.report(&client.remove(request).await?)?;
         }
     }

@@ -21,8 +21,9 @@ Examples:
   lineate remove dataset:delays@v1         one version
   lineate remove model:delay               all versions
   lineate remove model:delay@production    only the alias, like `lineate model remove-alias`
-  lineate remove service:delay_model@v1    earlier versions of views that only it read get no more rows
+  lineate remove service:delay_model@v1    if it has no training set; else see `lineate retire`
   lineate remove view:weather              with all its rows
+  lineate remove view:weather --cascade    and the views, services, training sets and models that use it
   lineate remove entity:airport            if no view uses it; its name can then get other keys
   lineate remove project:sandbox           when nothing is left in it
 
@@ -40,6 +41,9 @@ pub(crate) struct Arguments {
     /// Why; stored with the record of the removal
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
+    /// Also remove everything in the project that uses it
+    #[arg(long)]
+    cascade: bool,
     /// Only show what would be removed
     #[arg(long, conflicts_with = "yes")]
     plan: bool,
@@ -53,8 +57,8 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, reason, plan, yes } = arguments;
-    let request = RemoveRequest { node, plan: true, reason, position: None };
+    let Arguments { node, reason, cascade, plan, yes } = arguments;
+    let mut request = RemoveRequest { node, plan: true, reason, cascade, ..RemoveRequest::default() };
     if !yes {
         let planned = progress::patiently(PLANNING, client.remove(request.clone())).await?;
         if plan {
@@ -71,6 +75,7 @@ pub(crate) async fn run(
         if !confirm::confirmed(format!("{}Remove permanently?", page.as_str())).await? {
             return Err(Error::Usage("nothing was removed".to_owned()));
         }
+        request.confirmed = planned.removed;
     }
     let (confirmed, mut bar) = (RemoveRequest { plan: false, ..request }, Bar::saying("removing"));
     let removal = client.remove_with_progress(confirmed, |progress| bar.show(&progress)).await?;

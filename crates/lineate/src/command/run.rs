@@ -173,13 +173,13 @@ fn word(state: &impl ValueEnum) -> String {
 
 fn input(text: &str) -> Result<RunInput, String> {
     let Some((role, node)) = text.split_once('=') else {
-        return Ok(RunInput { node: text.to_owned(), role: String::new() });
+        return Ok(RunInput { node: text.to_owned(), ..RunInput::default() });
     };
     if !InputRole::ALL.iter().any(|known| known.as_str() == role) {
         let all = InputRole::ALL.map(InputRole::as_str).join(", ");
         return Err(format!("`{role}` is not a role of an input; expected one of {all}"));
     }
-    Ok(RunInput { node: node.to_owned(), role: role.to_owned() })
+    Ok(RunInput { node: node.to_owned(), role: role.to_owned(), up_to_us: None })
 }
 
 pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
@@ -258,7 +258,7 @@ impl Report for Run {
             ("inputs", inputs.collect::<Vec<_>>().join(", ")),
             ("outputs", self.outputs.join(", ")),
             ("code", self.code.clone()),
-            ("environment", self.environment.clone()),
+            ("environment", super::show::first_line(&self.environment)),
             ("parameters", pairs(&self.parameters)),
             ("metrics", pairs(&self.metrics)),
             ("record", self.record.clone()),

@@ -69,6 +69,9 @@ pub(crate) struct Arguments {
     /// Also show the principals
     #[arg(long)]
     agents: bool,
+    /// Give each load a line, also if a view has many
+    #[arg(long, conflicts_with = "column")]
+    all: bool,
     /// Maximum number of nodes
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     limit: u32,
@@ -120,11 +123,15 @@ pub(crate) async fn run(
         cursor: arguments.cursor.map(|cursor| cursor.0.into()).unwrap_or_default(),
         agents: arguments.agents,
         drawing: drawing.into(),
+        fold: !arguments.all,
     };
     let reply = progress::patiently("tracing", client.trace(request)).await?;
     match drawing {
         Drawing::Tree => {
             output.text(&reply.drawing.lines().map(|line| quiet_tail(line) + "\n").collect::<String>())?;
+            if reply.folded {
+                output.text(&format!("{}\n", style("many loads are one line; --all lists each").dim()))?;
+            }
             output.text(&format!("{}\n", style(ending(&reply, depth)).dim()))?;
         }
         Drawing::Dot => output.text(&ended(reply.drawing))?,

@@ -6,6 +6,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod failure;
 pub(crate) mod file;
 pub(crate) mod formulas;
+pub(crate) mod live_models;
 pub(crate) mod notices;
 pub(crate) mod number;
 pub(crate) mod page;

@@ -10,7 +10,7 @@ use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::StreamExt;
 use lineate_client::{
     Client, DatasetRows,
-    v1::{Progress, progress::Unit},
+    v1::{Progress, RunInput, progress::Unit},
 };
 use tokio::{sync::watch, time::timeout};
 
@@ -84,6 +84,11 @@ impl Receiving {
     /// The columns.
     pub(crate) fn schema(&self) -> SchemaRef {
         self.rows.schema.clone()
+    }
+
+    /// What a query reads.
+    pub(crate) fn inputs(&self) -> Vec<RunInput> {
+        self.rows.inputs.clone()
     }
 
     /// The number of rows so far.

@@ -161,6 +161,7 @@ fn a_role_is_for_its_project_and_for_what_it_includes() {
         "export flights/weather --output weather.csv",
         "trace view:flights/weather",
         "remove view:lab/v",
+        "retire service:lab/s",
         "default-project lab",
         "access list",
     ] {
@@ -170,9 +171,13 @@ fn a_role_is_for_its_project_and_for_what_it_includes() {
 
     guarded.run(&bob, "get delay_model --entity origin=JFK,dest=LGA").json();
     guarded.run(&bob, "show view:weather").json();
+    guarded.run(&bob, "get delay_model --entities labels.csv --output batch.csv").json();
     let message = refused(&guarded.run(&bob, "ingest weather history.csv"), "permission_denied");
     assert!(message.contains("--role write"), "{message}");
     refused(&guarded.run(&bob, "get lab/s --entity k=a"), "permission_denied");
+    for line in ["ingest weather history.csv --plan", "fill weather --values history.csv"] {
+        refused(&guarded.run(&bob, line), "permission_denied");
+    }
 }
 
 #[test]
@@ -206,6 +211,8 @@ fn names_of_other_projects_are_not_told_and_their_nodes_are_no_inputs() {
     let ann = guarded.grant("ann --role write --project lab");
     for line in [
         "show dataset:NAME",
+        "model pull NAME --output pulled",
+        "get NAME --all",
         "trace dataset:NAME",
         "diff view:lab/v dataset:NAME",
         "run start lab/train --input dataset:NAME",

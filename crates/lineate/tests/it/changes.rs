@@ -200,7 +200,7 @@ fn second_thoughts_about_a_type_cost_no_rows() {
     let plan = change(&place, "int64", "float64", &["--plan"]).text();
     for line in [
         "v@v2 starts empty: `lineate fill v` loads the rows of earlier versions",
-        "rows written to `v` must also fit v@v1 while s@v1 reads it; `lineate remove service:s@v1` ends that",
+        "rows written to `v` must also fit v@v1 while s@v1 reads it; `lineate retire view:v@v1` ends that",
         "a `lineate push` that is running writes to v@v1 and not to v@v2 until it is started again",
     ] {
         assert!(plan.contains(line), "{plan}");

@@ -282,7 +282,17 @@ fn files_are_on_every_node_and_training_sets_verify_there() {
     three.place.write("rows.ndjson", &rows);
     three.place.write("labels.csv", "event_timestamp,k\n2024-01-02T00:00:00Z,k7\n2024-01-02T00:00:00Z,k8\n");
     assert_eq!(three.run(&["ingest", "v", "rows.ndjson"]).json()["rows"], 500);
-    three.run(&["dataset", "create", "d", "--spine", "labels.csv", "--service", "s"]).json();
+    three
+        .run(&["dataset", "create", "d", "--spine", "labels.csv", "--service", "s", "--split", "key:50,50"])
+        .json();
+    three.run(&["model", "register", "m", "--dataset", "d", "--artifact", "rows.ndjson"]).json();
+    for number in three.cluster.numbers() {
+        let (address, directory) = (three.cluster.address(number), format!("m{number}"));
+        three.run_on(address, &["model", "pull", "m", "--output", &directory], "").json();
+        assert_eq!(three.place.read(&format!("{directory}/rows.ndjson")), rows);
+        let batch = ["get", "model:m", "--all", "--output", &format!("{directory}/all.csv")];
+        assert_eq!(three.run_on(address, &batch, "").json()["rows"], 500);
+    }
     let stored = |number: usize| {
         let (address, file) = (three.cluster.address(number), format!("d{number}.parquet"));
         three.run_on(address, &["dataset", "verify", "d"], "").json();
@@ -307,6 +317,17 @@ fn files_are_on_every_node_and_training_sets_verify_there() {
         three.cluster.start(leader).expect("starts again");
         three.wait_for_rows(leader, 500);
     }
+
+    // A follower answers the query and the trace, and passes the changes on.
+    let leader = three.leader();
+    let follower = three.cluster.numbers().find(|number| *number != leader).expect("a follower");
+    let ask = |arguments: &[&str]| three.run_on(three.cluster.address(follower), arguments, "");
+    assert_eq!(ask(&["ingest", "v", "--sql", "SELECT k, ts, x FROM v WHERE x = 7"]).json()["load_id"], 2);
+    assert!(ask(&["trace", "load:l2"]).json().to_string().contains("load:p/l1"));
+    assert_eq!(ask(&["retire", "service:s", "--yes"]).json()["retired"][0], "service:p/s@v1");
+    assert!(ask(&["get", "s", "--entity", "k=k7"]).error().1.contains("is retired"));
+    assert_eq!(ask(&["dataset", "verify", "d"]).json()["verified"], true);
+    assert_eq!(ask(&["remove", "view:v", "--cascade", "--yes"]).json()["removed"][3], "model:p/m@v1");
 }
 
 #[test]

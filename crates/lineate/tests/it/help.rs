@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 68] = [
+const COMMANDS: [&str; 70] = [
     "demo",
     "tutorial",
     "init",
@@ -31,6 +31,7 @@ const COMMANDS: [&str; 68] = [
     "model",
     "model register",
     "model list",
+    "model pull",
     "model promote",
     "model remove-alias",
     "run",
@@ -45,6 +46,7 @@ const COMMANDS: [&str; 68] = [
     "approve",
     "erase",
     "remove",
+    "retire",
     "verify",
     "evidence",
     "backup",

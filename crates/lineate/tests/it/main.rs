@@ -5,6 +5,7 @@
 mod access;
 mod auditing;
 mod backup;
+mod backup_times;
 mod cancelled_queries;
 mod changes;
 mod clock;
@@ -33,6 +34,7 @@ mod runs;
 mod serve;
 mod show;
 mod sql;
+mod trials;
 mod tutorial;
 mod upgrade;
 mod values;

@@ -22,8 +22,8 @@ pub use records::{
     RunEventRequest, RunRequest, SourceRequest, Versioned,
 };
 pub use rows::{
-    CountedRows, EntityKeys, Filled, FilledSource, LoadFile, LoadReport, LoadRequest, LoadedFile, RowsOfView,
-    UploadInfo,
+    CountedRows, EntityKeys, Filled, FilledSource, FilledValues, LoadFile, LoadReport, LoadRequest,
+    LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 

@@ -45,6 +45,50 @@ pub struct LoadFile {
     pub hash: Option<Hash>,
 }
 
+/// What a load would do to a view version, and to those that share its rows. Current values are those that a lookup returns now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PlannedLoad {
+    /// The view version.
+    pub view: String,
+    /// The rows that would be loaded, including tombstones.
+    pub rows: u64,
+    /// The files that would be skipped.
+    pub skipped_files: u64,
+    /// The entities that the rows are about.
+    pub entities: u64,
+    /// Those of them of which a current value would change.
+    pub changed_entities: u64,
+    /// Those of the changed ones that have no current row yet.
+    pub new_entities: u64,
+    /// For each feature, the number of current values that would change, if any would.
+    pub changed_values: BTreeMap<String, u64>,
+    /// What would be left out, renamed or converted.
+    pub notices: Vec<Notice>,
+}
+
+/// How features were set in rows that a view has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FilledValues {
+    /// The view version of the copies.
+    pub view: String,
+    /// The features in the files.
+    pub features: Vec<String>,
+    /// The rows that got other values.
+    pub rows: u64,
+    /// The rows that had the values already.
+    pub unchanged: u64,
+    /// The rows of the files without a row of the view.
+    pub unmatched: u64,
+    /// The keys and times of some of them.
+    pub unmatched_examples: Vec<String>,
+    /// The load, its commit time and its record; none if no row got other values.
+    pub load: Option<(LoadId, TimestampUs, Hash)>,
+    /// What was left out, renamed or converted.
+    pub notices: Vec<Notice>,
+}
+
 /// How a version of a view was filled with the rows of earlier ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filled {

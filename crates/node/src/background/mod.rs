@@ -67,7 +67,7 @@ pub(crate) struct Background {
     pub(crate) scrubber: Scrubber,
     pub(crate) object_mover: ObjectMover,
     pub(crate) delta_tables: DeltaTables,
-    log_space: LogSpace,
+    pub(crate) log_space: LogSpace,
 }
 
 impl Background {
@@ -125,13 +125,15 @@ impl Background {
         FileBalancer::new(self.replica, named).run(stop).await;
     }
 
-    /// Updates the Delta tables, and truncates the log if it contains erased data, so that this does not wait for the next start.
+    /// Updates the Delta tables, and truncates the log if it contains erased data or was backed up, so that this does not wait for the
+    /// next start.
     ///
     /// # Errors
     /// The log cannot be written.
     pub(crate) async fn finish(&self) -> Result<()> {
         self.delta_tables.update_all().await;
-        self.log_space.forget_erased(&self.replica).await
+        self.log_space.forget_erased(&self.replica).await?;
+        self.log_space.cut_backed_up(&self.replica).await
     }
 
     /// Whether neither the log, nor the files of the stored state, nor a Delta table hold anything from before an erasure.

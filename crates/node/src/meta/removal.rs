@@ -13,12 +13,12 @@ use lineate_ledger::{
 };
 use lineate_replica::Replica;
 use lineate_state::{
-    Refusal,
+    Error as StateError, Refusal,
     command::{Command, Remove, RemoveEntity, Reply},
     meta::{DatasetState, Meta, ModelState},
     rows::History,
 };
-use lineate_types::{Hash, HistoryId, Name, NodeKind, NodeRef, Requester};
+use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, NodeKind, NodeRef, Requester};
 use tokio::time::timeout;
 
 use crate::{
@@ -56,6 +56,16 @@ pub struct RemovedNodes {
     pub record: Option<Hash>,
 }
 
+/// Whether a removal includes what uses the named things.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    Named,
+    /// If `confirmed` has titles, no others are removed.
+    WithUsers {
+        confirmed: &'a [String],
+    },
+}
+
 /// The effects of a removal.
 struct Plan {
     project: Name,
@@ -67,19 +77,53 @@ struct Plan {
     histories: BTreeMap<HistoryId, u64>,
     /// Blobs that become garbage, unless something else refers to them.
     blobs: Vec<Hash>,
+    /// The title of the entity or project that a second command removes, once this one has emptied it.
+    emptied: Option<String>,
 }
 
 /// Returns what [`remove`] would remove.
 ///
 /// # Errors
 /// It does not exist, or something uses it. The error says what.
-pub(crate) fn removable(replica: &Replica, wanted: &Removable) -> Result<RemovedNodes> {
-    let Plan { project, entity, records, titles, .. } = Plan::of(replica, wanted)?;
-    match &entity {
-        Some(entity) => replica.meta().check_entity_removable(&project, entity)?,
-        None => replica.meta().check_removable(&project, &records)?,
+pub(crate) fn removable(replica: &Replica, wanted: &Removable, scope: Scope<'_>) -> Result<RemovedNodes> {
+    let plan = Plan::of(replica, wanted, scope)?;
+    plan.check(replica).map_err(|error| with_advice(replica, wanted, scope, error))?;
+    Ok(RemovedNodes { titles: plan.all_titles(), record: None })
+}
+
+/// Checks that a plan has no other titles than an earlier one that was confirmed, if there was one.
+pub(super) fn check_confirmed(titles: &[String], confirmed: &[String], done: &str) -> Result<()> {
+    let confirmed: BTreeSet<&String> = confirmed.iter().collect();
+    match titles.iter().find(|title| !confirmed.is_empty() && !confirmed.contains(title)) {
+        Some(title) => Err(Error::State(StateError::Conflict(format!(
+            "nothing was {done}: {title} would be, too, and was not in the confirmed plan; run this again"
+        )))),
+        None => Ok(()),
     }
-    Ok(RemovedNodes { titles, record: None })
+}
+
+/// Adds a way out to a refusal, if it would work.
+fn with_advice(replica: &Replica, wanted: &Removable, scope: Scope<'_>, error: Error) -> Error {
+    if error.kind() != ErrorKind::Conflict
+        || matches!(&error, Error::Refused(refusal) if refusal.is_outdated())
+    {
+        return error;
+    }
+    let passes = |scope| Plan::of(replica, wanted, scope).and_then(|plan| plan.check(replica)).is_ok();
+    if matches!(scope, Scope::WithUsers { .. }) || passes(Scope::Named) {
+        return error;
+    }
+    let mut advice = String::new();
+    if passes(Scope::WithUsers { confirmed: &[] }) {
+        advice += "; `--cascade` removes them, too";
+    }
+    if let Removable::Node(node @ NodeRef::Named { kind: NodeKind::Service, .. }) = wanted
+        && super::retirement::retirable(replica, node).is_ok()
+    {
+        advice +=
+            &format!("; `lineate retire {node}` stops the service, and keeps its training sets and models");
+    }
+    if advice.is_empty() { error } else { Error::State(StateError::Conflict(format!("{error}{advice}"))) }
 }
 
 /// Removes versions, an alias, an entity or a project, and records the removal with its reason. The ledger keeps their records, and their
@@ -91,35 +135,56 @@ pub(crate) async fn remove(
     replica: &Replica,
     requester: &Requester,
     wanted: &Removable,
+    scope: Scope<'_>,
     reason: &str,
     progress: &OnProgress,
 ) -> Result<RemovedNodes> {
     let is_removal = |reply: &Reply| matches!(reply, Reply::Recorded { .. });
-    let reply = match replica.answer_if_repeated(requester, is_removal).await? {
-        Some(earlier) => earlier.reply,
-        None => propose(replica, requester, wanted, reason, progress).await?,
-    };
-    let Reply::Recorded { record } = reply else {
-        return Err(Error::Internal(format!("unexpected reply {reply:?}")));
-    };
-    let titles = match wanted {
-        Removable::Entity { project, name } => vec![title_of_entity(project, name)],
-        _ => removed_with(&replica.meta(), &record),
+    let mut titles = Vec::new();
+    let mut reply = replica.answer_if_repeated(requester, is_removal).await?.map(|earlier| earlier.reply);
+    let mut step = scope;
+    // At most two rounds: the second one is for what is named alone.
+    let record = loop {
+        let (reply, is_last) = match reply.take() {
+            Some(earlier) => (earlier, true),
+            None => {
+                let proposed = propose(replica, requester, wanted, step, reason, progress).await;
+                proposed.map_err(|error| with_advice(replica, wanted, scope, error))?
+            }
+        };
+        let Reply::Recorded { record } = reply else {
+            return Err(Error::Internal(format!("unexpected reply {reply:?}")));
+        };
+        titles.extend(match wanted {
+            Removable::Entity { project, name } if is_last => vec![title_of_entity(project, name)],
+            _ => removed_with(&replica.meta(), &record),
+        });
+        if is_last {
+            break record;
+        }
+        step = Scope::Named;
     };
     Ok(RemovedNodes { titles, record: Some(record) })
 }
 
-/// Plans and proposes a removal, again if the plan is outdated.
+/// Plans and proposes a removal, again if the plan is outdated. Also returns whether that was all, or has only emptied an entity or project.
 async fn propose(
     replica: &Replica,
     requester: &Requester,
     wanted: &Removable,
+    scope: Scope<'_>,
     reason: &str,
     progress: &OnProgress,
-) -> Result<Reply> {
+) -> Result<(Reply, bool)> {
     let mut attempt = 1;
     loop {
-        let Plan { project, entity, records, titles, histories, blobs } = Plan::of(replica, wanted)?;
+        let plan = Plan::of(replica, wanted, scope)?;
+        if let Scope::WithUsers { confirmed } = scope {
+            check_confirmed(&plan.all_titles(), confirmed, "removed")?;
+        }
+        let Plan { project, entity, records, titles, histories, blobs, emptied } = plan;
+        // The position is that of the last command. A retry before it finds nothing more to empty.
+        let position = requester.position.filter(|_| emptied.is_none());
         let reason = match entity {
             // No record names it.
             Some(_) => format!("{} {reason}", titles.concat()).trim_end().to_owned(),
@@ -140,7 +205,7 @@ async fn propose(
             Some(entity) => Command::RemoveEntity(RemoveEntity { project, entity, note }),
             None => Command::Remove(Remove { project, records, note, histories }),
         };
-        let removed = replica.commands.propose_with_texts(texts, requester.position, command).await;
+        let removed = replica.commands.propose_with_texts(texts, position, command).await;
         retiring.release(&removed);
         match removed {
             Err(Error::Refused(Refusal::SegmentsReplaced { .. } | Refusal::CatalogChanged))
@@ -153,7 +218,7 @@ async fn propose(
                 if let Err(error) = delete_files(replica, &blobs, progress).await {
                     tracing::warn!(%error, "failed to delete the files of removed versions, will retry");
                 }
-                return Ok(answered.reply);
+                return Ok((answered.reply, emptied.is_none()));
             }
         }
     }
@@ -176,53 +241,43 @@ fn file_progress(phase: &'static str, done: usize, total: usize) -> Progress {
 }
 
 impl Plan {
-    fn of(replica: &Replica, wanted: &Removable) -> Result<Self> {
-        let without_records = |project: &Name, entity: Option<&Name>, title: String| Self {
-            project: project.clone(),
-            entity: entity.cloned(),
-            records: BTreeSet::new(),
-            titles: vec![title],
-            histories: BTreeMap::new(),
-            blobs: Vec::new(),
+    fn of(replica: &Replica, wanted: &Removable, scope: Scope<'_>) -> Result<Self> {
+        let meta = replica.meta();
+        let with_users = matches!(scope, Scope::WithUsers { .. });
+        let contents = |project: &Name, entity: Option<&Name>| match with_users {
+            true => meta.contents(project, entity),
+            false => Ok(BTreeSet::new()),
         };
-        let node = match wanted {
+        let (project, entity, mut records, emptied) = match wanted {
             Removable::Project(project) => {
-                return Ok(without_records(project, None, format!("project:{project}")));
+                (project.clone(), None, contents(project, None)?, Some(format!("project:{project}")))
             }
             Removable::Entity { project, name } => {
-                return Ok(without_records(project, Some(name), title_of_entity(project, name)));
+                let title = title_of_entity(project, name);
+                (project.clone(), Some(name.clone()), contents(project, Some(name))?, Some(title))
             }
-            Removable::Node(node) => node,
+            Removable::Node(node) => {
+                let (project, records) = named_records(&meta, node)?;
+                (project, None, records, None)
+            }
         };
-        let meta = replica.meta();
-        let newest = meta.resolve(node)?;
-        let ledger = meta.ledger();
-        let project = ledger.project_of(&newest.id);
-        let project =
-            project.ok_or_else(|| Error::Invalid(format!("{} cannot be removed", newest.title())))?;
-        let mut nodes = vec![newest.clone()];
-        if let (NodeRef::Alias { alias, .. }, Some(model)) = (node, &newest.name) {
-            // The record of its last promotion stands for the alias.
-            let promotion = meta.last_promotion(&project, model, alias);
-            nodes = promotion.and_then(|id| ledger.graph().node(id)).into_iter().collect();
+        if records.is_empty() {
+            let (titles, histories) = (emptied.into_iter().collect(), BTreeMap::new());
+            return Ok(Self {
+                project,
+                entity,
+                records,
+                titles,
+                histories,
+                blobs: Vec::new(),
+                emptied: None,
+            });
         }
-        if let NodeRef::Named { kind, name, .. } = node
-            && name.version.is_none()
-            && matches!(kind, NodeKind::Dataset | NodeKind::Model | NodeKind::Service | NodeKind::View)
-        {
-            let version = |version| {
-                let name = lineate_types::VersionedName { name: name.name.clone(), version: Some(version) };
-                meta.resolve(&NodeRef::Named { kind: *kind, project: Some(project.clone()), name }).ok()
-            };
-            nodes = (1..=newest.version.unwrap_or(0)).filter_map(version).collect();
-            // Some versions may have been removed before.
-            nodes.retain(|node| ledger.removed_at(&node.id).is_none());
+        if with_users {
+            records = meta.with_users(&project, &records);
         }
-        if nodes.is_empty() {
-            return Err(Error::NotFound(format!("{} was removed already", newest.title())));
-        }
-        let records: BTreeSet<Hash> = nodes.iter().map(|node| node.id).collect();
-        let titles = nodes.iter().filter_map(|node| title(&meta, &project, &node.id)).collect();
+        let titled = |id: &Hash| Some((meta.ledger().entry(id)?.seq, title(&meta, &project, id)?));
+        let titles = records.iter().filter_map(titled).collect::<BTreeMap<_, _>>().into_values().collect();
         let unread = meta.unread_without(&records);
         let mut blobs = files(&meta, &records);
         drop(meta);
@@ -234,8 +289,50 @@ impl Plan {
             let segments = history.into_iter().flat_map(|history| history.sealed.values());
             blobs.extend(segments.flat_map(|sealed| [sealed.segment.segment, sealed.segment.key_index]));
         }
-        Ok(Self { project, entity: None, records, titles, histories, blobs })
+        Ok(Self { project, entity: None, records, titles, histories, blobs, emptied })
     }
+
+    /// Checks that nothing else uses what is removed.
+    fn check(&self, replica: &Replica) -> Result<()> {
+        Ok(match &self.entity {
+            Some(entity) => replica.meta().check_entity_removable(&self.project, entity),
+            None => replica.meta().check_removable(&self.project, &self.records),
+        }?)
+    }
+
+    fn all_titles(&self) -> Vec<String> {
+        self.titles.iter().chain(&self.emptied).cloned().collect()
+    }
+}
+
+/// Returns the project of a node, and the records that it stands for. There is at least one.
+fn named_records(meta: &Meta, node: &NodeRef) -> Result<(Name, BTreeSet<Hash>)> {
+    let newest = meta.resolve(node)?;
+    let ledger = meta.ledger();
+    let project = ledger.project_of(&newest.id);
+    let project = project.ok_or_else(|| Error::Invalid(format!("{} cannot be removed", newest.title())))?;
+    let mut nodes = vec![newest.clone()];
+    if let (NodeRef::Alias { alias, .. }, Some(model)) = (node, &newest.name) {
+        // The record of its last promotion stands for the alias.
+        let promotion = meta.last_promotion(&project, model, alias);
+        nodes = promotion.and_then(|id| ledger.graph().node(id)).into_iter().collect();
+    }
+    if let NodeRef::Named { kind, name, .. } = node
+        && name.version.is_none()
+        && matches!(kind, NodeKind::Dataset | NodeKind::Model | NodeKind::Service | NodeKind::View)
+    {
+        let version = |version| {
+            let name = lineate_types::VersionedName { name: name.name.clone(), version: Some(version) };
+            meta.resolve(&NodeRef::Named { kind: *kind, project: Some(project.clone()), name }).ok()
+        };
+        nodes = (1..=newest.version.unwrap_or(0)).filter_map(version).collect();
+        // Some versions may have been removed before.
+        nodes.retain(|node| ledger.removed_at(&node.id).is_none());
+    }
+    if nodes.is_empty() {
+        return Err(Error::NotFound(format!("{} was removed already", newest.title())));
+    }
+    Ok((project, nodes.iter().map(|node| node.id).collect()))
 }
 
 fn title_of_entity(project: &Name, name: &Name) -> String {
@@ -263,8 +360,8 @@ fn input(graph: &Graph, record: Hash, role: Role) -> Option<Hash> {
     inputs.find(|edge| edge.role == role).map(|edge| edge.target)
 }
 
-/// Returns the titles of what a removal removed, oldest first. `last` is its last record.
-fn removed_with(meta: &Meta, last: &Hash) -> Vec<String> {
+/// Returns the titles of what a removal or retirement was about, oldest first. `last` is its last record.
+pub(super) fn removed_with(meta: &Meta, last: &Hash) -> Vec<String> {
     let ledger = meta.ledger();
     let Some(last) = ledger.entry(last) else { return Vec::new() };
     // No other command has the same commit time.

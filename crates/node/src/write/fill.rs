@@ -428,7 +428,9 @@ impl Copies {
         let loads = meta.loads().filter(|(_, load)| load.history == history);
         let copied = loads.filter_map(|(_, load)| {
             let FilledFrom { view, up_to } = load.filled_from?;
-            Some((load.commit_time, Copied { history: meta.catalog().view_by_id(view)?.history, up_to }))
+            // Rows that got new values in their own history were written then.
+            let from = Some(meta.catalog().view_by_id(view)?.history).filter(|from| *from != history)?;
+            Some((load.commit_time, Copied { history: from, up_to }))
         });
         Self(copied.collect())
     }

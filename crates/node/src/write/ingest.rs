@@ -2,6 +2,9 @@
 //! commits and records all of them, so a load becomes visible atomically, in all versions or in none. The copies of events get
 //! their segments from the same reading of the files.
 
+mod plan;
+mod values;
+
 use std::{
     collections::BTreeSet,
     sync::{Arc, mpsc::sync_channel},
@@ -20,6 +23,7 @@ use lineate_state::{
 use lineate_storage::blob::Lease;
 use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, limits};
 
+pub(crate) use self::{plan::plan, values::ValueFill};
 use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
     known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},

@@ -71,7 +71,7 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
     let has_some = |load: &LoadState| load.files.iter().flatten().any(|file| files.contains(file));
     let loads = meta.loads().map(|(_, load)| load).filter(|load| load.history == view.history);
     // Rows of an earlier version can have come with their files.
-    let loads = loads.filter(|load| load.filled_from.is_some() || has_some(load));
+    let loads = loads.filter(|load| (load.filled_from.is_some() && load.files.is_empty()) || has_some(load));
     let last_loaded = loads.map(|load| load.commit_time).max();
     let notice =
         |kind, message| Notice { kind, file: String::new(), column: String::new(), message, rows: 0 };

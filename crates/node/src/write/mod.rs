@@ -19,7 +19,7 @@ mod withdraw;
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use fair_queue::FairQueue;
 pub(crate) use fill::{Versions, fill};
-pub(crate) use ingest::ingest;
+pub(crate) use ingest::{ValueFill, ingest, plan};
 pub use push::{InputRows, Push, Pusher, Written};
 pub(crate) use range_writer::RangeWriter;
 pub use recent_notices::RecentNotices;

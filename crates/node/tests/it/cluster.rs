@@ -21,8 +21,8 @@ use lineate_node::{
     Error, Node, SystemClock, SystemDisk,
     api::{ObjectOptions, Options},
     peers::{
-        BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Members, Outbox, PeerFuture, PeerView,
-        Peers, Promise, PromisedBlob, RemoteJoins,
+        BackupStep, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Members, Outbox,
+        PeerFuture, PeerView, Peers, Promise, PromisedBlob, RemoteJoins,
     },
 };
 use lineate_state::level::{Level, Release};
@@ -182,6 +182,14 @@ impl Peers for Wire {
 
     fn file_uses(&self, of: PeerId, blobs: Vec<Hash>) -> PeerFuture<FileUses> {
         Box::pin(future::ready(self.to(of).map(|inbox| inbox.file_uses(blobs))))
+    }
+
+    fn note_backup(&self, to: PeerId, step: BackupStep) -> PeerFuture<()> {
+        let node = self.reachable.nodes.lock().expect("locks").get(&to).cloned();
+        Box::pin(async move {
+            node.ok_or_else(|| gone(to))?.exports().note_backup(step).await;
+            Ok(())
+        })
     }
 
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {

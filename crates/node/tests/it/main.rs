@@ -19,6 +19,7 @@ mod ledger_files;
 mod lost_files;
 mod lost_segments;
 mod membership;
+mod next_backup;
 mod objects;
 mod placement;
 mod remote_joins;

@@ -184,7 +184,7 @@ impl Online {
         }
         let then = VersionedName { name: service.name.clone(), version: Some(version) };
         let plan = self.plan(project, &then).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => Error::NotFound(format!(
+            ErrorKind::NotFound | ErrorKind::Conflict => Error::NotFound(format!(
                 "{error}. It answered at {}; in another mode than `served`, the newest version answers",
                 moment.at
             )),

@@ -68,8 +68,9 @@ impl ByKey {
     ///
     /// # Errors
     /// The rows cannot be read, or the caller is gone.
-    pub(super) fn answer(self, purpose: Purpose, caller: &Caller) -> Result<()> {
+    pub(super) fn answer(self, session: &Session, purpose: Purpose, caller: &Caller) -> Result<()> {
         if purpose == Purpose::Describe {
+            session.inputs().extend(self.table.input());
             let field = |(value, number): (&ScalarValue, usize)| {
                 Field::new(format!("${number}"), value.data_type(), true)
             };

@@ -13,7 +13,7 @@ use lineate_node::{
     api::Progress,
     sql::{MayRead, PlannedQuery, Query, QueryRows, SchemaInfo, SqlEngine, SqlTimeouts},
 };
-use lineate_types::{TimestampUs, limits};
+use lineate_types::limits;
 use tokio::{
     sync::{
         Semaphore,
@@ -68,7 +68,7 @@ struct Answering {
     output: mpsc::Receiver<Output>,
     /// `None` after it has ended.
     thread: Option<JoinHandle<Result<()>>>,
-    up_to: TimestampUs,
+    session: Arc<Session>,
     _wanted: DropGuard,
 }
 
@@ -102,7 +102,8 @@ impl Engine {
         let (parameters, columns) = (answering.next().await?, answering.next().await?);
         match (parameters, columns, answering.next().await?) {
             (Some(Output::Parameters(parameters)), Some(Output::Columns(columns)), None) => {
-                Ok(PlannedQuery { columns, parameters, up_to: answering.up_to })
+                let inputs = answering.session.inputs().clone();
+                Ok(PlannedQuery { columns, parameters, up_to: answering.session.up_to, inputs })
             }
             _ => Err(out_of_order()),
         }
@@ -140,15 +141,15 @@ impl Engine {
         let session = Session::begin(&self.served, &query).await?;
         let ((sender, output), gone) = (mpsc::channel(1), CancellationToken::new());
         let caller = Caller { output: sender, gone: gone.clone() };
-        let (executors, up_to) = (self.executors.clone(), session.up_to);
+        let (executors, shared) = (self.executors.clone(), session.clone());
         let thread = spawn_blocking(move || {
             let _place = place;
             match ByKey::of(&session, &query)? {
-                Some(by_key) => by_key.answer(purpose, &caller),
+                Some(by_key) => by_key.answer(&session, purpose, &caller),
                 None => exchange::answer(&executors, &session, query, purpose, &caller),
             }
         });
-        Ok(Answering { output, thread: Some(thread), up_to, _wanted: gone.drop_guard() })
+        Ok(Answering { output, thread: Some(thread), session: shared, _wanted: gone.drop_guard() })
     }
 
     /// Ends a request when the time of a query is over.

@@ -1,11 +1,14 @@
 //! What the tables of one query have in common: the node, the time up to which they are read, and the caller.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use lineate_node::{
     Node,
     api::Freshness,
-    sql::{Derivation, MayRead, Query, SYSTEM, ScannedRows},
+    sql::{Derivation, MayRead, Query, QueryInput, SYSTEM, ScannedRows},
 };
 use lineate_state::catalog::Catalog;
 use lineate_types::{ClockCorrections, Name, TimestampUs};
@@ -35,6 +38,7 @@ pub(crate) struct Session {
     /// Set if it is the query of a derived view.
     pub(crate) derivation: Option<Arc<Derivation>>,
     may_read: MayRead,
+    inputs: Mutex<BTreeSet<QueryInput>>,
 }
 
 impl ServedNode {
@@ -108,7 +112,13 @@ impl Session {
             scanned: query.scanned.clone(),
             derivation: query.derivation.clone(),
             may_read: query.may_read.clone(),
+            inputs: Mutex::default(),
         }))
+    }
+
+    /// What the tables that were opened so far read.
+    pub(crate) fn inputs(&self) -> MutexGuard<'_, BTreeSet<QueryInput>> {
+        self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the caller may read a project, or the whole store if none is named.

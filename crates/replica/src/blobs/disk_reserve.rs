@@ -17,6 +17,7 @@ use std::{
 use lineate_storage::blob::{BlobFile, BlobStore, BlobWriter, Lease, StagedBlob};
 use lineate_types::{ErrorKind, HasKind, Hash, limits};
 
+use super::kept_files::KeptFiles;
 use crate::{Error, Result};
 
 /// Measures free disk space.
@@ -45,6 +46,8 @@ pub struct DiskReserve {
     disk: Arc<dyn DiskSpace>,
     granted: Arc<AtomicU64>,
     refusals: Arc<AtomicU64>,
+    /// The files that are removed before a grant is refused.
+    pub(super) kept: Option<Arc<KeptFiles>>,
 }
 
 /// A grant to write some bytes. Must be held until they are written.
@@ -56,7 +59,12 @@ pub struct Grant {
 impl DiskReserve {
     /// The reserve of the file system that contains `path`.
     pub fn new(path: PathBuf, disk: Arc<dyn DiskSpace>) -> Self {
-        Self { path, disk, granted: Arc::default(), refusals: Arc::default() }
+        Self { path, disk, granted: Arc::default(), refusals: Arc::default(), kept: None }
+    }
+
+    /// The same reserve, which removes the files that are kept for a backup when space gets short.
+    pub(crate) fn with_kept(self, kept: Arc<KeptFiles>) -> Self {
+        Self { kept: Some(kept), ..self }
     }
 
     /// How many grants were refused. Space that is only kept for convenience should be freed when this grows.
@@ -71,8 +79,12 @@ impl DiskReserve {
     pub fn grant(&self, bytes: u64) -> Result<Grant> {
         let before = self.granted.fetch_add(bytes, Ordering::SeqCst);
         let grant = Grant { granted: self.granted.clone(), bytes };
-        let available = self.disk.available_bytes(&self.path)?;
+        let mut available = self.disk.available_bytes(&self.path)?;
         let wanted = before.saturating_add(bytes);
+        let left = available.saturating_sub(limits::RESERVED_DISK_BYTES.saturating_add(wanted));
+        if self.kept.as_ref().is_some_and(|kept| kept.make_room(left)) {
+            available = self.disk.available_bytes(&self.path)?;
+        }
         if available >= limits::RESERVED_DISK_BYTES.saturating_add(wanted) {
             return Ok(grant);
         }

@@ -10,6 +10,7 @@ mod copies;
 mod disk_reserve;
 mod disk_use;
 mod erasable_texts;
+mod kept_files;
 mod objects;
 mod open_files;
 mod placement;
@@ -38,6 +39,7 @@ pub use disk_reserve::{DiskReserve, DiskSpace, NewBlobs, SystemDisk};
 pub use disk_use::DiskUse;
 pub(crate) use erasable_texts::{ErasableTexts, NewTexts};
 pub use erasable_texts::{OpenedText, RewriteOutcome, random_salt};
+pub(crate) use kept_files::{KeptFiles, Present};
 pub(crate) use objects::{AllBlobs, ObjectFiles};
 pub(crate) use placement::PlacedFile;
 pub use placement::{Place, PlacedFiles, Placement};
@@ -284,9 +286,19 @@ impl Blobs {
     /// Opens a blob for another node, which may not know yet that the blob moved to the object store and that this node removed its copy.
     ///
     /// # Errors
-    /// It is neither here nor in the object store.
+    /// It is neither here, nor kept for a backup, nor in the object store.
     pub(crate) fn open_for_others(&self, blob: &Hash) -> Result<Arc<dyn BlobFile>> {
-        self.open_here(blob).or_else(|error| self.objects.open(blob).ok_or(error))
+        self.open_here_or_kept(blob).or_else(|error| self.objects.open(blob).ok_or(error))
+    }
+
+    /// Opens a blob if it is on this node, even if it is only kept for the next backup.
+    ///
+    /// # Errors
+    /// It is not here.
+    pub(crate) fn open_here_or_kept(&self, blob: &Hash) -> Result<Arc<dyn BlobFile>> {
+        // In this order, because a blob is kept before it is deleted.
+        let kept = || self.reserve.kept.as_ref()?.open_file(blob);
+        self.open_here(blob).or_else(|error| kept().ok_or(error))
     }
 
     /// Reads a whole blob, wherever it is, and verifies its hash. Not for async tasks.
@@ -629,31 +641,36 @@ impl Blobs {
     }
 
     /// Removes garbage. Skips blobs that are still referenced, and postpones those that a reader may be about to open, and those that
-    /// other nodes of a cluster use.
+    /// other nodes of a cluster use. `last_index` returns that of the log.
     ///
     /// # Errors
     /// Returns an error if a blob cannot be removed.
     pub(crate) async fn remove_garbage(
         &self,
         named: impl FnOnce() -> BTreeSet<Hash> + Send + 'static,
+        last_index: impl FnOnce() -> u64 + Send + 'static,
     ) -> Result<()> {
         if !self.is_waiting() {
             return Ok(());
         }
         let Self { collector, segments, copies, reserve, .. } = self.clone();
-        tokio::task::spawn_blocking(move || match copies {
-            None => collector.collect(named, |blob| segments.forget(blob)),
-            Some(copies) => {
-                let used = |blobs: &[Hash]| {
+        tokio::task::spawn_blocking(move || {
+            let used = |blobs: &[Hash]| {
+                let used = copies.as_ref().map_or_else(BTreeSet::new, |copies| {
                     // Segments that are only open in case they are needed again must not keep other nodes from removing them.
                     blobs.iter().for_each(|blob| segments.forget(blob));
                     copies.used_elsewhere(blobs, reserve.grant(0).is_ok())
-                };
-                collector.collect_unless_used(named, used, |blob| {
-                    segments.forget(blob);
-                    copies.forget(blob);
-                })
-            }
+                });
+                if let Some(kept) = &reserve.kept {
+                    let is_dropped = |blob: &Hash| !used.contains(blob) && !collector.is_abandoned(blob);
+                    kept.keep(blobs.iter().copied().filter(is_dropped), last_index());
+                }
+                used
+            };
+            collector.collect_unless_used(named, used, |blob| {
+                segments.forget(blob);
+                copies.iter().for_each(|copies| copies.forget(blob));
+            })
         })
         .await??;
         Ok(())
@@ -667,9 +684,18 @@ impl Blobs {
     pub(crate) async fn remove_left_over(
         &self,
         named: impl FnOnce() -> BTreeSet<Hash> + Send + 'static,
+        last_index: u64,
     ) -> Result<()> {
-        let collector = self.collector.clone();
-        Ok(tokio::task::spawn_blocking(move || collector.collect_leftovers(named)).await??)
+        let (collector, kept) = (self.collector.clone(), self.reserve.kept.clone());
+        let removing = tokio::task::spawn_blocking(move || {
+            let pending = collector.list_pending()?;
+            collector.collect_leftovers(|| {
+                let named = named();
+                kept.iter().for_each(|kept| kept.keep(pending.difference(&named).copied(), last_index));
+                named
+            })
+        });
+        Ok(removing.await??)
     }
 
     /// The blobs that commands in flight start or stop referencing, and the garbage that is not removed yet.

@@ -199,6 +199,19 @@ impl ViewRows {
         Self { visible_at: Some(at), ..self }
     }
 
+    /// Leaves out the versions that a label at this time does not see in a mode; `None` means the default one.
+    #[must_use]
+    pub fn seen_at(mut self, at: TimestampUs, mode: Option<MatchMode>) -> Self {
+        let visibility = &mut self.visibility;
+        visibility.mode = mode.unwrap_or(visibility.default_mode);
+        if visibility.mode == MatchMode::Served {
+            // Rows were served until they were withdrawn.
+            visibility.withdrawals = visibility.withdrawals.until(visibility.corrections.commit_time_at(at));
+        }
+        self.visibility = self.visibility.at_time(at);
+        Self { visible_at: Some(at), ..self }
+    }
+
     /// Leaves out these rows, instead of those that were withdrawn up to the commit time of the last wanted ones.
     #[must_use]
     pub fn without(mut self, withdrawals: Withdrawals) -> Self {

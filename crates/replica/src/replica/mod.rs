@@ -53,7 +53,11 @@ pub use propose::commands::CommandTexts;
 pub(crate) use propose::commands::Commands;
 
 use crate::{
-    Error, Result, blobs::Blobs, expressions::CompileExpression, foreign_keys::ForeignKeyCache, peers::Peers,
+    Error, Result,
+    blobs::{Blobs, KeptFiles},
+    expressions::CompileExpression,
+    foreign_keys::ForeignKeyCache,
+    peers::Peers,
 };
 
 /// The principal of background work.
@@ -84,6 +88,8 @@ pub struct Replica {
     /// The last hash of the state, for comparing nodes.
     pub hashed_state: HashedState,
     pub(crate) removal: Removal,
+    /// The files that only the next backup needs.
+    pub(crate) kept: Arc<KeptFiles>,
     /// The snapshots that are being read.
     pub long_reads: LongReads,
     /// How many bytes of segments this node has written.

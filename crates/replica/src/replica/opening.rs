@@ -8,7 +8,7 @@ use lineate_storage::{
     DataDir, OpenMode,
     blob::{BlobStore, DirBlobs, PendingBlobs},
     kv::{OrderedKv, RewritableKv, SledKv, SledOptions},
-    log::{FileLog, LogOptions},
+    log::{FileLog, LogOptions, RaftLog},
 };
 use lineate_types::{GroupId, Hash, PeerId, limits};
 use tokio::sync::Notify;
@@ -25,7 +25,7 @@ use super::{
 use crate::{
     Result,
     api::ObjectOptions,
-    blobs::{AllBlobs, Blobs, Copies, DiskReserve, DiskSpace},
+    blobs::{AllBlobs, Blobs, Copies, DiskReserve, DiskSpace, KeptFiles},
     expressions::CompileExpression,
     peers::Peers,
 };
@@ -118,7 +118,10 @@ impl Replica {
         dir.empty_tmp()?;
         let on_disk = DirBlobs::open(&dir.blobs_dir(), &dir.tmp_dir())?;
         let local: Arc<dyn BlobStore> = Arc::new(on_disk.clone());
-        let reserve = DiskReserve::new(dir.path().to_owned(), options.disk);
+        let changed = Arc::new(Notify::new());
+        let last_index = log.state(GroupId::STORE).map_or(0, |state| state.last_index);
+        let kept = Arc::new(KeptFiles::open(dir.kept_dir(), on_disk.clone(), last_index, changed.clone()));
+        let reserve = DiskReserve::new(dir.path().to_owned(), options.disk).with_kept(kept.clone());
         let copies = peers.as_ref().map(|peers| {
             let Membership { peer, voters, .. } = &membership;
             Arc::new(Copies::new(peers.clone(), *peer, voters, local.clone(), stop.clone()))
@@ -164,7 +167,6 @@ impl Replica {
             named_at_start.extend(state.named_blobs());
         }
 
-        let changed = Arc::new(Notify::new());
         let open_segments = limits::open_segments(lineate_os::descriptor_limit());
         let pending = PendingBlobs::open(&dir.blobs_dir())?;
         let blobs = Blobs::new(all, copies, pending, reserve.clone(), open_segments, changed.clone());
@@ -181,7 +183,8 @@ impl Replica {
         )?;
         let hashed_state = state_writer.hashed_state();
         let observers = callers.observe(observers).telling(&objects);
-        let machine = Machine::new(state.clone(), release, observers, state_writer, changed.clone());
+        let machine =
+            Machine::new(state.clone(), release, observers, state_writer, changed.clone(), kept.clone());
         let obtain = peers.as_ref().map(|_| {
             let blobs = blobs.clone();
             Arc::new(move |from: u64, install: &Install| {
@@ -224,6 +227,7 @@ impl Replica {
             changed,
             hashed_state,
             removal: Removal::default(),
+            kept,
             long_reads: LongReads::default(),
             written: WrittenSegments::default(),
             peers,

@@ -33,23 +33,26 @@ const NO_LEADER: &str =
     "the cluster has no leader yet; `lineate cluster status` says what is wrong with its nodes";
 const LEADER_CHANGED: &str = "the leader of the cluster has changed; retry";
 /// Reads that obtain their own read point. Lookups may allow an older one.
-const LOOKUPS: [&str; 3] = [
+const LOOKUPS: [&str; 5] = [
     "/arrow.flight.protocol.FlightService/DoExchange",
+    "/lineate.v1.Online/GetBatch",
     "/lineate.v1.Online/GetFeatures",
+    "/lineate.v1.Online/GetFeaturesInPieces",
     "/lineate.v1.Store/CountRows",
 ];
 /// The path suffix of Feast lookups.
 const FEAST_LOOKUP: &str = "/get-online-features";
 /// Reads of data that does not change any more, and checks of the files of the node that is asked.
-const STORED: [&str; 5] = [
+const STORED: [&str; 6] = [
     "/arrow.flight.protocol.FlightService/DoGet",
     "/lineate.v1.Backups/Copy",
     "/lineate.v1.Datasets/Download",
     "/lineate.v1.Datasets/Verify",
     "/lineate.v1.Lineage/Verify",
+    "/lineate.v1.Models/DownloadFile",
 ];
 /// Reads of definitions and records. Their answers may be old if the request says so.
-const RECORDS: [&str; 10] = [
+const RECORDS: [&str; 11] = [
     "/lineate.v1.Catalog/Describe",
     "/lineate.v1.Catalog/List",
     "/lineate.v1.Datasets/List",
@@ -59,6 +62,7 @@ const RECORDS: [&str; 10] = [
     "/lineate.v1.Lineage/Show",
     "/lineate.v1.Lineage/Trace",
     "/lineate.v1.Models/List",
+    "/lineate.v1.Models/Show",
     "/lineate.v1.Runs/List",
 ];
 /// What every node answers for itself.

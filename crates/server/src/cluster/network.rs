@@ -12,14 +12,14 @@ use futures::{StreamExt, stream::BoxStream};
 use lineate_node::{
     Error as NodeError, Result as NodeResult,
     peers::{
-        BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerFuture, PeerView, Peers,
-        PromisedBlob, RemoteJoins,
+        BackupStep, BlobPart, FileUses, Inbox, LookupPart, MatchTask, MatchedRows, Outbox, PeerFuture,
+        PeerView, Peers, PromisedBlob, RemoteJoins,
     },
 };
 use lineate_proto::peer::{
     CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidRequest, HistoryKeys,
-    KeepRequest, LookUpRequest, PromiseRequest, ReadReply, ReadRequest, ReportReply, ReportRequest,
-    peers_client::PeersClient,
+    KeepRequest, LookUpRequest, NoteBackupRequest, PromiseRequest, ReadReply, ReadRequest, ReportReply,
+    ReportRequest, peers_client::PeersClient,
 };
 use lineate_service::{Error, Result, access::node_name};
 use lineate_state::level::Release;
@@ -375,6 +375,15 @@ impl Peers for Network {
         Box::pin(async move { asking.await? })
     }
 
+    fn note_backup(&self, to: PeerId, step: BackupStep) -> PeerFuture<()> {
+        let network = self.clone();
+        let telling = self.shared.runtime.handle().spawn(async move {
+            let noted = within(REPORT_TIMEOUT, note_backup(&network, to, step)).await;
+            noted.map_err(|status| unreachable(to, &status))
+        });
+        Box::pin(async move { telling.await? })
+    }
+
     fn look_up(&self, on: PeerId, part: LookupPart) -> PeerFuture<Vec<Bytes>> {
         let network = self.clone();
         let asking = self.shared.runtime.handle().spawn(async move {
@@ -492,6 +501,15 @@ async fn find_uses(network: &Network, of: PeerId, blobs: &[Hash]) -> std::result
     let asked = client.find_uses(addressed(&envelope, FindUsesRequest { blobs: names(blobs) }));
     let FindUsesReply { held, used, copied } = asked.await?.into_inner();
     Ok(FileUses { held: hashes(&held)?, used: hashes(&used)?, copied: hashes(&copied)? })
+}
+
+async fn note_backup(network: &Network, to: PeerId, step: BackupStep) -> std::result::Result<(), Status> {
+    let (mut client, envelope) = network.shared.reach(to)?;
+    let end_index = match step {
+        BackupStep::Begun => None,
+        BackupStep::Finished { end } => Some(end),
+    };
+    client.note_backup(addressed(&envelope, NoteBackupRequest { end_index })).await.map(drop)
 }
 
 async fn cancel_query(

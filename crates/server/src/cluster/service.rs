@@ -19,13 +19,13 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use lineate_node::{
     Node,
-    peers::{FileUses, Inbox, LookupPart, Promise, PromisedBlob},
+    peers::{BackupStep, FileUses, Inbox, LookupPart, Promise, PromisedBlob},
 };
 use lineate_proto::peer::{
     CancelQueryReply, CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidReply,
     FindVoidRequest, FoundReply, Founding, Frame, IdentifyRequest, Identity, KeepReply, KeepRequest,
-    LookUpReply, LookUpRequest, Piece, PromiseReply, PromiseRequest, ReadReply, ReadRequest, ReplicateReply,
-    ReportReply, ReportRequest,
+    LookUpReply, LookUpRequest, NoteBackupReply, NoteBackupRequest, Piece, PromiseReply, PromiseRequest,
+    ReadReply, ReadRequest, ReplicateReply, ReportReply, ReportRequest,
     peers_server::{Peers, PeersServer},
 };
 use lineate_service::{Bounds, Error, Result, RunningQueries, admin::members};
@@ -274,6 +274,7 @@ grpc_service! {
         fn keep(Streaming<KeepRequest>) -> KeepReply = served.keep(request).await?;
         fn find_void(FindVoidRequest) -> FindVoidReply = served.find_void(request).await?;
         fn find_uses(FindUsesRequest) -> FindUsesReply = served.find_uses(request).await?;
+        fn note_backup(NoteBackupRequest) -> NoteBackupReply = served.note_backup(request).await?;
         fn read(ReadRequest) -> ReadReply = served.read(request).await?;
         fn fetch(FetchRequest) -> Replies<Piece> = served.fetch(request).await?;
         fn look_up(LookUpRequest) -> LookUpReply = served.look_up(request).await?;
@@ -369,6 +370,18 @@ impl Served {
         let blobs = blobs.iter().map(hash).collect::<Result<Vec<Hash>, Status>>()?;
         let FileUses { held, used, copied } = blocking(move || Ok(inbox.file_uses(blobs))).await?;
         Ok(FindUsesReply { held: names(&held), used: names(&used), copied: names(&copied) })
+    }
+
+    async fn note_backup(&self, request: Request<NoteBackupRequest>) -> Result<NoteBackupReply, Status> {
+        self.check(request.metadata())?;
+        let starting = || Status::unavailable("this node is starting; retry");
+        let Open { node, runtime, .. } = self.open().ok_or_else(starting)?;
+        let step =
+            request.into_inner().end_index.map_or(BackupStep::Begun, |end| BackupStep::Finished { end });
+        // It goes on if the sender stops waiting.
+        let noting = runtime.spawn(async move { node.exports().note_backup(step).await });
+        noting.await.map_err(|_| Status::unavailable("this node is stopping"))?;
+        Ok(NoteBackupReply {})
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<ReadReply, Status> {

@@ -6,30 +6,32 @@ use lineate_proto::v1::{
     CatalogListing, ChooseLeaderReply, ChooseLeaderRequest, CollectRequest, CompareStatesReply,
     CompareStatesRequest, CopyReply, CopyRequest, CountRowsRequest, CreateDatasetEvent, CreateDatasetRequest,
     Dataset, DatasetListing, DefaultProject, Definition, DescribeRequest, DiffEvent, DiffReply, DiffRequest,
-    DownloadDatasetEvent, DownloadDatasetRequest, EraseRequest, EraseRowsEvent, EraseRowsRequest,
-    ErasedParts, Erasure, EvidencePart, ExtendRequest, ExtensionProof, FillEvent, FillRequest,
-    FoundClusterReply, FoundClusterRequest, GetFeaturesReply, GetFeaturesRequest, GrantAccessReply,
-    GrantAccessRequest, HealthReply, HealthRequest, HoldUploadsRequest, InclusionProof, IngestEvent,
-    IngestRequest, Link, LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable, ListCallersRequest,
-    ListCatalogRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest, ListRunsRequest, Model,
-    ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Plan, PlanEvent, PromoteModelRequest,
-    Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
-    RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest,
-    RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest,
-    RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunEventRequest, RunListing, Session,
-    SetDefaultProjectRequest, ShowDatasetRequest, ShowNodeRequest, SignRequest, SignedHead, StartRunRequest,
-    StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply, UploadRequest,
-    VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest,
-    Writer, access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
-    datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage, models_server::Models,
-    online_server::Online, runs_server::Runs, store_server::Store,
+    DownloadDatasetEvent, DownloadDatasetRequest, DownloadModelFileEvent, DownloadModelFileRequest,
+    EraseRequest, EraseRowsEvent, EraseRowsRequest, ErasedParts, Erasure, EvidencePart, ExtendRequest,
+    ExtensionProof, FillEvent, FillRequest, FillValuesEvent, FillValuesRequest, FoundClusterReply,
+    FoundClusterRequest, GetBatchEvent, GetBatchRequest, GetFeaturesReply, GetFeaturesRequest,
+    GrantAccessReply, GrantAccessRequest, HealthReply, HealthRequest, HoldUploadsRequest, InclusionProof,
+    IngestEvent, IngestPlanEvent, IngestRequest, Link, LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable,
+    ListCallersRequest, ListCatalogRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest,
+    ListRunsRequest, Model, ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan,
+    PlanEvent, PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply,
+    RecallRequest, RefreshEvent, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply,
+    RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
+    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run,
+    RunEventRequest, RunListing, Session, SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest,
+    ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
+    TraceRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest,
+    VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer, access_server::Access,
+    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, datasets_server::Datasets,
+    ledger_server::Ledger, lineage_server::Lineage, models_server::Models, online_server::Online,
+    runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
     App, Result,
     admin::{self, backups, comparison, grants},
     blocking, catalog, datasets, erasure, ledger,
     lineage::{self, diff, links, recall, show},
-    lookup, models, runs,
+    lookup, model_files, models, runs,
     streams::Events,
     verify,
     views::{delta_tables, row_counts},
@@ -65,6 +67,8 @@ grpc_service! {
     impl Store for Service, |Service(app), request| {
         type HoldUploadsStream = Events<UploadHold>;
         type IngestStream = Events<IngestEvent>;
+        type PlanIngestStream = Events<IngestPlanEvent>;
+        type FillValuesStream = Events<FillValuesEvent>;
         type FillStream = Events<FillEvent>;
         type RefreshStream = Events<RefreshEvent>;
         type WithdrawStream = Events<WithdrawEvent>;
@@ -76,6 +80,9 @@ grpc_service! {
         };
         fn hold_uploads(HoldUploadsRequest) -> Events<UploadHold> = uploads::hold(app);
         fn ingest(IngestRequest) -> Events<IngestEvent> = loads::ingest(app, request.into_inner())?;
+        fn plan_ingest(IngestRequest) -> Events<IngestPlanEvent> = loads::plan(app, request.into_inner())?;
+        fn fill_values(FillValuesRequest) -> Events<FillValuesEvent> =
+            loads::fill_values(app, request.into_inner())?;
         fn fill(FillRequest) -> Events<FillEvent> = loads::fill(app, request.into_inner())?;
         fn refresh(RefreshRequest) -> Events<RefreshEvent> = refreshes::refresh(app, request.into_inner())?;
         fn withdraw(WithdrawRequest) -> Events<WithdrawEvent> =
@@ -96,8 +103,15 @@ grpc_service! {
 
 grpc_service! {
     impl Online for Service, |Service(app), request| {
+        type GetFeaturesInPiecesStream = Events<Piece>;
+        type GetBatchStream = Events<GetBatchEvent>;
+
         fn get_features(GetFeaturesRequest) -> GetFeaturesReply =
             lookup::get_features(app, request.into_inner()).await?;
+        fn get_features_in_pieces(Streaming<Piece>) -> Events<Piece> =
+            lookup::get_features_in_pieces(app, request.into_inner()).await?;
+        fn get_batch(GetBatchRequest) -> Events<GetBatchEvent> =
+            lookup::get_batch(app, request.into_inner()).await?;
     }
 }
 
@@ -123,9 +137,14 @@ grpc_service! {
 
 grpc_service! {
     impl Models for Service, |Service(app), request| {
+        type DownloadFileStream = Events<DownloadModelFileEvent>;
+
         fn register(RegisterModelRequest) -> Model = models::register(app, request.into_inner()).await?;
         fn promote(PromoteModelRequest) -> Promotion = models::promote(app, request.into_inner()).await?;
         fn list(ListModelsRequest) -> ModelListing = read(app, request, models::list).await?;
+        fn show(ShowModelRequest) -> Model = read(app, request, models::show).await?;
+        fn download_file(DownloadModelFileRequest) -> Events<DownloadModelFileEvent> =
+            model_files::download(app, request.into_inner()).await?;
     }
 }
 
@@ -155,6 +174,7 @@ grpc_service! {
         fn remove(RemoveRequest) -> Removal = erasure::nodes::remove(app, request.into_inner()).await?;
         fn remove_with_progress(RemoveRequest) -> Events<RemoveEvent> =
             erasure::nodes::remove_with_progress(app, request.into_inner())?;
+        fn retire(RetireRequest) -> Retirement = erasure::nodes::retire(app, request.into_inner()).await?;
         fn approve(ApproveRequest) -> Approval = links::approve(app, request.into_inner()).await?;
         fn link(LinkRequest) -> Link = links::link(app, request.into_inner()).await?;
         fn diff(DiffRequest) -> DiffReply =

@@ -54,7 +54,7 @@ fn row(query: &Query) -> RecordBatch {
 impl SqlEngine for Echo {
     fn plan(&self, _: Query) -> BoxFuture<'_, Result<PlannedQuery>> {
         let parameters = Arc::new(Schema::new(vec![Field::new("$1", DataType::Utf8, true)]));
-        async { Ok(PlannedQuery { columns: columns(), parameters, up_to: UP_TO }) }.boxed()
+        async { Ok(PlannedQuery { columns: columns(), parameters, up_to: UP_TO, inputs: [].into() }) }.boxed()
     }
 
     fn run(&self, query: Query) -> BoxFuture<'_, Result<QueryRows>> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use lineate_evidence::note::Verifier;
-use lineate_node::{Error as NodeError, StoreCopy};
+use lineate_node::{Error as NodeError, StoreCopy, peers::BackupStep};
 use lineate_proto::v1::{
     CopiedPart, CopyReply, CopyRequest, CopyStart, ErasedParts, copy_reply::Reply, copy_request::Wanted,
 };
@@ -28,6 +28,7 @@ const ERASED_AT_ONCE: usize = 32 * 1024;
 /// Too much is being read, or this node cannot catch up with its cluster.
 pub async fn copy(app: &App, mut requests: Streaming<CopyRequest>) -> Result<Events<CopyReply>> {
     let permit = app.stream_permit()?;
+    app.node().exports().announce_backup(BackupStep::Begun).await;
     let copy = app.node().exports().copy_store().await?;
     let verifier = app.verifier_of_backups();
     let start = start(app, &copy, verifier.as_ref());
@@ -36,6 +37,12 @@ pub async fn copy(app: &App, mut requests: Streaming<CopyRequest>) -> Result<Eve
         let mut send = |reply| send(CopyReply { reply: Some(reply) });
         send(Reply::Start(start))?;
         while let Some(wanted) = runtime.block_on(next(&reader, &mut requests))? {
+            if wanted == Wanted::Finished(true) {
+                let finished = BackupStep::Finished { end: copy.end() };
+                drop(copy);
+                runtime.block_on(reader.node().exports().announce_backup(finished));
+                return Ok(send(Reply::Part(CopiedPart::default()))?);
+            }
             answer(&reader, &copy, verifier.as_ref(), wanted, &mut send)?;
         }
         Ok(())
@@ -55,6 +62,7 @@ fn start(app: &App, copy: &StoreCopy, verifier: Option<&Verifier>) -> CopyStart 
         head: Some(messages::checkpoint(size, root)),
         verifier: verifier.map(Verifier::to_string).unwrap_or_default(),
         hashes_log: true,
+        keeps_for_next: true,
     }
 }
 
@@ -111,6 +119,7 @@ fn answer(
             };
             return Ok(send(Reply::Part(part))?);
         }
+        Wanted::Finished(_) => return Err(Error::Invalid("`finished` must be true".into())),
         Wanted::File(file) => copy.open(&hash(&file)?)?,
         Wanted::FileInUse(file) => {
             let file = hash(&file)?;

@@ -354,6 +354,7 @@ impl<'a> Describer<'a> {
             keys,
             annotations: Some(self.annotations(NodeKind::Service, &service.project, &service.name)),
             record: self.service_record(service)?,
+            retired: self.catalog.is_retired(service),
             request: request.map(|sent| column(sent.name.as_str(), &sent.data_type)).collect(),
         })
     }

@@ -71,7 +71,7 @@ pub fn newest_views(app: &App) -> Vec<ViewDefinition> {
 /// Whether a service has the name of a view.
 pub fn has_service(app: &App, view: &ViewDefinition) -> bool {
     let service = VersionedName { name: view.name.clone(), version: None };
-    app.node().meta().read().catalog().service(&view.project, &service).is_ok()
+    app.node().meta().read().catalog().live_service(&view.project, &service).is_ok()
 }
 
 /// The tags of a view. Reads from disk, so it must run on a blocking thread.

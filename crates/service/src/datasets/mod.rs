@@ -77,6 +77,7 @@ pub fn list(app: &App, project: &str, all_versions: bool) -> Vec<Dataset> {
 pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<CreateDatasetEvent>> {
     trace::about("dataset", &request.name);
     let requester = parse::requester(app.principal(), request.position.take())?;
+    let split = Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty());
     let request = dataset_request(app, request)?;
     // If the service does not exist, creating the training set reports it.
     let plan = app.node().definitions().service_plan(request.project.as_ref(), &request.service);
@@ -85,7 +86,8 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
     let events = work::run(
         app,
         |progress| async move {
-            let made = lineate_training::create(worker.node(), requester, request, progress).await?;
+            let made =
+                lineate_training::create_split(worker.node(), requester, request, split, progress).await?;
             let version = Some(made.versioned.version);
             let name = VersionedName { name: made.versioned.name, version };
             let dataset = message(&worker, &worker.node().records().dataset(&made.versioned.project, &name)?);
@@ -249,6 +251,8 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
         rows: draft.rows,
         spine_hash: draft.spine.physical.to_string(),
         time_column: draft.spine.time_column.clone(),
+        split: draft.spine.split.iter().map(|split| split.rule.as_str()).collect(),
+        split_rows: draft.spine.split.iter().flat_map(|split| split.rows).collect(),
         commit_time_us: app.time_us(state.created),
         ..Dataset::default()
     }

@@ -1,9 +1,11 @@
-//! Removing versions, entities and projects.
+//! Removing versions, entities and projects, and retiring services.
 
 use std::sync::Arc;
 
-use lineate_node::{Removable, RemovedNodes, api::OnProgress};
-use lineate_proto::v1::{Removal, RemoveEvent, RemoveRequest, remove_event::Event};
+use lineate_node::{Removable, RemovedNodes, RetiredServices, api::OnProgress};
+use lineate_proto::v1::{
+    Removal, RemoveEvent, RemoveRequest, RetireRequest, Retirement, remove_event::Event,
+};
 use lineate_types::Name;
 
 use crate::{
@@ -34,8 +36,30 @@ pub fn remove_with_progress(app: &App, request: RemoveRequest) -> Result<Events<
     )
 }
 
+/// Retires service versions, or returns which ones would be retired.
+///
+/// # Errors
+/// There is no such live service, or a model with an alias needs it.
+pub async fn retire(app: &App, request: RetireRequest) -> Result<Retirement> {
+    let RetireRequest { node, plan, reason, position, confirmed } = request;
+    let wanted = app.own_node(&parse::node(&node)?)?;
+    let RetiredServices { titles, effects, record, .. } = match plan {
+        true => {
+            let app = app.clone();
+            blocking(move || Ok(app.node().definitions().retirable(&wanted)?)).await?
+        }
+        false => {
+            let requester = parse::requester(app.principal(), position)?;
+            app.node().definitions().retire(requester, wanted, confirmed, reason).await?
+        }
+    };
+    let record = record.map(|record| record.to_string()).unwrap_or_default();
+    let checkpoint = Some(messages::newest_checkpoint(app.node().meta().read().ledger()));
+    Ok(Retirement { retired: titles, effects, record, checkpoint })
+}
+
 async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<Removal> {
-    let RemoveRequest { node, plan, reason, position } = request;
+    let RemoveRequest { node, plan, reason, position, cascade, confirmed } = request;
     let wanted = match node.split_once(':') {
         Some(("project", name)) => {
             let name = Name::new(name).map_err(|cause| Error::Invalid(format!("project {cause}")))?;
@@ -57,11 +81,21 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
     let RemovedNodes { titles, record } = match plan {
         true => {
             let app = app.clone();
-            blocking(move || Ok(app.node().definitions().removable(&wanted)?)).await?
+            let planned = move || match cascade {
+                true => Ok(app.node().definitions().removable_with_users(&wanted)?),
+                false => Ok(app.node().definitions().removable(&wanted)?),
+            };
+            blocking(planned).await?
         }
         false => {
             let requester = parse::requester(app.principal(), position)?;
-            app.node().definitions().remove(requester, &wanted, &reason, progress).await?
+            let definitions = app.node().definitions();
+            match cascade {
+                true => {
+                    definitions.remove_with_users(requester, &wanted, confirmed, &reason, progress).await?
+                }
+                false => definitions.remove(requester, &wanted, &reason, progress).await?,
+            }
         }
     };
     let record = record.map(|record| record.to_string()).unwrap_or_default();

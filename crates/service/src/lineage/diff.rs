@@ -289,6 +289,7 @@ fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, label
         (about("labels"), format!("{path} {}", short(&draft.spine.physical)).trim().to_owned()),
         (about("time column"), draft.spine.time_column.clone()),
     ]);
+    facts.extend(draft.spine.split.iter().map(|split| (about("split"), split.rule.clone())));
     for (position, column) in draft.columns.iter().enumerate() {
         let values = hashes.get(position).map(|hash| format!(" {}", short(hash))).unwrap_or_default();
         facts.insert(("column", column.name.clone()), format!("{}{values}", column.data_type));

@@ -90,16 +90,27 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     let walk = walker.page();
     let unsealed = runs.beside(&walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
-    let note = |id: Hash| note(app, id);
+    let marks = withdrawn::WithdrawalMarks::at(app, walk.size)?;
+    let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));
     let context = RenderContext { note: &note, unsealed: &unsealed, root: Some(root) };
+    let mut folded = false;
     let drawing = match request.drawing() {
         Drawing::Unspecified => String::new(),
         Drawing::Tree => {
             let marked = |id: Hash| match was_removed(app, id, walk.size) {
                 true => Some("(removed)".to_owned()),
-                false => note(id),
+                false if was_retired(app, id, walk.size) => Some("(retired)".to_owned()),
+                false => note(id).map(|note| render::joined_lines(&note)),
             };
-            render::tree(&walk, RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) })
+            let context = RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) };
+            match request.fold {
+                true => {
+                    let tree = render::folded_tree(&walk, context);
+                    folded = tree.is_folded;
+                    tree.text
+                }
+                false => render::tree(&walk, context),
+            }
         }
         Drawing::Json => pretty(&render::json(&walk, context)),
         Drawing::Dot => render::dot(&walk, context),
@@ -120,6 +131,7 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         drawing,
         complete: walk.is_complete(),
         depth_limited: walk.depth_limited,
+        folded,
         cursor: walk.cursor.as_ref().map(Cursor::encode).unwrap_or_default().into(),
         checkpoint: Some(messages::checkpoint(walk.size, root)),
     })
@@ -136,6 +148,11 @@ fn was_removed(app: &App, id: Hash, size: u64) -> bool {
     let meta = app.node().meta().read();
     let Some(removed) = removed_at(meta.ledger(), id) else { return false };
     meta.ledger().entry_at(size.saturating_sub(1)).is_some_and(|last| removed <= last.commit_time)
+}
+
+/// Whether a service version had been retired when the ledger had this size.
+fn was_retired(app: &App, id: Hash, size: u64) -> bool {
+    app.node().meta().read().ledger().graph().retirement_of(&id).is_some_and(|entry| entry.seq < size)
 }
 
 /// The details of a run, or of the run that an event belongs to, when the ledger had this size. None if the record is neither, or if it

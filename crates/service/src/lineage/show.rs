@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use lineate_ledger::{
     Commitment, Entry, Record,
     graph::{self, At, Direction},
-    record::{Assertion, Kind, Role},
+    record::{Assertion, Kind, Role, RunState},
 };
 use lineate_node::OpenedText;
 use lineate_proto::v1::{
@@ -51,7 +51,12 @@ pub fn node(app: &App, name: &str) -> Result<NodeDetail> {
         role: edge.role.to_string(),
         ..Edge::default()
     });
+    let (run, run_state) = run_of(&app.node().meta().read(), found.node.id, found.record.as_ref())?.unzip();
+    let marks = lineage::withdrawn::WithdrawalMarks::at(app, u64::MAX)?;
     Ok(NodeDetail {
+        withdrawal: marks.of(&found.node.id).unwrap_or_default(),
+        run: run.as_ref().map(message),
+        run_state: run_state.map(|state| state.to_string()).unwrap_or_default(),
         edges: edges.collect(),
         record: found.record.as_ref().map(Record::encode).unwrap_or_default().into(),
         node: Some(lineage::message(&found.node, lineage::note(app, found.node.id))),
@@ -110,6 +115,32 @@ fn find(app: &App, meta: &Meta, wanted: &NodeRef) -> Result<NodeFacts> {
         moves,
         moves_left_out: moves_left_out as u64,
     })
+}
+
+/// The run that a record is or that made it, with its present state.
+fn run_of(meta: &Meta, id: Hash, record: Option<&Record>) -> Result<Option<(graph::Node, RunState)>> {
+    let ledger = meta.ledger();
+    let named = match record {
+        Some(Record::Run(_)) => Some(id),
+        _ => {
+            let mut edges = record.into_iter().flat_map(Record::edges);
+            edges.find(|edge| edge.role == Role::WasGeneratedBy).map(|edge| edge.target)
+        }
+    };
+    let run = named.and_then(|named| meta.back_from(named).last());
+    let Some(last) = run.and_then(|run| ledger.last_of_run(&run)) else { return Ok(None) };
+    // Newest first, because a finished run says so in its last event.
+    for id in meta.back_from(last) {
+        let state = match ledger.record(&id)? {
+            Some(Record::Run(run)) => Some(run.state),
+            Some(Record::RunEvent(event)) => event.state,
+            _ => None,
+        };
+        if state.is_some() {
+            return Ok(run.and_then(|run| ledger.graph().node(run)).zip(state));
+        }
+    }
+    Ok(None)
 }
 
 /// The records that are related to a node. Those of a training set are behind those of the run, because it can refer to more nodes than

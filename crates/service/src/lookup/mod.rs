@@ -2,6 +2,8 @@
 //!
 //! The time comes first, because only then is a follower sure to know the newest callers and definitions.
 
+mod batch;
+mod large;
 mod reply;
 mod request;
 
@@ -13,6 +15,8 @@ use lineate_types::{Name, PastTime, VersionedName, limits};
 
 use crate::{App, Error, Login, Result, metrics::StatusCounts};
 
+pub use batch::get_batch;
+pub use large::get_features_in_pieces;
 pub use reply::{PastLookup, without_features};
 pub use request::get_features;
 

@@ -11,8 +11,8 @@ use lineate_proto::v1::{
     EntityColumn, EntityColumns, GetFeaturesReply, GetFeaturesRequest, entity_column::Values,
     get_features_reply::Nodes, get_features_request::Entities,
 };
-use lineate_segment::ipc::decode_ipc_stream;
-use lineate_types::{BucketRange, ErrorCode, KeyType, KeyValue, Name, PeerId};
+use lineate_segment::{ipc::decode_ipc_stream, row_bytes::least_row_bytes};
+use lineate_types::{BucketRange, ErrorCode, KeyType, KeyValue, Name, PeerId, limits};
 
 use super::{LIMITS, PastLookup, without_features};
 use crate::{
@@ -23,6 +23,8 @@ use crate::{
 
 /// With this key in the metadata of its schema, a batch of entities may only have the columns that the service needs.
 const STRICT: &str = "lineate.strict";
+/// With fewer entities, the size of the reply is not estimated.
+const UNCHECKED_ENTITIES: usize = 256;
 
 /// Looks up the entities of a message.
 ///
@@ -38,24 +40,13 @@ pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetF
     let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
     let of_past = PastLookup::new(app, &plan, &time);
     let keys = match entities {
-        Some(Entities::ArrowIpc(bytes)) => {
-            let (schema, mut batches) = decode_ipc_stream(&bytes, LIMITS)?;
-            if schema.metadata().contains_key(STRICT) {
-                let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
-                let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
-                check_needed(&with_own_names(&plan, columns), &needed(&plan)?)?;
-            }
-            plan.keys_of(&batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))?
-        }
         Some(Entities::Columns(columns)) => match keys_as_they_are(&plan, &columns)? {
             Some(keys) => keys,
-            None => {
-                let columns = with_own_names(&plan, columns);
-                plan.keys_of(&from_columns(columns, &needed(&plan)?)?)?
-            }
+            None => plan.keys_of(&entity_rows(&plan, Some(Entities::Columns(columns)))?)?,
         },
-        None => return Err(Error::Invalid("no entities were given".into())),
+        other => plan.keys_of(&entity_rows(&plan, other)?)?,
     };
+    check_reply_fits(&plan, keys.entities())?;
     let nodes = app.network().map(|_| nodes(app, &keys, max_staleness_us > 0));
     let of_request = messages::notices(keys.notices().to_vec());
     let planned = plan.clone();
@@ -66,6 +57,36 @@ pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetF
         GetFeaturesReply { features: features.batch.stream(schema), nodes, ..reply }
     };
     super::encoded(app, &plan, keys, time, reply).await
+}
+
+/// Decodes the entities of a message.
+pub(super) fn entity_rows(plan: &LookupPlan, entities: Option<Entities>) -> Result<RecordBatch> {
+    match entities {
+        Some(Entities::ArrowIpc(bytes)) => {
+            let (schema, mut batches) = decode_ipc_stream(&bytes, LIMITS)?;
+            if schema.metadata().contains_key(STRICT) {
+                let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
+                let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
+                check_needed(&with_own_names(plan, columns), &needed(plan)?)?;
+            }
+            Ok(batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))
+        }
+        Some(Entities::Columns(columns)) => from_columns(with_own_names(plan, columns), &needed(plan)?),
+        None => Err(Error::Invalid("no entities were given".into())),
+    }
+}
+
+/// Refuses a lookup whose reply is certainly far too large for a message, before it takes that much memory.
+fn check_reply_fits(plan: &LookupPlan, entities: usize) -> Result<()> {
+    let least_bytes = || entities as u64 * least_row_bytes(&plan.service().output);
+    let is_checked = (UNCHECKED_ENTITIES..=limits::LOOKUP_ENTITIES).contains(&entities);
+    if is_checked && least_bytes() > 2 * limits::MESSAGE_BYTES as u64 {
+        return Err(Error::Busy(format!(
+            "the answer is too large for one message of {} bytes; use `GetFeaturesInPieces`, or split the lookup",
+            limits::MESSAGE_BYTES
+        )));
+    }
+    Ok(())
 }
 
 /// Which node of a cluster to ask next time. The node with the rows in memory only matters if the answer may be stale.

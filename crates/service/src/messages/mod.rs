@@ -1,6 +1,7 @@
 //! Conversions to and from the parts of messages that several operations have.
 
 pub mod parse;
+pub(crate) mod pieces;
 
 use arrow::{datatypes::Schema, ipc::writer::IpcWriteOptions};
 use arrow_flight::{IpcMessage, SchemaAsIpc};

@@ -1,13 +1,17 @@
 //! Loads files into a view, or rows of other views.
 
-use lineate_node::api::{Filled, FilledSource, LoadFile, LoadReport, LoadRequest, Reading};
+use lineate_node::api::{Filled, FilledSource, LoadFile, LoadReport, LoadRequest, PlannedLoad, Reading};
 use lineate_proto::v1::{
-    self, FillEvent, FillReport, FillRequest, IngestEvent, IngestRequest, fill_event, fill_report,
-    ingest_event::Event, load_report::Source,
+    self, FillEvent, FillReport, FillRequest, FillValuesEvent, FillValuesReport, FillValuesRequest,
+    IngestEvent, IngestPlan, IngestPlanEvent, IngestRequest, fill_event, fill_report, fill_values_event,
+    ingest_event::Event, ingest_plan, ingest_plan_event, load_report::Source,
 };
 use lineate_types::{NameError, VersionedName};
 
-use super::withdrawals;
+use super::{
+    live_models::{self, Readers},
+    withdrawals,
+};
 use crate::{
     App, Error, Result,
     messages::{
@@ -33,6 +37,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
     work::run(
         app,
         |progress| async move {
+            let (project, view) = (request.project.clone(), request.view.clone());
             let replaced = match replace.as_str() {
                 "" => None,
                 load => Some(withdrawals::replaced(&worker, load, &named, reason).await?),
@@ -50,10 +55,79 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             };
             let already_withdrawn = !is_replacing && !report.repeated;
             let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
-            Ok(v1::LoadReport { withdrawal, ..message(&worker, report) })
+            let Readers { models, warnings } = match report.rows {
+                0 => Readers::default(),
+                _ => live_models::of_view(&worker, project, view).await,
+            };
+            Ok(v1::LoadReport { live_models: models, warnings, withdrawal, ..message(&worker, report) })
         },
         |progress| IngestEvent { event: Some(Event::Progress(progress)) },
         |report| IngestEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Says what a load would do, and changes nothing. Streams progress, then the plan.
+pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>> {
+    let IngestRequest { view, files, again, position: _, run, columns, strict, replace, reason: _ } = request;
+    if !replace.is_empty() {
+        return Err(Error::Invalid(
+            "a replacement has no plan; plan the withdrawal and the load one by one".into(),
+        ));
+    }
+    let reading = Reading { columns, is_strict: strict };
+    let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let (project, view) = (request.project.clone(), request.view.clone());
+            let planned = worker.node().writes().plan_ingest(worker.principal(), request, progress).await?;
+            let Readers { models, warnings } = match planned.iter().all(|planned| planned.rows == 0) {
+                true => Readers::default(),
+                false => live_models::of_view(&worker, project, view).await,
+            };
+            let notices = notices(planned.first().map(|planned| planned.notices.clone()).unwrap_or_default());
+            let views = planned.into_iter().map(planned_message).collect();
+            Ok(IngestPlan { views, notices, live_models: models, warnings })
+        },
+        |progress| IngestPlanEvent { event: Some(ingest_plan_event::Event::Progress(progress)) },
+        |plan| IngestPlanEvent { event: Some(ingest_plan_event::Event::Report(plan)) },
+    )
+}
+
+/// Sets features in rows that a view has. Streams progress, then the report.
+pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillValuesEvent>> {
+    let FillValuesRequest { view, files, run, columns, strict } = request;
+    let request = load_request(app, &view, &files, &run, Reading { columns, is_strict: strict })?;
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let (project, name) = (request.project.clone(), request.view.name.clone());
+            let filled = worker.node().writes().fill_values(worker.principal(), request, progress).await?;
+            worker.metrics().rows_written(filled.rows);
+            // With its version, because earlier histories do not get these rows.
+            let view = filled.view.parse().unwrap_or(VersionedName { name, version: None });
+            let live_models = match filled.load {
+                None => Vec::new(),
+                Some(_) => live_models::of_view(&worker, project, view).await.models,
+            };
+            Ok(FillValuesReport {
+                view: filled.view,
+                features: filled.features,
+                rows: filled.rows,
+                unchanged: filled.unchanged,
+                unmatched: filled.unmatched,
+                unmatched_examples: filled.unmatched_examples,
+                load_id: filled.load.map(|(load, ..)| load.0),
+                commit_time_us: filled.load.map(|(_, time, _)| worker.time_us(time)),
+                record: filled.load.map(|(.., record)| record.to_string()).unwrap_or_default(),
+                notices: notices(filled.notices),
+                live_models,
+            })
+        },
+        |progress| FillValuesEvent { event: Some(fill_values_event::Event::Progress(progress)) },
+        |report| FillValuesEvent { event: Some(fill_values_event::Event::Report(report)) },
     )
 }
 
@@ -82,6 +156,33 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
         |progress| FillEvent { event: Some(fill_event::Event::Progress(progress)) },
         |report| FillEvent { event: Some(fill_event::Event::Report(report)) },
     )
+}
+
+/// Checks the parts of a request with files, and the role of the caller in its project.
+fn load_request(
+    app: &App,
+    view: &str,
+    files: &[v1::IngestFile],
+    run: &str,
+    reading: Reading,
+) -> Result<LoadRequest> {
+    let reference = parse::reference("view", view)?;
+    trace::about("view", view);
+    let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
+    let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(run)?);
+    Ok(LoadRequest { project, view, files, again: false, run, reading })
+}
+
+fn planned_message(planned: PlannedLoad) -> ingest_plan::View {
+    ingest_plan::View {
+        view: planned.view,
+        rows: planned.rows,
+        skipped_files: planned.skipped_files,
+        entities: planned.entities,
+        changed_entities: planned.changed_entities,
+        new_entities: planned.new_entities,
+        changed_values: planned.changed_values,
+    }
 }
 
 fn load_file(file: &v1::IngestFile) -> Result<LoadFile> {
@@ -117,6 +218,8 @@ fn message(app: &App, report: LoadReport) -> v1::LoadReport {
         segment_bytes: report.segment_bytes,
         record: report.record.to_string(),
         notices: notices(report.notices),
+        live_models: Vec::new(),
+        warnings: Vec::new(),
         withdrawal: None,
     }
 }

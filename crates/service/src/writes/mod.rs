@@ -1,6 +1,7 @@
 //! How rows arrive: pushed in batches, uploaded as files and then loaded, or computed by a query.
 
 pub mod labels;
+mod live_models;
 pub mod loads;
 pub mod push;
 pub mod refreshes;

@@ -10,6 +10,7 @@ mod history;
 mod on_demand;
 mod plan;
 mod retention;
+mod retired;
 mod service_change;
 
 use std::{
@@ -46,6 +47,8 @@ pub struct Catalog {
     removed_views: BTreeSet<ViewId>,
     /// Service versions that were removed, by project, name and version.
     removed_services: BTreeSet<(Name, Name, u32)>,
+    /// Service versions that were retired, likewise.
+    retired_services: BTreeSet<(Name, Name, u32)>,
     /// The versions of the copies of events. No name finds them.
     copies: BTreeMap<ViewId, ViewDefinition>,
     /// The copies that lack the events that were committed before a time.
@@ -218,7 +221,7 @@ impl Catalog {
                 read.id == view.id || read.aggregates().is_some_and(|aggregates| aggregates.events == view.id)
             };
             let reads = |service: &&ServiceDefinition| self.views_of(service).any(is_view);
-            if let Some(service) = self.services().find(reads) {
+            if let Some(service) = self.live_services().find(reads) {
                 receivers.push(Receiver { view, read_by: Some(service) });
             }
         }

@@ -30,7 +30,7 @@ impl Catalog {
         let history = copy.map_or(history, ViewDefinition::recorded_history);
         let newest = self.views().filter(|view| view.history == history).max_by_key(|view| view.version)?;
         let mut kept_for = newest.retention?;
-        for view in self.services().flat_map(|service| self.views_of(service)) {
+        for view in self.live_services().flat_map(|service| self.views_of(service)) {
             if view.recorded_history() == history {
                 kept_for = kept_for.max(view.reach()?);
             }
@@ -63,11 +63,11 @@ pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<Str
     let needs_longer = |read: &&ViewDefinition| {
         read.recorded_history() == view.history && read.reach().is_none_or(|reach| reach > retention)
     };
-    catalog.services().find_map(|service| {
+    catalog.live_services().find_map(|service| {
         let read = catalog.views_of(service).find(needs_longer)?;
         let ttl = read.reach().map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
         Some(format!(
-            "rows are kept {ttl} while service {service} reads {read}; `lineate remove service:{service}` ends that"
+            "rows are kept {ttl} while service {service} reads {read}; `lineate retire service:{service}` ends that"
         ))
     })
 }
@@ -99,7 +99,7 @@ pub(super) fn add_changed_answers(
     let difference =
         format!("rows of {view} older than {kept_for} are removed, so answers about earlier times lack them");
     let newest: BTreeMap<_, _> =
-        before.services().map(|service| ((&service.project, &service.name), service)).collect();
+        before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
     for service in newest.into_values() {
         if before.views_of(service).all(|read| read.recorded_history() != *history) {
             continue;

@@ -42,6 +42,16 @@ impl Meta {
         self
     }
 
+    /// Checks that all nodes can apply a command of a level. `what` says what it does.
+    pub(super) fn check_level(&self, needed: Level, what: &str) -> Result<()> {
+        match self.level() {
+            level if level >= needed => Ok(()),
+            level => Err(Error::Conflict(format!(
+                "{what} needs level {needed} of the store, which has level {level}; upgrade all nodes first"
+            ))),
+        }
+    }
+
     /// Takes the level from the stored state.
     ///
     /// # Errors

@@ -208,6 +208,7 @@ impl Meta {
         self.restore_promotions();
         let removed: Vec<Hash> = self.ledger.graph().removed().map(|entry| entry.record).collect();
         removed.iter().for_each(|record| self.note_removal(record));
+        self.restore_retirements();
         Ok(())
     }
 

@@ -47,7 +47,14 @@ pub(crate) fn line<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + std::fmt
 fn commands() -> Vec<Command> {
     let column = ColumnDraft { name: "c".into(), data_type: "int64".into() };
     let file = FileDraft { physical: hash(5), bytes: 10, rows: 3 };
-    let spine = SpineDraft { physical: hash(8), bytes: 12, rows: 3, time_column: "t".into(), columns: 1 };
+    let spine = SpineDraft {
+        physical: hash(8),
+        bytes: 12,
+        rows: 3,
+        time_column: "t".into(),
+        columns: 1,
+        split: None,
+    };
     let source = SourceDraft {
         physical: hash(6),
         bytes: 11,
@@ -267,7 +274,14 @@ fn object(term: u64) -> ObjectName {
 fn row_erasures() -> [RowErasureStep; 5] {
     let rewritten = vec![RewrittenBlob { blob: hash(20), referenced: 3, replacement: None }];
     let file = FileDraft { physical: hash(5), bytes: 10, rows: 3 };
-    let spine = SpineDraft { physical: hash(8), bytes: 12, rows: 3, time_column: "t".into(), columns: 1 };
+    let spine = SpineDraft {
+        physical: hash(8),
+        bytes: 12,
+        rows: 3,
+        time_column: "t".into(),
+        columns: 1,
+        split: None,
+    };
     [
         RowErasureStep::Begin {
             keys: [(hash(44), None), (hash(45), Some(TimestampUs(4)))].into(),

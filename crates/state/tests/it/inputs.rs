@@ -47,6 +47,7 @@ impl Host {
                 rows: 0,
                 time_column: time_column.into(),
                 columns: 1,
+                split: None,
             },
             rows: 0,
             columns: vec![column],

@@ -40,6 +40,8 @@ pub(super) struct CollectorState {
     /// Blobs that are not deleted although they may be unreferenced, by the number of their keeper.
     kept: BTreeMap<u64, Arc<BTreeSet<Hash>>>,
     last_keeper: u64,
+    /// Possible garbage whose last lease ended before a command was proposed.
+    abandoned: BTreeSet<Hash>,
 }
 
 /// The stage of a blob on its way to deletion.
@@ -98,6 +100,7 @@ impl CollectorState {
             return false;
         }
         self.stages.remove(&blob);
+        self.abandoned.remove(&blob);
         *self.leased.entry(blob).or_default() += 1;
         true
     }
@@ -105,6 +108,20 @@ impl CollectorState {
     /// Ends one lease of a blob.
     pub(super) fn release(&mut self, blob: &Hash) {
         decrement(&mut self.leased, blob);
+    }
+
+    /// Ends one lease of a blob for which no command was proposed, and makes the blob a candidate.
+    pub(super) fn abandon(&mut self, blob: Hash) {
+        self.release(&blob);
+        self.add_candidate(blob);
+        if !self.is_leased(&blob) {
+            self.abandoned.insert(blob);
+        }
+    }
+
+    /// Whether the last lease of a blob was [abandoned](Self::abandon).
+    pub(super) fn is_abandoned(&self, blob: &Hash) -> bool {
+        self.abandoned.contains(blob)
     }
 
     /// Adds a blob that may have lost its last reference. Unreferenced blobs keep their stage, because they cannot have
@@ -158,6 +175,7 @@ impl CollectorState {
         for stage in self.stages.values_mut().filter(|stage| **stage == Stage::Checking) {
             *stage = Stage::Unreferenced(self.epoch);
         }
+        self.abandoned.retain(|blob| self.stages.contains_key(blob));
         self.epoch += 1;
         still_referenced
     }
@@ -197,7 +215,9 @@ impl CollectorState {
     /// Ends a deletion. If it failed, the blob becomes a candidate again.
     pub(super) fn end_deletion(&mut self, blob: &Hash, is_deleted: bool) {
         self.stages.remove(blob);
-        if !is_deleted {
+        if is_deleted {
+            self.abandoned.remove(blob);
+        } else {
             self.add_candidate(*blob);
         }
     }

@@ -179,6 +179,11 @@ impl GarbageCollector {
         self.state().is_leased(blob)
     }
 
+    /// Whether a blob is possible garbage because its writer gave up before it proposed a command.
+    pub fn is_abandoned(&self, blob: &Hash) -> bool {
+        self.state().is_abandoned(blob)
+    }
+
     /// Whether there are candidates, also if they are being checked or deleted. They may still be referenced, or pinned by a reader.
     pub fn has_candidates(&self) -> bool {
         self.state().has_candidates()
@@ -295,6 +300,18 @@ impl GarbageCollector {
     pub(super) fn release_unreferenced(&self, blobs: &BTreeSet<Hash>) {
         self.release(blobs);
         self.add_candidates(blobs.iter().copied());
+    }
+
+    /// Releases blobs for which no command was proposed.
+    pub(super) fn abandon(&self, blobs: &BTreeSet<Hash>) {
+        if blobs.is_empty() {
+            return;
+        }
+        {
+            let mut state = self.state();
+            blobs.iter().for_each(|blob| state.abandon(*blob));
+        }
+        (self.inner.wake)();
     }
 
     fn release(&self, blobs: &BTreeSet<Hash>) {

@@ -87,7 +87,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         let held = self.held.get_mut().unwrap_or_else(PoisonError::into_inner);
         if !held.is_in_flight {
-            self.collector.release_unreferenced(&held.blobs);
+            self.collector.abandon(&held.blobs);
         }
     }
 }

@@ -24,7 +24,7 @@ use lineate_segment::{
     run::column_bytes,
     segment::ReadCounts,
 };
-use lineate_types::{BucketRange, EntityKey, HistoryId, TimestampUs, limits};
+use lineate_types::{BucketRange, EntityKey, HistoryId, MatchMode, TimestampUs, limits};
 
 use super::{
     answers::{Answers, Buffers},
@@ -137,6 +137,12 @@ impl LabelJoin {
             visibility: visibility.collect(),
             plan,
         })
+    }
+
+    /// The same join in a mode; `None` means the default of each view.
+    pub(crate) fn in_mode(mut self, mode: Option<MatchMode>) -> Self {
+        self.visibility.iter_mut().for_each(|view| view.mode = mode.unwrap_or(view.default_mode));
+        self
     }
 
     /// The same join, with other rows visible. They must have been committed when it was opened.

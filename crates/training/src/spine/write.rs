@@ -1,6 +1,6 @@
 //! Stores the labels. One thread reads them, and others hash and encode their columns.
 
-use std::{mem, panic::resume_unwind, thread};
+use std::{mem, panic::resume_unwind, sync::Arc, thread};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch},
@@ -10,7 +10,7 @@ use arrow::{
 use lineate_intake::{IntakeBatches, unpacked_bytes};
 use lineate_node::{NewBlobs, api::Progress};
 use lineate_segment::logical_hash::ColumnHasher;
-use lineate_state::command::{ColumnDraft, SpineDraft};
+use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
 use lineate_types::{Hash, TimestampUs, limits};
 
 use crate::{
@@ -19,6 +19,7 @@ use crate::{
     entity_labels::ErasedLabels,
     files::{ColumnEncoder, EncodedColumn, TableWriter},
     join::{KeySets, SortedLabels},
+    split::Split,
     threads::{self, Consumer, Consumers, feed},
     worker::Worker,
 };
@@ -45,6 +46,14 @@ pub(crate) struct WindowSize {
     pub(crate) feature_bytes: u64,
 }
 
+/// What happens to labels before they are stored.
+pub(crate) struct LabelRules {
+    /// Those that are left out.
+    pub(crate) erased: ErasedLabels,
+    /// How the others are split.
+    pub(crate) split: Option<Split>,
+}
+
 /// Stores labels in windows. `bytes` is the size of their file, for the progress.
 ///
 /// # Errors
@@ -52,18 +61,21 @@ pub(crate) struct WindowSize {
 pub(crate) fn store_spine(
     worker: &Worker,
     batches: IntakeBatches,
-    erased: ErasedLabels,
+    LabelRules { erased, split }: LabelRules,
     time_column: &str,
     size: WindowSize,
     bytes: u64,
     blobs: &NewBlobs,
 ) -> Result<NewSpine> {
-    let schema = batches.schema().clone();
+    let schema = match split {
+        Some(_) => Arc::new(Split::schema(batches.schema())?),
+        None => batches.schema().clone(),
+    };
     let mut table = TableWriter::new(blobs, schema.clone())?;
     let mut columns = schema.fields().iter().map(SpineColumn::new).collect::<Result<Vec<_>>>()?;
     let keys = KeySets::of(&worker.plan);
     let time = schema.column_with_name(time_column).map(|(position, _)| position);
-    let source = LabelSource { batches, erased, time_column, left_out: 0 };
+    let source = LabelSource { batches, erased, split, time_column, left_out: 0, split_rows: [0; 3] };
     let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time)?;
     while labels.next.is_some() {
         let per_thread = columns.len().div_ceil(threads::available()).max(1);
@@ -91,6 +103,8 @@ pub(crate) fn store_spine(
         group.finish()?;
     }
     let (earliest, left_out) = (labels.earliest, labels.source.left_out);
+    let split = labels.source.split.as_ref();
+    let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
     let only_window =
         (labels.windows == 1 && !worker.plan.service.has_key_features()).then_some(labels.window);
     // The labels are sorted while the spine becomes durable.
@@ -106,18 +120,22 @@ pub(crate) fn store_spine(
         rows,
         time_column: time_column.to_owned(),
         columns: schema.fields().len() as u32,
+        split,
     };
     let columns = columns.into_iter().map(SpineColumn::finish).collect();
     Ok(NewSpine { draft, columns, earliest, left_out, sorted: sorted? })
 }
 
-/// Reads labels, without those of erased entities.
+/// Reads labels, without those of erased entities, and splits them.
 struct LabelSource<'a> {
     batches: IntakeBatches,
     erased: ErasedLabels,
+    split: Option<Split>,
     time_column: &'a str,
     /// The number of labels that were left out.
     left_out: u64,
+    /// The number of labels in each part of the split.
+    split_rows: [u64; 3],
 }
 
 impl LabelSource<'_> {
@@ -126,7 +144,8 @@ impl LabelSource<'_> {
             let (labels, left_out) = self.erased.leave_out(labels, self.time_column)?;
             self.left_out += left_out;
             if left_out == 0 || labels.num_rows() > 0 {
-                return Ok(Some(labels));
+                let Some(split) = &self.split else { return Ok(Some(labels)) };
+                return split.add(&labels, self.time_column, &mut self.split_rows).map(Some);
             }
         }
         Ok(None)

@@ -41,7 +41,10 @@ Examples:
   lineate backup prune /mnt/backups --keep 7
   lineate restore /mnt/backups --data-dir new --erasures-from 10.0.0.1:7401
 
-The store keeps working meanwhile. Only what the directory lacks is copied, so back up often. Keys are never copied: keep them elsewhere.";
+The store keeps working meanwhile. Only what the directory lacks is copied, so back up often. Keys are never copied: keep them elsewhere.
+
+After a backup, the store keeps what the next one needs to be restored to any time in between, for at most a day \
+(`keep_for_backups` of `lineate serve`). An erasure or a nearly full disk ends that, and `list` shows the gap.";
 
 /// How many missing files are listed.
 const LISTED: usize = 20;
@@ -142,13 +145,13 @@ pub(crate) async fn run(
     let started = Instant::now();
     let mut bar = Bar::new();
     let mut attempt = 1;
-    let (made, signing_problem) = loop {
+    let (made, Server { copy, signing_problem, .. }) = loop {
         // This has retries of its own.
         let store = client.copy_store().await?;
         let mut server =
             Server { copy: store, allows_missing: arguments.allow_missing, signing_problem: None };
         match copy(&directory, client, &mut server, &mut bar).await {
-            Ok(made) => break (made, server.signing_problem),
+            Ok(made) => break (made, server),
             // What was copied stays, so this continues.
             Err(Error::Client(error)) if error.kind() == ErrorKind::Unavailable && attempt < ATTEMPTS => {
                 attempt += 1;
@@ -157,6 +160,10 @@ pub(crate) async fn run(
         }
     };
     drop(bar);
+    if let Err(error) = copy.finish().await {
+        let text = format!("the store was not told of this backup, so the next one may have a gap: {error}");
+        failure::warn(&text, output.format());
+    }
     if let Some(problem) = signing_problem {
         failure::warn(&format!("the backup is not signed: {problem}"), output.format());
     }
@@ -339,6 +346,21 @@ struct Listing {
     found: Vec<Found>,
 }
 
+impl Listing {
+    /// The times between backups to which none can be restored, without both ends.
+    fn gaps(&self) -> Vec<(TimestampUs, TimestampUs)> {
+        let manifests = self.found.iter().filter_map(|found| found.manifest.as_ref().ok());
+        let mut ranges: Vec<_> = manifests.map(|manifest| (manifest.from, manifest.until)).collect();
+        ranges.sort_unstable();
+        let (mut gaps, mut covered) = (Vec::new(), None::<TimestampUs>);
+        for (from, until) in ranges {
+            gaps.extend(covered.filter(|end| end.0.saturating_add(1) < from.0).map(|end| (end, from)));
+            covered = covered.max(Some(until));
+        }
+        gaps
+    }
+}
+
 impl Report for Listing {
     fn text(&self, page: &mut Page) {
         let mut table = Table::new([
@@ -364,6 +386,15 @@ impl Report for Listing {
             }
         }
         page.table(&table);
+        let gaps = self.gaps();
+        for (after, before) in &gaps {
+            page.verdict(false, &format!("gap: no backup has the times between {after} and {before}"), "");
+        }
+        if !gaps.is_empty() {
+            page.note(
+                "an erasure, a nearly full disk or a pause longer than `keep_for_backups` leaves a gap",
+            );
+        }
         for Found { name, manifest } in &self.found {
             let missing = manifest.as_ref().map_or(0, |manifest| manifest.missing.len() as u64);
             if missing > 0 {
@@ -377,7 +408,9 @@ impl Report for Listing {
             Ok(manifest) => backup(&found.name, manifest),
             Err(error) => json!({"backup": found.name, "problem": error.to_string()}),
         };
-        json!({"backups": self.found.iter().map(document).collect::<Vec<_>>()})
+        let gap = |(after, before): (TimestampUs, TimestampUs)| json!({"after": after.to_string(), "before": before.to_string()});
+        let gaps: Vec<Value> = self.gaps().into_iter().map(gap).collect();
+        json!({"backups": self.found.iter().map(document).collect::<Vec<_>>(), "gaps": gaps})
     }
 }
 

@@ -34,7 +34,11 @@ The spine has one row per label: the keys of the service's views, a time, and an
 kept. Each label gets the row with the latest event time at or before the label's time, within the view's ttl. \
 Modes: known (the created time must also be at or before the label's time, so that no backfill leaks into the \
 past; default for views with a created time); event (only the event time counts; default for other views); \
-served (the row must also have been committed to this store by then).";
+served (the row must also have been committed to this store by then).
+
+--split adds the column `split`: train, validation or test. time:2024-05-01,2024-06-01 says when validation and test begin. \
+key:80,10,10 splits by a hash of the keys, in percent, and key=COLUMN:80,10,10 by one key. With one time or two \
+percentages, there is no validation.";
 
 /// Joins labels with features as they were known at each label's time
 #[derive(Debug, Args)]
@@ -57,6 +61,9 @@ pub(crate) struct Arguments {
     /// Only use rows that were committed by this time [default: now]
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     snapshot: Option<TimestampUs>,
+    /// Split the labels by time or by key, see below
+    #[arg(long, value_name = "RULE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    split: Option<String>,
     /// The run that creates it (see `lineate run`)
     #[arg(long, value_name = "RUN", default_value = "", hide_default_value = true)]
     run: String,
@@ -85,6 +92,7 @@ pub(crate) struct Recipe {
     pub(crate) time_column: String,
     pub(crate) mode: String,
     pub(crate) snapshot: Option<TimestampUs>,
+    pub(crate) split: String,
     pub(crate) run: String,
 }
 
@@ -106,6 +114,9 @@ pub(crate) async fn run(
         Some(Mode::Served) => "served",
     };
     let spine = arguments.labels.read(client).await?;
+    // If only one of them names a project, it applies to both.
+    let in_project = if arguments.name.contains('/') { &arguments.name } else { &arguments.service };
+    let run = client.record_query(spine.inputs.clone(), in_project, arguments.run).await?;
     let recipe = Recipe {
         name: arguments.name,
         spine: spine.source.clone(),
@@ -113,7 +124,8 @@ pub(crate) async fn run(
         time_column: arguments.time.unwrap_or_default(),
         mode: mode.to_owned(),
         snapshot: arguments.snapshot,
-        run: arguments.run,
+        split: arguments.split.unwrap_or_default(),
+        run,
     };
     let dataset = create(client, recipe, output.format()).await?;
     let elapsed = started.elapsed();
@@ -142,6 +154,7 @@ pub(crate) async fn create(client: &Client, recipe: Recipe, format: Format) -> R
         mode: recipe.mode,
         snapshot_us: recipe.snapshot.map(|time| time.0),
         run: recipe.run,
+        split: recipe.split,
         ..CreateDatasetRequest::default()
     };
     let mut warned = Vec::new();

@@ -4,6 +4,7 @@ mod certify;
 mod create;
 mod list;
 mod pull;
+mod rows_to_send;
 mod show;
 mod spine;
 mod verify;
@@ -16,6 +17,7 @@ use crate::{error::Error, output::Output};
 
 pub(crate) use create::{Created, Recipe, create};
 pub(crate) use pull::{Saved, save};
+pub(crate) use rows_to_send::RowsToSend;
 
 /// Creates, lists, shows, downloads and verifies training sets
 #[derive(Debug, Subcommand)]

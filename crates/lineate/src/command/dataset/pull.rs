@@ -6,7 +6,8 @@ use std::{
 };
 
 use clap::Args;
-use lineate_client::Client;
+use lineate_client::{Client, DatasetRows, v1::Dataset};
+use lineate_types::SPLIT_PARTS;
 use serde_json::{Value, json};
 
 use super::super::Outcome;
@@ -25,6 +26,7 @@ use crate::{
 const EXAMPLES: &str = "\
 Examples:
   lineate dataset pull delays --output delays.parquet
+  lineate dataset pull delays --split test --output test.parquet
   lineate dataset pull delays@v1 | head -3          NDJSON on standard output
 
 From Python: pyarrow.flight.connect('grpc://127.0.0.1:7401'), then get_flight_info with the path \
@@ -37,6 +39,9 @@ pub(crate) struct Arguments {
     /// The training set: [project/]name[@vN]
     #[arg(value_name = "NAME[@vN]")]
     name: String,
+    /// Only one part of a training set that was created with --split
+    #[arg(long, value_name = "PART", value_parser = SPLIT_PARTS)]
+    split: Option<String>,
     #[command(flatten)]
     output: file::Destination,
     #[command(flatten)]
@@ -50,13 +55,24 @@ pub(crate) async fn run(
 ) -> Result<Outcome, Error> {
     let file = arguments.output.file();
     let mut formulas = arguments.formulas.for_file(file.as_ref().map(OutputFile::path))?;
+    let (name, part) = (arguments.name, arguments.split.as_deref());
     match file {
         Some(file) => {
-            output.report(&into_file(client, &arguments.name, file, &mut formulas).await?)?;
+            let pulled = match part {
+                None => into_file(client, &name, file, &mut formulas).await?,
+                Some(_) => {
+                    file.check(None)?;
+                    let (started, path) = (Instant::now(), file.path().to_owned());
+                    let rows = Receiving::new(open(client, &name, part).await?);
+                    let Saved { rows, bytes } = save(rows, file, &mut formulas).await?;
+                    Pulled { name, path, rows, bytes, elapsed: started.elapsed() }
+                }
+            };
+            output.report(&pulled)?;
             formulas.warn(output.format());
         }
         None => {
-            let mut rows = Receiving::new(client.pull_dataset(&arguments.name).await?);
+            let mut rows = Receiving::new(open(client, &name, part).await?);
             while let Some(batch) = rows.next_batch().await {
                 file::ndjson(&batch?, output.stream())?;
             }
@@ -64,6 +80,17 @@ pub(crate) async fn run(
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Opens the rows of a training set, or of one part of its split.
+async fn open(client: &Client, name: &str, part: Option<&str>) -> Result<DatasetRows, Error> {
+    let Some(part) = part else { return Ok(client.pull_dataset(name).await?) };
+    let Dataset { project, name, version, split, .. } = client.show_dataset(name).await?;
+    if split.is_empty() {
+        let remedy = "create a new version with `lineate dataset create --split`";
+        return Err(Error::Usage(format!("{name}@v{version} is not split; {remedy}")));
+    }
+    Ok(client.pull_dataset(&format!("{project}/{name}@v{version}")).await?.of_split(part))
 }
 
 /// Rows that were written to a file.

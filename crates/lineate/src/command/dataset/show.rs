@@ -2,6 +2,7 @@
 
 use clap::Args;
 use lineate_client::{Client, v1::Dataset};
+use lineate_types::SPLIT_PARTS;
 use serde_json::{Value, json};
 
 use super::super::Outcome;
@@ -81,11 +82,15 @@ pub(super) fn matches(page: &mut Page, dataset: &Dataset) {
 pub(super) fn facts(page: &mut Page, dataset: &Dataset) {
     let bytes: u64 = dataset.files.iter().map(|file| file.bytes).sum();
     let mode = if dataset.mode.is_empty() { "each view's default" } else { &dataset.mode };
+    let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
+    let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", number::count(*rows))).collect();
     page.facts([
         ("service", dataset.service.clone()),
         ("views", dataset.views.join(", ")),
         ("mode", mode.to_owned()),
         ("snapshot", number::time(dataset.snapshot_us)),
+        ("split", dataset.split.clone()),
+        ("parts", parts.join(" · ")),
         ("files", format!("{} · {}", number::count(dataset.files.len() as u64), number::bytes(bytes))),
         ("record", dataset.record.clone()),
     ]);
@@ -133,6 +138,9 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
             })
         })
         .collect();
+    let parts = SPLIT_PARTS.iter().zip(&dataset.split_rows);
+    let parts: Value = parts.map(|(part, rows)| (*part, *rows)).collect();
+    let split = (!dataset.split.is_empty()).then(|| json!({"rule": dataset.split, "rows": parts}));
     json!({
         "project": dataset.project,
         "name": dataset.name,
@@ -145,6 +153,7 @@ pub(crate) fn document(dataset: &Dataset) -> Value {
         "contract_version": dataset.contract_version,
         "rows": dataset.rows,
         "time_column": dataset.time_column,
+        "split": split,
         "spine_hash": dataset.spine_hash,
         "commit_time": number::time_or_null(dataset.commit_time_us),
         "columns": columns,

@@ -3,14 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use lineate_client::{Client, UploadSource};
-use tempfile::TempDir;
+use lineate_client::Client;
 
-use super::save;
-use crate::{
-    error::Error,
-    output::{file::OutputFile, formulas::Formulas, receiving::Receiving},
-};
+use super::rows_to_send::RowsToSend;
+use crate::error::Error;
 
 /// Where the labels come from.
 #[derive(Debug, Args)]
@@ -24,32 +20,20 @@ pub(super) struct Labels {
     spine_sql: Option<String>,
 }
 
-/// The labels in a file.
-pub(super) struct Spine {
-    pub(super) source: UploadSource,
-    /// Holds the result of a query until it is sent.
-    _directory: Option<TempDir>,
-}
-
 impl Labels {
     /// The file that the command reads, if there is one.
     pub(super) fn file(&self) -> Option<&Path> {
         self.spine.as_deref()
     }
 
-    /// Runs the query, if there is one. Its text is recorded as the name of the labels.
+    /// Runs the query, if there is one.
     ///
     /// # Errors
     /// The statement is invalid, or its result cannot be written.
-    pub(super) async fn read(self, client: &Client) -> Result<Spine, Error> {
-        let Some(statement) = self.spine_sql else {
-            let source = UploadSource::File(self.spine.unwrap_or_default());
-            return Ok(Spine { source, _directory: None });
-        };
-        let directory = tempfile::Builder::new().prefix("lineate-spine-").tempdir()?;
-        let path = directory.path().join("spine.parquet");
-        let rows = Receiving::query(client, &statement).await?;
-        save(rows, OutputFile::new(path.clone(), false), &mut Formulas::default()).await?;
-        Ok(Spine { source: UploadSource::NamedFile { path, name: statement }, _directory: Some(directory) })
+    pub(super) async fn read(self, client: &Client) -> Result<RowsToSend, Error> {
+        match self.spine_sql {
+            Some(statement) => RowsToSend::of_query(client, statement).await,
+            None => Ok(RowsToSend::of_file(self.spine.unwrap_or_default())),
+        }
     }
 }

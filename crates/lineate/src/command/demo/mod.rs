@@ -241,6 +241,7 @@ async fn training_set(client: &Client, files: &Files, stage: &mut Stage<'_>) -> 
 async fn make(client: &Client, files: &Files, name: &str, mode: &str) -> Result<Created, Error> {
     let started = Instant::now();
     let recipe = Recipe {
+        split: String::new(),
         name: name.to_owned(),
         spine: UploadSource::File(files.rides.clone()),
         service: "late_ride".to_owned(),

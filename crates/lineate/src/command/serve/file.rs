@@ -12,7 +12,7 @@ use crate::error::Error;
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 13] = [
+const SETTINGS: [&str; 14] = [
     "data_dir",
     "listen",
     "resp",
@@ -21,6 +21,7 @@ const SETTINGS: [&str; 13] = [
     "tls",
     "cache_bytes",
     "log_bytes",
+    "keep_for_backups",
     "bounds",
     "cluster",
     "signing",
@@ -50,6 +51,7 @@ pub(super) struct File {
     pub(super) tls: Tls,
     pub(super) cache_bytes: Option<ByteSize>,
     pub(super) log_bytes: Option<ByteSize>,
+    pub(super) keep_for_backups: Option<Wait>,
     pub(super) bounds: Bounds,
     pub(super) cluster: Cluster,
     pub(super) signing: Signing,

@@ -26,7 +26,6 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  lineate serve --data-dir store
   lineate serve --data-dir store --listen 127.0.0.1:9000     or unix:PATH, a socket for you alone
   lineate serve --data-dir store --listen 0.0.0.0:7401 --tls-cert node-1.pem --tls-key node-1.key
   lineate serve --data-dir store --resp                  lookups with redis-cli -p 7403
@@ -42,6 +41,7 @@ Options override the environment, which overrides the file, which overrides the 
   tls:                certificate --tls-cert, key --tls-key, authority --tls-ca
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
+  keep_for_backups                 LINEATE_KEEP_FOR_BACKUPS  1d
   cluster:            node --node, nodes --nodes, listen, copies, election_timeout,
                       remote_joins, spread_joins
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
@@ -106,7 +106,9 @@ pub(crate) async fn run(
     let stop = signals::stop();
     let binding = Server::bind_with_progress(settings.serve, progress::advance);
     let server = progress::patiently(OPENING, binding).await?.with_allowed_hosts(settings.allowed_hosts);
-    let server = server.with_election_timeout(settings.election_timeout);
+    let server = server
+        .with_election_timeout(settings.election_timeout)
+        .with_keep_for_backups(settings.keep_for_backups);
     if is_world_accessible(&data_dir)? {
         let text = format!(
             "every user of this machine can read {directory}; `chmod -R o= {directory}` prevents that"

@@ -27,6 +27,7 @@ pub(super) struct Settings {
     pub(super) serve: ServeOptions,
     pub(super) allowed_hosts: Vec<AllowedHost>,
     pub(super) election_timeout: Option<Duration>,
+    pub(super) keep_for_backups: Option<DurationUs>,
     /// Whether a number of shards was set, which has no effect.
     pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
@@ -56,6 +57,7 @@ pub(super) fn resolve(
         tls,
         cache_bytes,
         log_bytes,
+        keep_for_backups,
         bounds,
         cluster,
         signing,
@@ -104,6 +106,8 @@ pub(super) fn resolve(
     };
     Ok(Settings {
         election_timeout: election_timeout(environment, cluster.election_timeout)?,
+        keep_for_backups: parsed("LINEATE_KEEP_FOR_BACKUPS", environment)?
+            .or(keep_for_backups.map(|Wait(limit)| limit)),
         serve: ServeOptions {
             data_dir,
             listen,

@@ -99,7 +99,8 @@ fn title(definition: &Kind) -> String {
         Kind::Entity(entity) => format!("entity:{}/{}", entity.project, entity.name),
         Kind::View(view) => format!("view:{}/{}@v{}", view.project, view.name, view.version),
         Kind::Service(service) => {
-            format!("service:{}/{}@v{}", service.project, service.name, service.version)
+            let retired = if service.retired { " (retired)" } else { "" };
+            format!("service:{}/{}@v{}{retired}", service.project, service.name, service.version)
         }
     }
 }
@@ -309,6 +310,7 @@ fn service_document(service: &Service) -> Value {
         "request": request.collect::<Vec<_>>(),
         "features": features,
         "record": service.record,
+        "retired": service.retired,
     });
     annotated(document, service.annotations.as_ref())
 }

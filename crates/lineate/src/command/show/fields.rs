@@ -1,6 +1,6 @@
 //! The fields of a record on a page: facts first, then its lists as tables.
 
-use lineate_ledger::render::on_one_line;
+use lineate_ledger::render::{joined_lines, on_one_line};
 use serde_json::{Map, Value};
 
 use crate::output::{
@@ -19,6 +19,12 @@ pub(super) fn facts(fields: &Map<String, Value>) -> Vec<(String, String)> {
     for (name, value) in fields {
         let label = name.replace('_', " ");
         match value {
+            Value::Object(_) if name == "environment" => {
+                facts.push((
+                    label,
+                    value.get("text").and_then(Value::as_str).map_or_else(|| shown(value), first_line),
+                ));
+            }
             Value::Object(_) if is_text(value) || is_node(value) => facts.push((label, shown(value))),
             Value::Object(pairs) if matches!(name.as_str(), "parameters" | "metrics") => {
                 let pairs = pairs.iter().map(|(key, value)| format!("{}={}", on_one_line(key), shown(value)));
@@ -81,7 +87,7 @@ pub(super) fn shown(value: &Value) -> String {
     match value {
         Value::String(text) => on_one_line(text),
         Value::Object(fields) if is_text(value) => match (fields.get("text"), fields.get("state")) {
-            (Some(Value::String(text)), _) => on_one_line(text),
+            (Some(Value::String(text)), _) => on_one_line(&joined_lines(text)),
             (Some(Value::Array(parts)), _) => listed(parts),
             (_, Some(Value::String(state))) => format!("({state})"),
             _ => String::new(),
@@ -92,6 +98,16 @@ pub(super) fn shown(value: &Value) -> String {
         }
         Value::Null => String::new(),
         other => other.to_string(),
+    }
+}
+
+/// The first line of an environment, which can list hundreds of packages.
+pub(crate) fn first_line(text: &str) -> String {
+    let mut lines = text.trim().lines();
+    let first = on_one_line(lines.next().unwrap_or_default());
+    match lines.count() as u64 {
+        0 => first,
+        more => format!("{first} (and {}, see --format json)", number::counted(more, "more line")),
     }
 }
 

@@ -4,6 +4,7 @@ mod definition;
 mod fields;
 mod format_2;
 mod node;
+mod run;
 
 use clap::Args;
 use lineate_client::Client;
@@ -11,6 +12,8 @@ use lineate_client::Client;
 use self::node::Shown;
 use super::Outcome;
 use crate::{error::Error, output::Output};
+
+pub(super) use fields::first_line;
 
 const EXAMPLES: &str = "\
 Examples:

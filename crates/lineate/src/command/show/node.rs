@@ -12,7 +12,7 @@ use lineate_ledger::{
 use lineate_types::Hash;
 use serde_json::{Map, Value, json};
 
-use super::{super::diff, fields, format_2};
+use super::{super::diff, fields, format_2, run};
 use crate::{
     error::Error,
     output::{
@@ -98,6 +98,7 @@ impl Report for Shown {
         page.title(&node.title, &rows);
         let mut facts = vec![
             ("removed".to_owned(), detail.removed_at_us.map(number::time).unwrap_or_default()),
+            ("warning".to_owned(), detail.withdrawal.clone()),
             (
                 "note".to_owned(),
                 self.fields.is_none().then(|| node.note.clone()).flatten().unwrap_or_default(),
@@ -109,10 +110,11 @@ impl Report for Shown {
             ("record".to_owned(), node.id.clone()),
             ("aliases".to_owned(), detail.aliases.join(", ")),
         ];
-        facts.extend(self.fields.iter().flat_map(fields::facts));
+        let (own, related) = run::with_events_merged(detail, self.fields.clone(), self.related.clone());
+        facts.extend(own.iter().flat_map(fields::facts));
         page.facts(facts);
-        self.fields.iter().for_each(|all| fields::tables(page, all));
-        for (other, all) in &self.related {
+        own.iter().for_each(|all| fields::tables(page, all));
+        for (other, all) in &related {
             page.gap();
             page.title(&fields::label(&other.title, &other.id), "");
             let recorded = ("recorded".to_owned(), number::time(other.commit_time_us));
@@ -155,6 +157,10 @@ impl Report for Shown {
         document["edges"] = edges.collect();
         document["related"] = related.collect();
         document["related_left_out"] = json!(detail.related_left_out);
+        document["run_state"] = number::text_or_null(&detail.run_state);
+        if !detail.withdrawal.is_empty() {
+            document["withdrawal"] = json!(detail.withdrawal);
+        }
         document["aliases"] = json!(detail.aliases);
         document["promotions"] = moves.collect();
         document["promotions_left_out"] = json!(detail.moves_left_out);

@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
+use lineate_harness::eventually;
 use lineate_storage::log::{LogEntry, decode_part, encode_part};
 use lineate_types::Hash;
 use serde_json::{Value, json};
@@ -105,7 +106,20 @@ fn a_backup_has_the_rows_of_the_store_after_a_failover_and_a_recovery() {
     let store = format!("--addr {}", three.cluster.addresses());
     let push = |three: &Three, rows: &str| run(&three.place, &format!("push notes {store}"), rows).json();
     push(&three, &rows("all", 3, 1));
+    // Nodes keep files for the next backup when the new cluster has reached level 2.
+    let has_level = |number| three.status(number)["level"].as_u64() >= Some(2);
+    eventually!(three.cluster.numbers().all(has_level), "{}", three.status(1));
     back_up(&three.place, &store);
+    // Any node can make the next backup, plan a load, and fill values.
+    three.place.write("none.ndjson", &rows("none", 2, 1));
+    for number in three.cluster.numbers() {
+        eventually!(three.cluster.data_dir(number).join("kept/MARK").exists(), "node {number} keeps nothing");
+        let on_node = |line: &str| {
+            run(&three.place, &format!("{line} --addr {}", three.cluster.address(number)), "").json()
+        };
+        assert_eq!(on_node("ingest notes none.ndjson --plan")["views"][0]["new_entities"], 2);
+        assert_eq!(on_node("fill notes --values none.ndjson")["unmatched"], 2);
+    }
 
     let survivor = three.leader();
     three.wait_for_rows(survivor, 3);

@@ -240,7 +240,7 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
     );
     let of_version = |also: &AlsoWritten| match also {
         AlsoWritten { view, history, read_by } if has_rows(*history) => format!(
-            "rows written to `{name}` must also fit {view} while {read_by} reads it; `lineate remove service:{read_by}` ends \
+            "rows written to `{name}` must also fit {view} while {read_by} reads it; `lineate retire view:{view}` ends \
              that, and rows written to `{to}` need not"
         ),
         AlsoWritten { view, read_by, .. } => {

@@ -3,6 +3,7 @@
 pub(super) mod approvals;
 pub(super) mod ledger_entries;
 pub(super) mod models;
+pub(super) mod read_rows;
 pub(super) mod runs;
 pub(super) mod signing_key;
 pub(super) mod unsealed;

@@ -82,7 +82,10 @@ impl<'a> ErasuresHandle<'a> {
             self.node.cluster().peer() == PeerId::LONE || replica.blobs.holdings().copied_index >= erased_at;
         // In this order, because files whose promises are void become garbage.
         let are_files_gone = has_compared && !replica.blobs.has_doubts() && !replica.blobs.is_waiting();
-        let is_gone = are_files_gone && !online.has_erased_rows() && replica.unneeded_objects().is_empty();
+        let is_gone = are_files_gone
+            && !replica.has_kept_leftovers()
+            && !online.has_erased_rows()
+            && replica.unneeded_objects().is_empty();
         // Evicts the cached blocks of dropped files now. A background task would do so a little later.
         replica.blobs.objects().forget_dropped();
         if is_gone && background.has_forgotten(erased_at) { erased_at } else { 0 }

@@ -1,16 +1,21 @@
 //! What leaves the store: copies for backups, and Delta tables whose files are the segments.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
-use lineate_replica::StoreCopy;
-use lineate_types::{TimestampUs, ViewDefinition};
-use tokio::task::spawn_blocking;
+use lineate_replica::{StoreCopy, peers::BackupStep};
+use lineate_state::level::Level;
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
     Result,
     background::LinkedTable,
     node::{Inner, Node},
 };
+
+/// How often a backup asks whether anything is left of the last erasure or removal, and the pause in between.
+const FORGETTING_CHECKS: usize = 40;
+const FORGETTING_PAUSE: Duration = Duration::from_millis(50);
 
 /// What leaves the store: copies for backups, and Delta tables whose files are the segments. Returned by [`Node::exports`].
 #[derive(Clone, Copy)]
@@ -26,6 +31,62 @@ impl ExportsHandle<'_> {
     pub async fn copy_store(self) -> Result<StoreCopy> {
         let Inner { replica, files, .. } = self.node.inner.as_ref();
         StoreCopy::begin(replica.clone(), files.log().clone()).await
+    }
+
+    /// Sets how long after a backup this node keeps its log and its dropped files for the next one. Zero keeps nothing.
+    pub fn set_keep_for_backups(self, limit: DurationUs) {
+        self.node.inner.replica.set_keep_for_backups(limit);
+    }
+
+    /// Tells all nodes how far a backup of this one is. They keep what the next backup needs to be restored to every time after this
+    /// one. Failures are only logged, because the backup is good in any case.
+    pub async fn announce_backup(self, step: BackupStep) {
+        let replica = &self.node.inner.replica;
+        // An earlier release would not remove what is kept when something is erased.
+        if replica.meta().level() < Level::COMPUTED_FEATURES {
+            return;
+        }
+        tokio::join!(self.note_backup(step), replica.announce_backup(step));
+    }
+
+    /// The part of [`Self::announce_backup`] that each node does.
+    pub async fn note_backup(self, step: BackupStep) {
+        if let Err(error) = self.node.change(|node| async move { node.exports().follow(step).await }).await {
+            tracing::warn!(%error, "the next backup may not have all times since this one");
+        }
+    }
+
+    async fn follow(self, step: BackupStep) -> Result<()> {
+        let Inner { replica, background, .. } = self.node.inner.as_ref();
+        let erasures = replica.erasure_count();
+        let was_keeping = replica.keeps_for_backup().await?;
+        // Only a complete backup prolongs it, or a job that always fails would do so for ever.
+        let is_marked = if was_keeping { step != BackupStep::Begun } else { self.has_forgotten().await };
+        if is_marked {
+            replica.keep_for_backup(erasures).await?;
+        }
+        match step {
+            BackupStep::Begun if was_keeping => background.log_space.prepare_for_backup(replica).await,
+            BackupStep::Begun => Ok(()),
+            BackupStep::Finished { end } => background.log_space.release_backed_up(replica, end).await,
+        }
+    }
+
+    /// Whether nothing that was erased is left on this node, so that none of it would be kept. Waits a moment for that.
+    async fn has_forgotten(self) -> bool {
+        let replica = &self.node.inner.replica;
+        if replica.rows().erasures().unfinished().next().is_some() {
+            return false;
+        }
+        for _ in 0..FORGETTING_CHECKS {
+            let erased_at = replica.meta().erased_at();
+            if self.node.erasures().forgotten_index() >= erased_at {
+                return true;
+            }
+            replica.changed.notify_one();
+            sleep(FORGETTING_PAUSE).await;
+        }
+        false
     }
 
     /// Seals the rows of a view, and creates its table or brings it up to date. From then on the table follows the segments, also after a

@@ -9,9 +9,11 @@ use lineate_types::{Hash, Name, Principal, Requester, SessionId, VersionedName, 
 
 use crate::{
     Error, Result,
-    api::{Filled, LoadReport, LoadRequest, OnProgress, Reading},
+    api::{Filled, FilledValues, LoadReport, LoadRequest, OnProgress, PlannedLoad, Reading},
     node::{Inner, Node},
-    write::{self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, Versions, WithdrawRequest},
+    write::{
+        self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions, WithdrawRequest,
+    },
 };
 
 /// Writes rows. Returned by [`Node::writes`].
@@ -87,6 +89,53 @@ impl<'a> WritesHandle<'a> {
             .await
         };
         self.node.tasks().work(load).await
+    }
+
+    /// Returns what [`Self::ingest`] would do to each version that gets the rows, first the one that was asked for. Uses up the uploads,
+    /// and commits nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::ingest`].
+    pub async fn plan_ingest(
+        self,
+        principal: &Principal,
+        request: LoadRequest,
+        progress: OnProgress,
+    ) -> Result<Vec<PlannedLoad>> {
+        let progress = self.listed("plan", &request, progress);
+        let (node, requester) = (self.node.clone(), Requester::from(principal));
+        let plan = |cancellation: Cancellation| async move {
+            let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
+            write::plan(replica, uploads, notices, &requester, &request, &progress, &cancellation).await
+        };
+        self.node.tasks().work(plan).await
+    }
+
+    /// Sets features in rows that a view has, atomically. The files have keys, times and these features. Can be repeated, so `again` has
+    /// no effect.
+    ///
+    /// # Errors
+    /// The rows of the view are events or computed, a file does not fit it, rows are being erased, or the disk is full.
+    pub async fn fill_values(
+        self,
+        principal: &Principal,
+        request: LoadRequest,
+        progress: OnProgress,
+    ) -> Result<FilledValues> {
+        let progress = self.listed("fill", &request, progress);
+        let fill = ValueFill::new(self.node.inner.replica.clone(), self.uploads(), request, progress)?;
+        let up_to = self.node.reads().snapshot(None, &[fill.history()]).await?.at();
+        let (node, requester) = (self.node.clone(), Requester::from(principal));
+        let filling = |cancellation: Cancellation| async move {
+            fill.run(&node.inner.notices, &requester, up_to, &cancellation).await
+        };
+        self.node.tasks().work(filling).await
+    }
+
+    /// Lists work on files as long as the returned progress exists.
+    fn listed(self, kind: &'static str, request: &LoadRequest, progress: OnProgress) -> OnProgress {
+        let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();
+        self.node.tasks().list_work(kind, project, request.view.to_string()).following(progress)
     }
 
     /// Withdraws rows, and returns the record of that.

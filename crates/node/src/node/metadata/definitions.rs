@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use lineate_replica::read::ServicePlan;
 use lineate_state::catalog::authored;
-use lineate_types::{Name, NodeKind, Requester, VersionedName};
+use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
 
 use crate::{
     Result,
     api::{DefinitionChanges, OnProgress, Progress},
-    meta::{self, Annotations, Applying, Intent, Removable, RemovedNodes},
+    meta::{self, Annotations, Applying, Intent, Removable, RemovedNodes, RetiredServices, Scope},
     node::Node,
 };
 
@@ -97,7 +97,15 @@ impl DefinitionsHandle<'_> {
     /// # Errors
     /// It does not exist, or something uses it. The error says what.
     pub fn removable(self, wanted: &Removable) -> Result<RemovedNodes> {
-        meta::removable(&self.node.inner.replica, wanted)
+        meta::removable(&self.node.inner.replica, wanted, Scope::Named)
+    }
+
+    /// Returns what [`Self::remove_with_users`] would remove.
+    ///
+    /// # Errors
+    /// It does not exist, or cannot be removed even with its users. The error says why.
+    pub fn removable_with_users(self, wanted: &Removable) -> Result<RemovedNodes> {
+        meta::removable(&self.node.inner.replica, wanted, Scope::WithUsers { confirmed: &[] })
     }
 
     /// Removes versions of a training set, model, service or view, an entity or an empty project, and records the removal with its reason.
@@ -112,14 +120,50 @@ impl DefinitionsHandle<'_> {
         reason: &str,
         progress: OnProgress,
     ) -> Result<RemovedNodes> {
-        let (requester, wanted, reason) = (requester.into(), wanted.clone(), reason.to_owned());
-        self.node
-            .change(|node| async move {
-                progress(Progress { phase: "waiting for compaction", ..Progress::default() });
-                let _alone = node.compactor().lock().await;
-                meta::remove(&node.inner.replica, &requester, &wanted, &reason, &progress).await
-            })
-            .await
+        self.remove_as(requester.into(), wanted, None, reason, progress).await
+    }
+
+    /// Like [`Self::remove`], with everything in the project that uses it. One command removes it all; an entity or a project follows in
+    /// a second one. If `confirmed` has the titles of a plan, no others are removed.
+    ///
+    /// # Errors
+    /// Those of [`Self::removable_with_users`], or something was not confirmed. Nothing is removed then.
+    pub async fn remove_with_users(
+        self,
+        requester: impl Into<Requester>,
+        wanted: &Removable,
+        confirmed: Vec<String>,
+        reason: &str,
+        progress: OnProgress,
+    ) -> Result<RemovedNodes> {
+        self.remove_as(requester.into(), wanted, Some(confirmed), reason, progress).await
+    }
+
+    /// Returns what [`Self::retire`] would retire.
+    ///
+    /// # Errors
+    /// The node is neither a live service nor an earlier version of a view that one reads, or a model with an alias needs the service.
+    pub fn retirable(self, wanted: &NodeRef) -> Result<RetiredServices> {
+        Ok(meta::retirable(&self.node.inner.replica, wanted)?.0)
+    }
+
+    /// Retires versions of a service, or those that read the rows of an earlier version of a view. They answer no more, and their training
+    /// sets and models stay. If `confirmed` has the titles of a plan, no others are retired.
+    ///
+    /// # Errors
+    /// Those of [`Self::retirable`], or a version was not confirmed. Nothing is retired then.
+    pub async fn retire(
+        self,
+        requester: impl Into<Requester>,
+        wanted: NodeRef,
+        confirmed: Vec<String>,
+        reason: String,
+    ) -> Result<RetiredServices> {
+        let requester = requester.into();
+        let retire = |node: Node| async move {
+            meta::retire(&node.inner.replica, &requester, &wanted, &confirmed, &reason).await
+        };
+        self.node.change(retire).await
     }
 
     /// The current annotations of a view or service. Erased and damaged texts are marked as such.
@@ -134,12 +178,56 @@ impl DefinitionsHandle<'_> {
         self.node.inner.online.catalog_version()
     }
 
-    /// Returns the resolved plan of a service, for training sets. It is computed once per catalog version.
+    /// Returns the resolved plan of a service, for training sets. It is computed once per catalog version. A retired service has one,
+    /// too, for the training sets that it has made: see [`Self::live_service_plan`].
     ///
     /// # Errors
     /// Returns an error if the service does not exist. The message suggests the nearest name.
     pub fn service_plan(self, project: Option<&Name>, service: &VersionedName) -> Result<Arc<ServicePlan>> {
+        self.live_service_plan(project, service).or_else(|error| {
+            let replica = &self.node.inner.replica;
+            let meta = replica.meta();
+            let catalog = meta.catalog();
+            match catalog.project(project).and_then(|project| catalog.service(&project, service)) {
+                Ok(service) if catalog.is_retired(service) => {
+                    Ok(Arc::new(ServicePlan::of(catalog, service, replica.expressions)?))
+                }
+                _ => Err(error),
+            }
+        })
+    }
+
+    /// Like [`Self::service_plan`], for new answers.
+    ///
+    /// # Errors
+    /// The service does not exist, or is retired.
+    pub fn live_service_plan(
+        self,
+        project: Option<&Name>,
+        service: &VersionedName,
+    ) -> Result<Arc<ServicePlan>> {
         Ok(self.node.lookups().lookup_plan(project, service)?.service().clone())
+    }
+
+    /// `confirmed` is set if users are removed, too.
+    async fn remove_as(
+        self,
+        requester: Requester,
+        wanted: &Removable,
+        confirmed: Option<Vec<String>>,
+        reason: &str,
+        progress: OnProgress,
+    ) -> Result<RemovedNodes> {
+        let (wanted, reason) = (wanted.clone(), reason.to_owned());
+        self.node
+            .change(|node| async move {
+                progress(Progress { phase: "waiting for compaction", ..Progress::default() });
+                let _alone = node.compactor().lock().await;
+                let scope =
+                    confirmed.as_deref().map_or(Scope::Named, |confirmed| Scope::WithUsers { confirmed });
+                meta::remove(&node.inner.replica, &requester, &wanted, scope, &reason, &progress).await
+            })
+            .await
     }
 
     async fn apply_as(

@@ -4,10 +4,11 @@
 use lineate_replica::ErasedKeys;
 use lineate_state::{
     command::{Command, Reply, SigningKeyDraft},
+    level::Level,
     meta::DatasetState,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, Name, NodeRef, Requester, RunRef, VersionedName};
+use lineate_types::{Hash, Name, NodeRef, Principal, Requester, RunRef, TimestampUs, VersionedName};
 
 use crate::{
     Result,
@@ -32,6 +33,14 @@ impl RecordsHandle<'_> {
     /// Returns an error if it does not exist. The message suggests the nearest name.
     pub fn dataset(self, project: &Name, wanted: &VersionedName) -> Result<DatasetState> {
         meta::dataset(&self.node.inner.replica, project, wanted)
+    }
+
+    /// Makes sure that all nodes can read the record of a training set that is split.
+    ///
+    /// # Errors
+    /// Some nodes run an earlier release or do not answer, or this node does not lead.
+    pub async fn require_splits(self) -> Result<()> {
+        self.node.inner.replica.require_level(Level::COMPUTED_FEATURES).await
     }
 
     /// Stores `texts` as erasable texts, then proposes the command that `command` builds from their commitments. The command creates a
@@ -68,6 +77,27 @@ impl RecordsHandle<'_> {
         let earlier =
             replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Versioned { .. })).await?;
         earlier.map(|answered| meta::versioned(replica, &answered)).transpose()
+    }
+
+    /// Returns the loads and seals, or collections of them, with the rows that a view or service had up to a commit time, for the inputs
+    /// of a run. Seals streamed rows first.
+    ///
+    /// # Errors
+    /// The node is not a view or service that exists, the time is in the future, or a run cannot be sealed.
+    pub async fn of_rows(
+        self,
+        principal: &Principal,
+        read: &NodeRef,
+        up_to: TimestampUs,
+    ) -> Result<Vec<Hash>> {
+        let replica = &self.node.inner.replica;
+        let views = meta::histories_of(replica, read)?;
+        self.node.reads().snapshot(Some(up_to), &views.keys().copied().collect::<Vec<_>>()).await?;
+        let mut records = Vec::new();
+        for view in views.into_values() {
+            records.extend(meta::records_of_rows(replica, principal, view, up_to).await?);
+        }
+        Ok(records)
     }
 
     /// Registers a model, its training run and its metrics.

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use lineate_node::sql::QueryInput;
 use lineate_state::meta::DatasetState;
 use lineate_training::DatasetRows;
 use lineate_types::{Name, VersionedName};
@@ -47,6 +48,11 @@ impl DatasetTable {
 impl Table for DatasetTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
+    }
+
+    fn input(&self) -> Option<QueryInput> {
+        let DatasetState { version, draft, .. } = self.dataset.as_ref();
+        Some(QueryInput { node: format!("dataset:{}/{}@v{version}", draft.project, draft.name), up_to: None })
     }
 
     fn scan(&self, ScanRequest { columns, limit, .. }: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {

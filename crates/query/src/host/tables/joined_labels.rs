@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use lineate_node::ServicePlan;
+use lineate_node::{ServicePlan, sql::QueryInput};
 use lineate_segment::segment::ReadCounts;
 use lineate_training::{LabelJoin, joined_schema, labels_at_once};
 
@@ -43,7 +43,7 @@ impl JoinedLabels {
         labels: &SchemaRef,
         time_column: &str,
     ) -> Result<Self> {
-        let service = session.catalog.service(&session.project_of(service)?, &versioned(service)?)?;
+        let service = session.catalog.live_service(&session.project_of(service)?, &versioned(service)?)?;
         let service = Arc::new(ServicePlan::of(&session.catalog, service, Some(expression::compile))?);
         let schema = joined_schema(&service, labels, time_column)?;
         Ok(Self { session: session.clone(), service, time_column: time_column.to_owned(), schema })
@@ -57,6 +57,14 @@ impl Table for JoinedLabels {
 
     fn kind(&self) -> TableKind {
         TableKind::Joined(labels_at_once(&self.service))
+    }
+
+    fn input(&self) -> Option<QueryInput> {
+        let service = &self.service.service;
+        Some(QueryInput {
+            node: format!("service:{}/{service}", service.project),
+            up_to: Some(self.session.up_to),
+        })
     }
 
     fn scan(&self, ScanRequest { columns, .. }: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {

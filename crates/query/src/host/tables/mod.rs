@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use dataset::DatasetTable;
 use joined_labels::JoinedLabels;
-use lineate_node::sql::{self, SYSTEM, SchemaInfo};
+use lineate_node::sql::{self, QueryInput, SYSTEM, SchemaInfo};
 use lineate_segment::segment::{ReadCounts, SegmentInfo};
 use lineate_types::{Name, VersionedName};
 use table_name::{Shows, TableName};
@@ -39,6 +39,11 @@ pub(crate) trait Table {
 
     fn kind(&self) -> TableKind {
         TableKind::Other
+    }
+
+    /// What it reads, for the lineage of the result. `None` if it is about the store.
+    fn input(&self) -> Option<QueryInput> {
+        None
     }
 
     /// Plans to read some rows and columns.
@@ -82,14 +87,16 @@ pub(super) fn open(
     if session.derivation.is_some() {
         inputs::check(wanted, &session.schema)?;
     }
-    Ok(match wanted {
+    let table: Box<dyn Table> = match wanted {
         TableRef::Named(table) if table.schema == SYSTEM => Box::new(system::open(session, &table.name)?),
         TableRef::Named(table) => open_stored(session, table)?,
         TableRef::Earlier { table, time } => Box::new(ViewTable::open(session, table)?.at(time)?),
         TableRef::Joined { service, time_column } => {
             Box::new(JoinedLabels::open(session, service, &required(labels)?, time_column)?)
         }
-    })
+    };
+    session.inputs().extend(table.input());
+    Ok(table)
 }
 
 /// The projects that the caller may read, and `system`.

@@ -6,7 +6,7 @@ use arrow::{
     array::RecordBatch,
     datatypes::{Schema, SchemaRef},
 };
-use lineate_node::{WantedRows, WantedVersions, history_schema};
+use lineate_node::{WantedRows, WantedVersions, history_schema, sql::QueryInput};
 use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
@@ -137,6 +137,13 @@ impl Table for ViewTable {
 
     fn kind(&self) -> TableKind {
         TableKind::View(ViewDefinition::clone(&self.view))
+    }
+
+    fn input(&self) -> Option<QueryInput> {
+        Some(QueryInput {
+            node: format!("view:{}/{}", self.view.project, self.view),
+            up_to: Some(self.up_to),
+        })
     }
 
     fn scan(&self, request: ScanRequest) -> Result<(Arc<dyn Source>, ScanSize)> {

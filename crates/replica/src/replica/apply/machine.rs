@@ -8,17 +8,20 @@ use std::{
 use bytes::Bytes;
 use lineate_consensus::{BoxError, Checkpointing, Command, LogPosition, StateMachine};
 use lineate_state::{
-    Parts, Position, PreparedPart, PreparedWrite, apply, apply_write, level::Release, meta::Meta, rows::Rows,
-    sessions::Sessions,
+    Parts, Position, PreparedPart, PreparedWrite, Refusal, apply, apply_write, codec, command::Reply,
+    level::Release, meta::Meta, rows::Rows, sessions::Sessions,
 };
 use lineate_storage::kv::KvBatch;
 use lineate_types::TimestampUs;
 use parking_lot::RwLockWriteGuard;
 use tokio::sync::Notify;
 
-use crate::replica::{
-    State,
-    persistence::state_writer::{Changes, StateWriter},
+use crate::{
+    blobs::KeptFiles,
+    replica::{
+        State,
+        persistence::state_writer::{Changes, StateWriter},
+    },
 };
 
 /// Called after each change, before the new state becomes readable. Must return quickly.
@@ -44,6 +47,9 @@ pub(crate) struct Machine {
     observers: Observers,
     state_writer: StateWriter,
     changed: Arc<Notify>,
+    kept: Arc<KeptFiles>,
+    /// The reply to a command with erased rows.
+    rows_erased: Bytes,
     /// Small changes that are not stored yet. Rows and sessions track theirs themselves.
     batch: KvBatch,
     /// The last applied command.
@@ -83,6 +89,7 @@ impl Machine {
         observers: Observers,
         state_writer: StateWriter,
         changed: Arc<Notify>,
+        kept: Arc<KeptFiles>,
     ) -> Self {
         let applied = state_writer.position();
         Self {
@@ -91,6 +98,8 @@ impl Machine {
             observers,
             state_writer,
             changed,
+            kept,
+            rows_erased: codec::encode(&Reply::Refused(Refusal::RowsErased)).into(),
             batch: KvBatch::new(),
             applied,
             replay: Replay::default(),
@@ -126,6 +135,9 @@ impl StateMachine for Machine {
         };
         let is_to_be_hashed = parts.is_to_be_hashed;
         self.is_whole = true;
+        if answer.reply == self.rows_erased {
+            self.kept.note_erased_rows();
+        }
         self.applied = at;
         self.replay.commands += 1;
         // The number of rows is unknown if the write was not prepared here; a row takes at least 16 bytes.

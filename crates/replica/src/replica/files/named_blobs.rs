@@ -64,8 +64,9 @@ impl Replica {
     /// # Errors
     /// Returns an error if a blob cannot be removed.
     pub async fn remove_left_over(&self) -> Result<()> {
-        let replica = self.clone();
-        self.blobs.remove_left_over(move || replica.named_blobs()).await
+        self.keeps_for_backup().await?;
+        let (replica, last_index) = (self.clone(), self.commands.status().last_index);
+        self.blobs.remove_left_over(move || replica.named_blobs(), last_index).await
     }
 
     /// Removes blobs that became garbage, unless something references them.
@@ -73,8 +74,11 @@ impl Replica {
     /// # Errors
     /// Returns an error if a blob cannot be removed.
     pub async fn remove_garbage(&self) -> Result<()> {
-        let replica = self.clone();
-        self.blobs.remove_garbage(move || replica.named_blobs()).await
+        let reviewed = self.keeps_for_backup().await;
+        let (replica, commands) = (self.clone(), self.commands.clone());
+        let last_index = move || commands.status().last_index;
+        self.blobs.remove_garbage(move || replica.named_blobs(), last_index).await?;
+        reviewed.map(drop)
     }
 }
 

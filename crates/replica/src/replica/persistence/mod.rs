@@ -2,6 +2,7 @@
 
 pub(super) mod ledger_files;
 pub(super) mod log_space;
+mod next_backup;
 pub(super) mod rewriting;
 pub(super) mod state_writer;
 pub(super) mod store_copy;

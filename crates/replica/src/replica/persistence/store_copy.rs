@@ -9,7 +9,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -46,6 +49,8 @@ pub struct StoreCopy {
     needed: Arc<BTreeSet<Hash>>,
     head: (u64, TreeHash),
     keeper: Mutex<Option<KeptBlobs>>,
+    /// Whether other nodes failed to say if they have kept a file.
+    has_asked_in_vain: AtomicBool,
 }
 
 impl StoreCopy {
@@ -77,7 +82,8 @@ impl StoreCopy {
         }
         let needed = Arc::new(files);
         let keeper = Mutex::new(Some(replica.blobs.keep(needed.clone())));
-        Ok(Some(Self { replica, log, beginning, end, as_of, needed, head, keeper }))
+        let has_asked_in_vain = AtomicBool::new(false);
+        Ok(Some(Self { replica, log, beginning, end, as_of, needed, head, keeper, has_asked_in_vain }))
     }
 
     /// The beginning of the log.
@@ -147,11 +153,7 @@ impl StoreCopy {
             tracing::warn!("the disk is nearly full, so files are removed that a copy of the store may need");
         }
         if !self.is_needed(file) {
-            return match self.replica.blobs.open_here(file) {
-                Ok(open) => Ok(Some(open)),
-                Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-                Err(error) => Err(error),
-            };
+            return self.open_dropped(file);
         }
         match self.replica.blobs.store().open(file) {
             Ok(open) => Ok(Some(open)),
@@ -163,6 +165,24 @@ impl StoreCopy {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Opens a file that only earlier states refer to, if a node still has it.
+    fn open_dropped(&self, file: &Hash) -> Result<Option<Arc<dyn BlobFile>>> {
+        // First, so that nothing is opened that was kept from before an erasure.
+        let is_keeping = self.replica.review_kept().unwrap_or(false);
+        match self.replica.blobs.open_here_or_kept(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            opened => return opened.map(Some),
+        }
+        if !is_keeping || self.has_asked_in_vain.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        // A node that is away must neither fail the backup, nor delay it once for each file.
+        let opened = self.replica.blobs.store().open(file);
+        let has_failed = opened.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound);
+        self.has_asked_in_vain.store(has_failed, Ordering::Relaxed);
+        Ok(opened.ok())
     }
 
     /// Allows the files to be removed. Returns whether it was not allowed before.

@@ -417,6 +417,16 @@ impl Commands {
         Ok(self.consensus.cut().await?)
     }
 
+    /// The first half of [`Self::cut`]: writes a checkpoint.
+    pub(crate) async fn prepare_cut(&self) -> Result<GroupStatus> {
+        Ok(self.consensus.prepare_cut().await?)
+    }
+
+    /// The second half of [`Self::cut`]: truncates the log up to that checkpoint.
+    pub(crate) async fn finish_cut(&self) -> Result<GroupStatus> {
+        Ok(self.consensus.finish_cut().await?)
+    }
+
     /// The status of the log. Never waits.
     #[inline]
     pub fn status(&self) -> GroupStatus {

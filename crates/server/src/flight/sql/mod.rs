@@ -15,7 +15,10 @@ use arrow_flight::{
     sql::{Any, Command, ProstMessageExt},
 };
 use lineate_node::sql::ScannedRows;
-use lineate_proto::{QUERY_PROGRESS, v1::SqlTicket};
+use lineate_proto::{
+    QUERY_PROGRESS,
+    v1::{QueryInputs, SqlTicket},
+};
 use lineate_service::{
     App, Error, Result, sql,
     streams::{Events, Incoming},
@@ -54,7 +57,7 @@ pub(super) async fn info(
     project: String,
     descriptor: FlightDescriptor,
 ) -> Result<FlightInfo> {
-    let (schema, ticket) = match command {
+    let (schema, ticket, inputs) = match command {
         Command::CommandStatementQuery(query) => {
             let ticket = SqlTicket { statement: query.query, project, ..SqlTicket::default() };
             statement::planned(app, ticket).await?
@@ -62,11 +65,11 @@ pub(super) async fn info(
         Command::CommandPreparedStatementQuery(prepared) => {
             statement::planned(app, statement::ticket(&prepared.prepared_statement_handle)?).await?
         }
-        command => (metadata::schema(&command)?, command.into_any()),
+        command => (metadata::schema(&command)?, command.into_any(), QueryInputs::default()),
     };
     let endpoint = FlightEndpoint::new().with_ticket(Ticket::new(ticket.encode_to_vec()));
     let info = FlightInfo::new().try_with_schema(&schema).map_err(|cause| Error::Segment(cause.into()))?;
-    Ok(info.with_descriptor(descriptor).with_endpoint(endpoint))
+    Ok(info.with_descriptor(descriptor).with_endpoint(endpoint).with_app_metadata(inputs.encode_to_vec()))
 }
 
 /// Streams the result of a command, with the progress of its statement if the headers ask for it.

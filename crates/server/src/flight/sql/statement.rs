@@ -3,8 +3,8 @@
 use arrow::datatypes::SchemaRef;
 use arrow_flight::sql::{Any, DoPutPreparedStatementResult, ProstMessageExt, TicketStatementQuery};
 use bytes::Bytes;
-use lineate_node::sql::PlannedQuery;
-use lineate_proto::v1::SqlTicket;
+use lineate_node::sql::{PlannedQuery, QueryInput};
+use lineate_proto::v1::{QueryInputs, RunInput, SqlTicket};
 use lineate_segment::ipc::encode_ipc;
 use lineate_service::{App, Error, Result, sql, streams::Incoming};
 use prost::Message;
@@ -19,16 +19,21 @@ pub(super) fn ticket(bytes: &[u8]) -> Result<SqlTicket> {
         .map_err(|_| Error::Invalid("the ticket or handle is not from this server".into()))
 }
 
-/// The columns of a statement, and the ticket of its result.
+/// The columns of a statement, the ticket of its result, and what it reads.
 ///
 /// # Errors
 /// The statement is invalid, or the caller may not read its tables.
-pub(super) async fn planned(app: &App, statement: SqlTicket) -> Result<(SchemaRef, Any)> {
-    let PlannedQuery { columns, up_to, .. } = sql::plan(app, &statement).await?;
+pub(super) async fn planned(app: &App, statement: SqlTicket) -> Result<(SchemaRef, Any, QueryInputs)> {
+    let PlannedQuery { columns, up_to, inputs, .. } = sql::plan(app, &statement).await?;
     let query = Uuid::new_v4().into_bytes().to_vec().into();
     let ticket = SqlTicket { up_to_us: Some(up_to.0), query, ..statement };
     let ticket = TicketStatementQuery { statement_handle: ticket.encode_to_vec().into() };
-    Ok((columns, ticket.as_any()))
+    let input = |QueryInput { node, up_to }| RunInput {
+        node,
+        role: String::new(),
+        up_to_us: up_to.map(|time| time.0),
+    };
+    Ok((columns, ticket.as_any(), QueryInputs { inputs: inputs.into_iter().map(input).collect() }))
 }
 
 /// A prepared statement with the parameters that a client sends.

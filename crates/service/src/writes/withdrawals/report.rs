@@ -82,7 +82,7 @@ fn services(meta: &Meta, histories: &BTreeSet<HistoryId>) -> impl Iterator<Item 
     let is_read =
         move |view| catalog.view_by_id(view).is_some_and(|view| histories.contains(&view.recorded_history()));
     let reading = catalog
-        .services()
+        .live_services()
         .filter(move |service| service.features.iter().any(|feature| is_read(feature.view)));
     reading.map(|service| format!("service:{}/{}@v{}", service.project, service.name, service.version))
 }

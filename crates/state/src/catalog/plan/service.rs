@@ -30,7 +30,8 @@ impl Planner<'_> {
         let computed = computed.map(|feature| (&feature.name, feature.description.as_deref()));
         self.note_columns(NodeKind::Service, &authored.name, request.chain(computed));
         let wanted = VersionedName { name: authored.name.clone(), version: None };
-        let present = self.catalog.service(&self.project, &wanted).ok().cloned();
+        // A retired service that is defined again gets a new version.
+        let present = self.catalog.live_service(&self.project, &wanted).ok().cloned();
         let next = self.catalog.versions_of_service(&self.project, &authored.name).len() as u32 + 1;
         let (kind, version) = match &present {
             None => (ChangeKind::New, next),

@@ -162,7 +162,7 @@ impl Planner<'_> {
         let uses =
             |service: &&ServiceDefinition| service.features.iter().any(|feature| feature.view == view.id);
         let newest: BTreeMap<_, _> =
-            self.before.services().map(|service| ((&service.project, &service.name), service)).collect();
+            self.before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
         let services =
             newest.into_values().filter(uses).map(|service| format!("service {service} stays on {view}"));
         let newest: BTreeMap<_, _> =

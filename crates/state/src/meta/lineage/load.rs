@@ -11,6 +11,7 @@ use crate::{
     catalog::check_source,
     codec,
     command::{FilledFrom, Load, SourceDraft},
+    level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{RunSummary, RunToSeal},
 };
@@ -42,7 +43,7 @@ pub struct LoadState {
     /// The size of the segments and their key indexes in bytes.
     #[n(7)]
     pub segment_bytes: u64,
-    /// The rows that it has if it has no files.
+    /// The rows that it has copied. With files, these are rows of its own view, and the files have some of their values.
     #[n(8)]
     pub filled_from: Option<FilledFrom>,
 }
@@ -111,6 +112,10 @@ impl Meta {
         let inputs = match (self.queried_inputs(&load, queried_up_to)?, &load.filled_from) {
             (Some(inputs), _) => inputs,
             (None, Some(from)) if load.sources.is_empty() => self.filled_inputs(&project, load.view, from)?,
+            // Copies of the view's own rows, with values from the files.
+            (None, Some(from)) if from.view == load.view && self.level() >= Level::COMPUTED_FEATURES => {
+                self.inputs_at(&project, &[history].into(), from.up_to)?
+            }
             _ if load.sources.is_empty() => {
                 return Err(Error::Invalid("a load without files was asked for".into()));
             }

@@ -3,5 +3,6 @@
 pub(super) mod imports;
 mod inputs;
 pub(super) mod load;
+mod read_rows;
 pub(super) mod runs;
 pub(super) mod trained;

@@ -15,6 +15,7 @@ use super::load::source_record;
 use crate::{
     Error, Position, Result, codec,
     command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft},
+    level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
 };
 
@@ -86,8 +87,13 @@ impl Meta {
         draft: CreateDataset,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
+        if draft.spine.split.is_some() && self.level() < Level::COMPUTED_FEATURES {
+            return Err(Error::Conflict(
+                "a split needs level 2 of the store; upgrade all nodes first".into(),
+            ));
+        }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
-        let service = self.catalog.service(&draft.project, &wanted)?.clone();
+        let service = self.catalog.live_service(&draft.project, &wanted)?.clone();
         let key = (draft.project.clone(), draft.name.clone());
         let version = self.next_version(NodeKind::Dataset, &draft.project, &draft.name);
         let histories = self.histories_of(&service)?;
@@ -173,6 +179,7 @@ impl Meta {
                 source: None,
                 columns: draft.spine.columns,
                 time_column: draft.spine.time_column.clone(),
+                split: draft.spine.split.as_ref().map(|split| split.rule.clone()),
             },
             mode: draft.mode,
             snapshot: draft.snapshot,

@@ -1,7 +1,8 @@
-//! Records what is taken out of a store: erased texts and rows, removed versions, and rows past their retention.
+//! Records what is taken out of a store: erased texts and rows, removed and retired versions, and rows past their retention.
 
 pub(super) mod erase;
 mod erased_rows;
 mod remove;
 mod retention;
+mod retire;
 pub(super) mod withdrawals;

@@ -64,16 +64,53 @@ impl Meta {
         self.catalog.entity(project, entity)?;
         let users = self.catalog.views().filter(|view| (&view.project, &view.entity) == (project, entity));
         let users: Vec<String> = users.map(|view| format!("view:{view}")).collect();
-        let why = match users.is_empty() {
-            false => format!("it is used by {}", list(users)),
-            true if self.catalog.entities().filter(|other| other.project == *project).count() > 1 => {
-                return Ok(());
-            }
-            true => format!(
-                "it is the only one of project {project}; `lineate remove project:{project}` removes both"
-            ),
-        };
-        Err(Error::Conflict(format!("entity:{entity} cannot be removed: {why}")))
+        match users.is_empty() {
+            true => self.check_other_entity(project, entity),
+            false => Err(Error::Conflict(format!(
+                "entity:{entity} cannot be removed: it is used by {}",
+                list(users)
+            ))),
+        }
+    }
+
+    /// The records of the views of an entity, or without one those of all views and models of a project. Once they are removed with
+    /// their users, the entity or the project can be.
+    ///
+    /// # Errors
+    /// It does not exist, or could not be removed even then.
+    pub fn contents(&self, project: &Name, entity: Option<&Name>) -> Result<BTreeSet<Hash>> {
+        if let Some(entity) = entity {
+            self.catalog.entity(project, entity)?;
+            self.check_other_entity(project, entity)?;
+        } else {
+            self.catalog.check_project(project)?;
+            self.check_not_default(project)?;
+        }
+        let views = self.catalog.views().filter(|view| view.project == *project);
+        let views = views.filter(|view| entity.is_none_or(|entity| view.entity == *entity));
+        let models = self.models().filter(|model| entity.is_none() && model.draft.project == *project);
+        Ok(views
+            .filter_map(|view| self.view_record(view.id))
+            .chain(models.map(|model| model.record))
+            .collect())
+    }
+
+    /// Some records, and those of everything in a project that uses them, directly or not.
+    pub fn with_users(&self, project: &Name, records: &BTreeSet<Hash>) -> BTreeSet<Hash> {
+        let users = self.all_users(records).into_iter().filter_map(|(record, _)| record);
+        let users = users.filter(|user| self.ledger.project_of(user).as_ref() == Some(project));
+        users.chain(records.iter().copied()).collect()
+    }
+
+    /// Checks that an entity is not the only one of its project.
+    fn check_other_entity(&self, project: &Name, entity: &Name) -> Result<()> {
+        match self.catalog.entities().filter(|other| other.project == *project).count() {
+            2.. => Ok(()),
+            _ => Err(Error::Conflict(format!(
+                "entity:{entity} cannot be removed: it is the only one of project {project}; `lineate remove project:{project}` \
+                 removes both"
+            ))),
+        }
     }
 
     /// Removes an entity. Its name can be used again, with other keys.
@@ -237,6 +274,11 @@ impl Meta {
                 list(contents)
             )));
         }
+        self.check_not_default(project)
+    }
+
+    /// Checks that a project is not the default one among several.
+    fn check_not_default(&self, project: &Name) -> Result<()> {
         if self.catalog.default_project() == Some(project) && self.catalog.projects().len() > 1 {
             return Err(Error::Conflict(format!(
                 "{project} is the default project; choose another one first (`lineate default-project NAME`)"
@@ -306,7 +348,7 @@ impl Meta {
         if users.is_empty() {
             return Ok(());
         }
-        let in_order = self.all_users(removed);
+        let in_order: Vec<String> = self.all_users(removed).into_iter().map(|(_, title)| title).collect();
         let in_order = match in_order.len() > users.len() {
             true => format!("; first remove, in this order: {}", list(in_order)),
             false => String::new(),
@@ -316,7 +358,8 @@ impl Meta {
     }
 
     /// Everything that must be removed before some versions can be, in this order: aliases, models, training sets, services, computed views.
-    fn all_users(&self, removed: &BTreeSet<Hash>) -> Vec<String> {
+    /// Returns the record and the title of each.
+    fn all_users(&self, removed: &BTreeSet<Hash>) -> Vec<(Option<Hash>, String)> {
         let is_removed = |record: Option<Hash>| record.is_some_and(|record| removed.contains(&record));
         let views = self.catalog.views().map(|view| view.id);
         let mut views: BTreeSet<ViewId> = views.filter(|view| is_removed(self.view_record(*view))).collect();
@@ -324,7 +367,7 @@ impl Meta {
         // A view comes after its inputs, and is removed before them.
         for view in self.catalog.views() {
             if view.inputs().iter().any(|input| views.contains(input)) && views.insert(view.id) {
-                titles_of_views.insert(0, format!("view:{view}"));
+                titles_of_views.insert(0, (self.view_record(view.id), format!("view:{view}")));
             }
         }
         let (mut services, mut titles_of_services) = (BTreeSet::new(), Vec::new());
@@ -332,7 +375,9 @@ impl Meta {
             let is_named = is_removed(self.service_record(service));
             if is_named || service.features.iter().any(|feature| views.contains(&feature.view)) {
                 services.insert((&service.project, &service.name, service.version));
-                titles_of_services.extend((!is_named).then(|| format!("service:{service}")));
+                titles_of_services.extend(
+                    (!is_named).then(|| (self.service_record(service), format!("service:{service}"))),
+                );
             }
         }
         let (mut datasets, mut titles_of_datasets) = (BTreeSet::new(), Vec::new());
@@ -340,7 +385,7 @@ impl Meta {
             let (draft, is_named) = (&dataset.draft, removed.contains(&dataset.record));
             if is_named || services.contains(&(&draft.project, &draft.service, draft.service_version)) {
                 datasets.insert(dataset.record);
-                let title = || format!("dataset:{}@v{}", draft.name, dataset.version);
+                let title = || (Some(dataset.record), format!("dataset:{}@v{}", draft.name, dataset.version));
                 titles_of_datasets.extend((!is_named).then(title));
             }
         }
@@ -348,8 +393,9 @@ impl Meta {
         for model in self.models() {
             let is_named = removed.contains(&model.record);
             if is_named || model.draft.datasets.iter().any(|dataset| datasets.contains(dataset)) {
-                titles.extend(aliases(model));
-                let title = || format!("model:{}@v{}", model.draft.name, model.version);
+                let promotion = |alias| self.last_promotion(&model.draft.project, &model.draft.name, alias);
+                titles.extend(model.aliases.iter().map(promotion).zip(aliases(model)));
+                let title = || (Some(model.record), format!("model:{}@v{}", model.draft.name, model.version));
                 titles_of_models.extend((!is_named).then(title));
             }
         }
@@ -400,15 +446,16 @@ impl Meta {
         self.catalog.view_by_id(*view)
     }
 
-    fn service_record(&self, service: &ServiceDefinition) -> Option<Hash> {
+    /// The record of a service version.
+    pub fn service_record(&self, service: &ServiceDefinition) -> Option<Hash> {
         let name = VersionedName { name: service.name.clone(), version: Some(service.version) };
         let node = NodeRef::Named { kind: NodeKind::Service, project: Some(service.project.clone()), name };
         self.ledger.graph().resolve(&node, None, At::Newest).ok().map(|node| node.id)
     }
 }
 
-/// Returns the record of a removal.
-fn removal(project: &Name, about: Hash, predicate: &str, note: Hash, agent: Hash) -> Record {
+/// Returns the record of a removal or a retirement.
+pub(super) fn removal(project: &Name, about: Hash, predicate: &str, note: Hash, agent: Hash) -> Record {
     Record::Assertion(Assertion {
         project: project.clone(),
         about,
@@ -425,7 +472,7 @@ fn replaced(what: &str, name: &Name, version: u32, left: Option<u32>) -> Result<
     match left {
         Some(left) if left < version => Err(Error::Conflict(format!(
             "{what}:{name}@v{version} is the newest version; without it, `{name}` would mean v{left}. \
-             Remove all versions (`{what}:{name}`) or earlier ones"
+             Remove all versions (`{what}:{name}`) or earlier ones, or first apply the definition that is to stay"
         ))),
         _ => Ok(()),
     }

@@ -169,13 +169,7 @@ impl Meta {
         rows: &WithdrawnRows,
         note: Hash,
     ) -> Result<(Withdrawal, Vec<Record>)> {
-        if self.level() < Level::WITHDRAWALS {
-            return Err(Error::Conflict(format!(
-                "a withdrawal needs level {} of the store, which has level {}; upgrade all nodes first",
-                Level::WITHDRAWALS,
-                self.level()
-            )));
-        }
+        self.check_level(Level::WITHDRAWALS, "withdrawing rows")?;
         let withdrawal = self.plan_withdrawal(rows, at.commit_time)?;
         let mut subjects = BTreeMap::new();
         match rows {

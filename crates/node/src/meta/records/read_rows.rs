@@ -1,0 +1,59 @@
+//! Finds the loads and seals whose rows a run has read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_replica::Replica;
+use lineate_state::{command::Command, level::Level};
+use lineate_types::{
+    ErrorKind, HasKind, Hash, HistoryId, NodeKind, NodeRef, Principal, TimestampUs, VersionedName, ViewId,
+};
+
+use crate::{Error, Result};
+
+/// The histories whose records have the rows of a view or service, each with a view version that reads it.
+///
+/// # Errors
+/// The node does not exist, was removed, or is of another kind.
+pub(crate) fn histories_of(replica: &Replica, wanted: &NodeRef) -> Result<BTreeMap<HistoryId, ViewId>> {
+    let meta = replica.meta();
+    let (node, catalog) = (meta.resolve(wanted)?, meta.catalog());
+    let name = node.name.clone().map(|name| VersionedName { name, version: node.version });
+    let views: Vec<ViewId> = match (node.node_kind(), &node.project, name) {
+        (Some(NodeKind::View), Some(project), Some(name)) => vec![catalog.view(project, &name)?.id],
+        (Some(NodeKind::Service), Some(project), Some(name)) => {
+            catalog.service(project, &name)?.features.iter().map(|feature| feature.view).collect()
+        }
+        _ => {
+            let title = node.title();
+            return Err(Error::Invalid(format!(
+                "{title} is not a view or a service, so it takes no `up_to_us`"
+            )));
+        }
+    };
+    let views = views.into_iter().filter_map(|view| catalog.view_by_id(view));
+    Ok(views.map(|view| (view.recorded_history(), view.id)).collect())
+}
+
+/// Returns the records of the sealed rows of a view up to a commit time. If there are many, records their collections first. Until all nodes
+/// of a cluster can do that, it then returns none.
+///
+/// # Errors
+/// This node does not lead, or the disk is full.
+pub(crate) async fn records_of_rows(
+    replica: &Replica,
+    principal: &Principal,
+    view: ViewId,
+    up_to: TimestampUs,
+) -> Result<BTreeSet<Hash>> {
+    let recorded = || replica.meta().records_of_read_rows(view, up_to);
+    if let Some(records) = recorded()? {
+        return Ok(records);
+    }
+    match replica.require_level(Level::COMPUTED_FEATURES).await {
+        Err(error) if error.kind() == ErrorKind::Conflict => return Ok(BTreeSet::new()),
+        raised => raised?,
+    }
+    // A collection is recorded once, so the command needs no session.
+    replica.commands.propose(principal, None, Command::CollectRows { view, up_to }).await?;
+    recorded()?.ok_or_else(|| Error::Internal("a collection is missing after it was recorded".into()))
+}

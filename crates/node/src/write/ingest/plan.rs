@@ -1,0 +1,84 @@
+//! Says what a load would do. Its segments are written as for a load, compared with the rows of the view, and removed again.
+
+use lineate_replica::{Cancellation, Replica, read::changed_values};
+use lineate_state::catalog::Catalog;
+use lineate_types::{Requester, ViewDefinition};
+
+use super::{Loading, Source, sources_of};
+use crate::{
+    Result,
+    api::{Freshness, LoadRequest, OnProgress, PlannedLoad, Progress},
+    write::{
+        RecentNotices, Uploads,
+        earlier_version::{EarlierVersion, Receiver, receivers},
+    },
+};
+
+/// Returns what [`ingest`](super::ingest) would do to each version that gets the rows. Commits nothing.
+///
+/// # Errors
+/// Those of a load.
+pub(crate) async fn plan(
+    replica: &Replica,
+    uploads: &Uploads,
+    notices: &RecentNotices,
+    requester: &Requester,
+    request: &LoadRequest,
+    progress: &OnProgress,
+    cancellation: &Cancellation,
+) -> Result<Vec<PlannedLoad>> {
+    let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
+    let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
+    let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
+    let sources = sources_of(request, taken)?;
+    let erased = replica.erased_keys().await?;
+    let loading =
+        Loading { replica, notices, requester, request, replaced: None, run, erased, progress, cancellation };
+    let mut planned = Vec::with_capacity(receivers.len());
+    for receiver in &receivers {
+        planned.push(loading.plan(receiver, &sources).await?);
+    }
+    Ok(planned)
+}
+
+impl Loading<'_> {
+    async fn plan(&self, receiver: &Receiver, sources: &[Source]) -> Result<PlannedLoad> {
+        let (read, _) = self.missing(receiver, sources).await?;
+        let lease = self.replica.blobs.lease();
+        let written = self.write_segments(receiver, &lease, &read).await;
+        let (segments, _, rows) =
+            written.map_err(|error| EarlierVersion::explain(receiver.earlier.as_ref(), error))?;
+        let up_to = self.replica.commands.read_present(Freshness::default()).await?;
+        let view = widest_version(self.replica.meta().catalog(), &receiver.view);
+        let features: Vec<String> = view.features.iter().map(|feature| feature.name.to_string()).collect();
+        let (replica, progress, cancellation) =
+            (self.replica.clone(), self.progress.clone(), self.cancellation.clone());
+        let comparing = tokio::task::spawn_blocking(move || {
+            let on_keys =
+                |done| progress(Progress { phase: "comparing", done, total: None, unit: "rows", rows: 0 });
+            let changes = changed_values(&replica, &view, &segments, up_to, &cancellation, on_keys);
+            drop(lease);
+            changes
+        });
+        let changes = comparing.await??;
+        let changed_values = features.into_iter().zip(changes.of_features).filter(|(_, count)| *count > 0);
+        Ok(PlannedLoad {
+            view: receiver.view.to_string(),
+            rows: rows.source_rows.iter().sum(),
+            skipped_files: (sources.len() - read.len()) as u64,
+            entities: changes.keys,
+            changed_entities: changes.changed_keys,
+            new_entities: changes.new_keys,
+            changed_values: changed_values.collect(),
+            notices: rows.notices,
+        })
+    }
+}
+
+/// A version that returns all that those with the same rows return: it has the features of the newest one, and the longest TTL.
+fn widest_version(catalog: &Catalog, view: &ViewDefinition) -> ViewDefinition {
+    let versions = || catalog.views().filter(|version| version.history == view.history);
+    let ttls: Option<Vec<_>> = versions().map(|version| version.ttl).collect();
+    let ttl = ttls.and_then(|ttls| ttls.into_iter().max());
+    ViewDefinition { ttl, ..versions().last().unwrap_or(view).clone() }
+}

@@ -1,0 +1,309 @@
+//! Sets features in rows that a view has (`docs/design/definitions.md#filling-values`).
+//!
+//! The files are sorted into temporary segments, and matched with the rows of the view. The copies of these rows, with the new values, are
+//! a bulk load. Its record names the files, and the loads and seals that brought the rows.
+
+use std::sync::Arc;
+
+use lineate_intake::{ForeignFile, Intake, Notice, NoticeKind};
+use lineate_replica::{
+    Cancellation, ErasedKeys, Replica,
+    read::{MatchedValues, RowRange, ValueFiles, ViewRows},
+};
+use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
+use lineate_state::{
+    LoadId, Refusal,
+    command::{Command, FilledFrom, Load, Reply},
+    level::Level,
+};
+use lineate_storage::blob::Lease;
+use lineate_types::{Hash, HistoryId, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
+use tokio::task::spawn_blocking;
+
+use super::{LoadedRows, Loading, Source, Written, fill, sources_of, without_created_time};
+use crate::{
+    Error, Result,
+    api::{FilledValues, LoadRequest, OnProgress, Progress},
+    write::{RangeWriter, RecentNotices, SegmentPool, Target, Uploads, receivers},
+};
+
+/// A request to set features, with its files.
+pub(crate) struct ValueFill {
+    replica: Replica,
+    request: LoadRequest,
+    /// The newest version with these rows. A copy in an earlier one would lose the features that were added since.
+    view: Arc<ViewDefinition>,
+    sources: Vec<Source>,
+    progress: OnProgress,
+}
+
+/// The files of a request, sorted.
+struct SortedValues {
+    features: Vec<String>,
+    files: ValueFiles,
+    /// Protects their segments.
+    _lease: Lease,
+}
+
+impl ValueFill {
+    /// Takes the uploads of a request, and checks its view.
+    ///
+    /// # Errors
+    /// There is no such view, its rows are events or computed, or a file is missing.
+    pub(crate) fn new(
+        replica: Replica,
+        uploads: &Uploads,
+        request: LoadRequest,
+        progress: OnProgress,
+    ) -> Result<Self> {
+        let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
+        let newest = {
+            let meta = replica.meta();
+            if meta.level() < Level::COMPUTED_FEATURES {
+                return Err(conflict(
+                    "values can be filled when all nodes run this release; upgrade the others",
+                ));
+            }
+            let named =
+                meta.catalog().view(&meta.catalog().project(request.project.as_ref())?, &request.view)?;
+            let newest = meta.catalog().views().filter(|view| view.history == named.history).last();
+            VersionedName { name: named.name.clone(), version: Some(newest.unwrap_or(named).version) }
+        };
+        let receiver = receivers(&replica, request.project.as_ref(), &newest)?.into_iter().next();
+        let view = receiver.ok_or_else(|| Error::Internal("no view version gets the values".into()))?.view;
+        if view.identity.is_some() {
+            return Err(Error::Invalid(format!(
+                "the rows of {view} are events, which keys and times do not identify; load them with all their columns"
+            )));
+        }
+        let sources = sources_of(&request, taken)?;
+        Ok(Self { replica, request, view: Arc::new(view), sources, progress })
+    }
+
+    /// The history that must be sealed before [`Self::run`].
+    pub(crate) fn history(&self) -> HistoryId {
+        self.view.history
+    }
+
+    /// Sets the values in the rows that were committed up to a time, all or none.
+    ///
+    /// # Errors
+    /// A file does not fit the view, rows are being erased, the caller disconnected, or the disk is full.
+    pub(crate) async fn run(
+        self,
+        notices: &RecentNotices,
+        requester: &Requester,
+        up_to: TimestampUs,
+        cancellation: &Cancellation,
+    ) -> Result<FilledValues> {
+        let this = Arc::new(self);
+        let Self { replica, request, view, sources, progress } = this.as_ref();
+        replica.commands.check_space()?;
+        let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
+        let erased = replica.erased_keys().await?;
+        if erased.erasures().unfinished().next().is_some() {
+            return Err(conflict(ERASING));
+        }
+        let lease = replica.blobs.lease();
+        let (work, known, new_files, stop) =
+            (this.clone(), erased.clone(), lease.clone(), cancellation.clone());
+        let writing = spawn_blocking(move || {
+            let (values, mut rows) = work.sort(&known, &stop)?;
+            let (segments, matched) = work.copy(&values, &mut rows, up_to, &known, &new_files, &stop)?;
+            Ok::<_, Error>((values, rows, segments, matched))
+        });
+        let (values, mut rows, segments, matched) = writing.await??;
+        let mut filled = FilledValues {
+            view: view.to_string(),
+            features: values.features.clone(),
+            rows: segments.iter().map(|segment| segment.rows).sum(),
+            unchanged: matched.unchanged,
+            unmatched: matched.unmatched,
+            unmatched_examples: matched.examples,
+            load: None,
+            notices: std::mem::take(&mut rows.notices),
+        };
+        if segments.is_empty() {
+            return Ok(filled);
+        }
+        replica.written.add_new(&segments);
+        cancellation.check()?;
+        let loading = Loading {
+            replica,
+            notices,
+            requester,
+            request,
+            replaced: None,
+            run,
+            erased,
+            progress,
+            cancellation,
+        };
+        let read = sources.iter().collect();
+        let written = Written { view, read, again: true, lease, segments, copies: Vec::new(), rows };
+        let load @ (_, commit_time, _) = loading.commit_copies(written, up_to).await?;
+        filled.load = Some(load);
+        let work = this.clone();
+        filled.notices.extend(spawn_blocking(move || work.overwritten(&values, up_to, commit_time)).await?);
+        Ok(filled)
+    }
+
+    /// The view with only the columns that the first file has.
+    fn view_of_files(&self) -> Result<ViewDefinition> {
+        let (view, first) = (self.view.as_ref(), self.sources.first());
+        let Source { path, upload, .. } = first.ok_or_else(|| Error::Internal("there is no file".into()))?;
+        let intake = Intake::new(view).with_reading(self.request.reading.clone());
+        let present = intake.columns_in(&ForeignFile::open_as(upload.path(), path)?)?;
+        let mut narrow = view.clone();
+        narrow.features.retain(|feature| present.contains(feature.name.as_str()));
+        narrow.created_time.take_if(|column| !present.contains(column.as_str()));
+        if narrow.features.is_empty() {
+            return Err(Error::Invalid(format!(
+                "{path} has no feature of {view}; add the feature with `lineate apply` first, or say which column has its values \
+                 with `--column FEATURE=NAME`"
+            )));
+        }
+        Ok(narrow)
+    }
+
+    /// Reads the files into temporary segments. Blocks.
+    fn sort(&self, erased: &ErasedKeys, cancellation: &Cancellation) -> Result<(SortedValues, LoadedRows)> {
+        let (view, lease) = (self.view_of_files()?, self.replica.blobs.lease());
+        let intake = Intake::new(&view).with_reading(self.request.reading.clone());
+        let files: Vec<_> =
+            self.sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
+        let (blobs, erased) =
+            (self.replica.blobs.new_blobs(&lease), erased.of_entity(&view.project, &view.entity));
+        let target = Target { blobs: &blobs, history: view.history, schema: ViewSchema::of(&view) };
+        let (segments, rows) = SegmentPool::run(&target, SegmentPool::threads(), |pool| {
+            let writer = RangeWriter::new(pool, &target.schema);
+            fill(writer, &view, &intake, &erased, &files, &self.progress, cancellation)
+        })?;
+        if segments.iter().any(|segment| segment.tombstones > 0) {
+            let why =
+                "values cannot delete rows; remove `__deleted`, and load deletions with `lineate ingest`";
+            return Err(Error::Invalid(why.into()));
+        }
+        let features = view.features.iter().map(|feature| feature.name.to_string()).collect();
+        Ok((SortedValues { features, files: ValueFiles::new(&view, segments), _lease: lease }, rows))
+    }
+
+    /// Writes the copies of the rows that get other values, and makes `loaded` describe them. Blocks.
+    fn copy(
+        &self,
+        values: &SortedValues,
+        loaded: &mut LoadedRows,
+        up_to: TimestampUs,
+        erased: &ErasedKeys,
+        lease: &Lease,
+        cancellation: &Cancellation,
+    ) -> Result<(Vec<SegmentInfo>, MatchedValues)> {
+        let Self { replica, view, progress, .. } = self;
+        let (stored, erased) = (self.stored(TimestampUs::MIN, up_to)?, erased.of_view(replica, view));
+        let (blobs, schema) = (replica.blobs.new_blobs(lease), ViewSchema::of(view));
+        let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
+        SegmentPool::run(&target, SegmentPool::threads(), |pool| {
+            let (mut writer, mut hasher) =
+                (RangeWriter::new(pool, &schema), TableHasher::new(schema.arrow())?);
+            let (mut untimed, mut left_out) = (0, 0);
+            let matched = values.files.fill(replica, &stored, |copies| {
+                // A new value can be the key of an erased person.
+                let (copies, of_erased) = erased.leave_out(copies, &schema)?;
+                left_out += of_erased;
+                if let Some((_, bytes)) = lineate_segment::row_bytes::first_too_long(&copies) {
+                    let most = limits::ROW_BYTES;
+                    return Err(Error::Invalid(format!(
+                        "a row would take {bytes} bytes with its new values; at most {most} are allowed"
+                    )));
+                }
+                if copies.num_rows() > 0 {
+                    untimed += without_created_time(&schema, &copies);
+                    hasher.update(&copies)?;
+                    writer.push(&copies)?;
+                }
+                progress(Progress {
+                    phase: "matching",
+                    done: writer.rows(),
+                    total: None,
+                    unit: "rows",
+                    rows: 0,
+                });
+                cancellation.check()
+            })?;
+            writer.finish(|written| {
+                let (done, total) = (written.segments as u64, Some(written.of as u64));
+                progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
+                cancellation.check()
+            })?;
+            loaded.logical = hasher.finish();
+            loaded.notices.extend(super::notice_of_untimed(&schema, "", untimed));
+            loaded.notices.extend(lineate_replica::notice_of_erased("", left_out));
+            Ok(matched)
+        })
+    }
+
+    /// Returns a notice if the copies may hide rows that were written between their snapshot and their commit. Blocks.
+    fn overwritten(
+        &self,
+        values: &SortedValues,
+        up_to: TimestampUs,
+        committed: TimestampUs,
+    ) -> Option<Notice> {
+        let meanwhile = self.stored(up_to, TimestampUs(committed.0 - 1));
+        let matched = meanwhile.and_then(|rows| match rows.runs().is_empty() {
+            true => Ok(MatchedValues::default()),
+            false => values.files.fill(&self.replica, &rows, |_| Ok(())),
+        });
+        let (what, rows) = match matched {
+            Ok(matched) if matched.changed + matched.unchanged == 0 => return None,
+            Ok(matched) => ("rows were".to_owned(), matched.changed + matched.unchanged),
+            // The load is committed, so this must not fail the request.
+            Err(error) => (format!("{error}; so it is not known whether rows were"), 0),
+        };
+        let message = format!(
+            "{what} written meanwhile with the same keys and times; copies of older rows may hide them, so write them again, and \
+             repeat the fill"
+        );
+        Some(Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows })
+    }
+
+    fn stored(&self, after: TimestampUs, up_to: TimestampUs) -> Result<ViewRows> {
+        let range = RowRange { after, up_to, buckets: 0..limits::BUCKETS };
+        ViewRows::open_range(&self.replica, self.view.clone(), &range)
+    }
+}
+
+impl Loading<'_> {
+    /// Commits copies of the rows that their view had up to a time. Returns the load, its commit time and its record.
+    async fn commit_copies(
+        &self,
+        written: Written<'_>,
+        up_to: TimestampUs,
+    ) -> Result<(LoadId, TimestampUs, Hash)> {
+        (self.progress)(Progress { phase: "committing", ..Progress::default() });
+        let commands = &self.replica.commands;
+        commands.copy_files(&written.lease, &written.segments).await?;
+        let texts = written.texts();
+        let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
+        let texts = commands.store_texts(&self.requester.principal, &texts).await?;
+        let texts = texts.knowing(self.erased.erasures().begun()).with(&written.lease);
+        let (load, _) = self.load(written, &mut texts.commitments().iter().copied())?;
+        let load = Load { filled_from: Some(FilledFrom { view: load.view, up_to }), ..load };
+        match commands
+            .propose_with_texts(texts, None, Command::Load(load))
+            .await
+            .map(|answered| answered.reply)
+        {
+            Ok(Reply::Loaded { load, commit_time, record }) => Ok((load, commit_time, record)),
+            Ok(other) => Err(Error::Internal(format!("unexpected reply {other:?}"))),
+            Err(Error::Refused(Refusal::RowsErased)) => Err(conflict(ERASING)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+const ERASING: &str = "nothing was filled, because rows are being erased; repeat it when that is done";
+
+fn conflict(why: &str) -> Error {
+    Error::State(lineate_state::Error::Conflict(why.to_owned()))
+}

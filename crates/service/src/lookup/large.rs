@@ -1,0 +1,97 @@
+//! A lookup whose request or reply does not fit into one message.
+//!
+//! Its entities are looked up in parts, so that only one part of the reply is in memory. All parts have the same time and plan.
+
+use std::pin::pin;
+
+use bytes::{Bytes, BytesMut};
+use futures::{Stream, TryStreamExt};
+use lineate_node::{EncodedFeatures, Error as NodeError, FoundRows};
+use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest, Piece};
+use lineate_types::limits;
+use prost::Message;
+use tokio::{runtime::Handle, time::timeout};
+use tonic::{Code, Status};
+
+use super::{PastLookup, request::entity_rows, without_features};
+use crate::{
+    App, Error, Result,
+    messages::{self, parse, pieces},
+    streams::{Events, read_ahead},
+    trace,
+};
+
+/// The entities of the first part. The size of its reply decides how many the next one has.
+const FIRST_ENTITIES: usize = 64;
+/// The size of the reply for one part, roughly.
+const PART_BYTES: usize = 8 * 1024 * 1024;
+
+/// Looks up the entities of a request that arrives in pieces. Streams the reply for each part of them.
+///
+/// # Errors
+/// Those of [`get_features`](super::get_features), the request is too large or incomplete, or too much is being read.
+pub async fn get_features_in_pieces(
+    app: &App,
+    request: impl Stream<Item = Result<Piece, Status>>,
+) -> Result<Events<Piece>> {
+    let permit = app.stream_permit()?;
+    let waited = app.bounds().send_timeout;
+    let request = timeout(waited, receive(request)).await.map_err(|_| Error::TimedOut { waited })??;
+    let GetFeaturesRequest { service, entities, at_us, max_staleness_us, seen_us, mode, .. } = request;
+    let reference = parse::reference("service", &service)?;
+    let freshness = parse::freshness(max_staleness_us, seen_us);
+    let time = super::time(app, parse::past_time(at_us, &mode)?, freshness).await?;
+    trace::about("service", &service);
+    let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
+    let (reader, runtime) = (app.clone(), Handle::current());
+    Ok(read_ahead(app, permit, move |send| {
+        let entities = entity_rows(&plan, entities)?;
+        let all = entities.num_rows();
+        if all > limits::LOOKUP_ENTITIES {
+            return Err(NodeError::TooManyEntities { entities: all }.into());
+        }
+        // All keys are converted first, so that an error has the number of its row in the request.
+        let mut notices = messages::notices(plan.keys_of(&entities)?.notices().to_vec());
+        let (mut done, mut at_once) = (0, FIRST_ENTITIES);
+        loop {
+            let part = entities.slice(done, at_once.min(all - done));
+            let planned = plan.clone();
+            let reply = move |rows: &FoundRows<'_>, found: EncodedFeatures| GetFeaturesReply {
+                features: found.batch.stream(planned.schema()),
+                ..without_features(&planned, rows, found.statuses)
+            };
+            let looking_up = super::encoded(&reader, &plan, plan.keys_of(&part)?, time.clone(), reply);
+            let mut reply = PastLookup::new(&reader, &plan, &time).add_to(runtime.block_on(looking_up)?);
+            reply.notices.append(&mut notices);
+            let encoded = Bytes::from(reply.encode_to_vec());
+            at_once = (part.num_rows() * PART_BYTES / encoded.len().max(1)).clamp(1, limits::LOAD_KEYS);
+            pieces::cut(encoded).try_for_each(&mut *send)?;
+            done += part.num_rows();
+            if done == all {
+                return Ok(());
+            }
+        }
+    }))
+}
+
+/// Joins the pieces of a request.
+async fn receive(pieces: impl Stream<Item = Result<Piece, Status>>) -> Result<GetFeaturesRequest> {
+    let incomplete = || Error::Invalid("the request ended before its last piece; send it again".into());
+    let failed =
+        |status: Status| if status.code() == Code::Unavailable { Error::Stopping } else { incomplete() };
+    let (mut pieces, mut request) = (pin!(pieces), BytesMut::new());
+    while let Some(Piece { data, is_last }) = pieces.try_next().await.map_err(failed)? {
+        if request.len() + data.len() > limits::LOOKUP_BYTES {
+            return Err(Error::Busy(format!(
+                "the entities of the lookup have more than {} bytes; leave out columns that the service does not need, or split it",
+                limits::LOOKUP_BYTES
+            )));
+        }
+        request.extend_from_slice(&data);
+        if is_last {
+            let decoded = GetFeaturesRequest::decode(request.freeze());
+            return decoded.map_err(|cause| Error::Invalid(format!("the pieces are not a request: {cause}")));
+        }
+    }
+    Err(incomplete())
+}

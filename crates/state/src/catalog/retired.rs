@@ -1,0 +1,93 @@
+//! Retired services. Their definitions stay, so that their training sets can be verified. But they answer no more, so no earlier version of a
+//! view gets rows or keeps old ones for them.
+
+use std::collections::BTreeSet;
+
+use lineate_types::{HistoryId, Name, ServiceDefinition, VersionedName, ViewDefinition};
+
+use super::Catalog;
+use crate::Error;
+
+impl Catalog {
+    /// All service versions that were neither removed nor retired, by project, name and version.
+    pub fn live_services(&self) -> impl Iterator<Item = &ServiceDefinition> {
+        self.services().filter(|service| !self.is_retired(service))
+    }
+
+    /// Like [`Self::service`], for lookups and new training sets.
+    ///
+    /// # Errors
+    /// It does not exist, or is retired.
+    pub fn live_service(&self, project: &Name, wanted: &VersionedName) -> Result<&ServiceDefinition, Error> {
+        let service = self.service(project, wanted)?;
+        if !self.is_retired(service) {
+            return Ok(service);
+        }
+        let mut versions = self.versions_of_service(project, &wanted.name).iter().rev();
+        let instead = match versions.find(|other| !self.is_removed(other) && !self.is_retired(other)) {
+            Some(live) => format!("use {live}"),
+            None => "apply its definition for a new version".to_owned(),
+        };
+        Err(Error::Conflict(format!("service {service} is retired, and answers no more; {instead}")))
+    }
+
+    /// Whether a service version was retired.
+    pub fn is_retired(&self, service: &ServiceDefinition) -> bool {
+        let ServiceDefinition { project, name, version, .. } = service;
+        !self.retired_services.is_empty()
+            && self.retired_services.contains(&(project.clone(), name.clone(), *version))
+    }
+
+    /// The live services that read the rows of an earlier version of a view, also through aggregates.
+    ///
+    /// # Errors
+    /// The newest version of the view has the same rows.
+    pub fn readers_of_earlier(&self, view: &ViewDefinition) -> Result<Vec<&ServiceDefinition>, Error> {
+        let newest = self.view(&view.project, &VersionedName { name: view.name.clone(), version: None })?;
+        if newest.history == view.history {
+            return Err(Error::Conflict(format!(
+                "{view} has the rows of the newest version of `{}`, which always gets them; name an earlier version with other rows, \
+                 or a service",
+                view.name
+            )));
+        }
+        let has_rows =
+            |read: &ViewDefinition| [read.history, read.recorded_history()].contains(&view.history);
+        Ok(self.live_services().filter(|service| self.views_of(service).any(has_rows)).collect())
+    }
+
+    /// Says what changes for views if some services are retired.
+    pub fn effects_of_retiring(&self, services: &[&ServiceDefinition]) -> Vec<String> {
+        let mut after = self.clone();
+        services.iter().for_each(|service| after.retire_service(service));
+        let read = services.iter().flat_map(|service| self.views_of(service));
+        let read: BTreeSet<HistoryId> = read.map(ViewDefinition::recorded_history).collect();
+        let mut effects = Vec::new();
+        for history in read {
+            let Some(view) = self.views().filter(|view| view.history == history).last() else { continue };
+            if self.gets_rows(view) && !after.gets_rows(view) {
+                effects.push(format!("{view} gets no more rows, unless they are written to `{view}`"));
+            }
+            if let Some(kept_for) =
+                after.kept_for(history).filter(|kept| Some(*kept) != self.kept_for(history))
+            {
+                effects
+                    .push(format!("rows of {view} older than {kept_for} are removed, as its retention says"));
+            }
+        }
+        effects
+    }
+
+    /// Marks a service version as retired.
+    pub(crate) fn retire_service(&mut self, service: &ServiceDefinition) {
+        self.retired_services.insert((service.project.clone(), service.name.clone(), service.version));
+    }
+
+    /// Whether the history of a view version gets the rows that are written to the view, or is refreshed on a schedule.
+    fn gets_rows(&self, view: &ViewDefinition) -> bool {
+        let newest = VersionedName { name: view.name.clone(), version: None };
+        let written =
+            self.receivers(&view.project, &newest).into_iter().flatten().map(|receiver| receiver.view);
+        written.chain(self.scheduled_views()).any(|other| other.history == view.history)
+    }
+}

@@ -1,0 +1,97 @@
+"""What a load would change, and which live models read its rows."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from . import _wire
+from ._change import UPLOAD
+from ._client import Client
+from ._connection import Retry
+from ._progress import Progress
+from ._upload import Source, upload_again
+from .errors import LineateError
+
+_log = logging.getLogger("lineate")
+
+
+@dataclass(frozen=True)
+class LiveModel:
+    """A version of a model that has an alias."""
+
+    name: str
+    """The version, such as `flights/late@v3`."""
+    aliases: tuple[str, ...]
+    """Its aliases, such as `production`."""
+    views: tuple[str, ...]
+    """The view versions through which it reads the rows."""
+
+
+@dataclass(frozen=True)
+class IngestPlan:
+    """What a load would do now. Current values are those that a lookup returns; a missing one counts as null."""
+
+    view: str
+    """The version of the view, such as `weather@v1`."""
+    rows: int
+    """How many rows would be loaded. Data that the view has already is skipped."""
+    entities: int
+    """How many entities these rows are about."""
+    changed_entities: int
+    """For how many of them a current value would change."""
+    new_entities: int
+    """How many of the changed ones have no current row yet."""
+    changed_values: Mapping[str, int]
+    """For each feature, how many current values would change, if any would."""
+    live_models: tuple[LiveModel, ...] = ()
+    """The live models that would read the rows, of any version."""
+    earlier_versions: tuple[IngestPlan, ...] = ()
+    """The plans for earlier versions that would get the rows, too."""
+
+
+def _plan_of(message: Any) -> IngestPlan:
+    def of(view: Any, **rest: Any) -> IngestPlan:
+        entities = (view.entities, view.changed_entities, view.new_entities)
+        return IngestPlan(view.view, view.rows, *entities, dict(sorted(view.changed_values.items())), **rest)
+
+    models = tuple(LiveModel(live.model, tuple(live.aliases), tuple(live.views)) for live in message.live_models)
+    first, *earlier = message.views
+    return of(first, live_models=models, earlier_versions=tuple(of(view) for view in earlier))
+
+
+def _log_readers(view: str, live_models: Iterable[Any]) -> None:
+    names = ", ".join(f"{live.model} ({', '.join(live.aliases)})" for live in live_models)
+    if names:
+        _log.info("live models read the new rows of %s: %s", view, names)
+
+
+def _unmatched(report: Any) -> list[str]:
+    """The warning about values without a row, if there are any."""
+    rows = f"{report.unmatched:,} row{'s' if report.unmatched > 1 else ''}"
+    examples = "; ".join(report.unmatched_examples)
+    text = f"left out {rows} without a row of equal keys and times in {report.view}, such as {examples}"
+    return [text] if report.unmatched else []
+
+
+def _send_files(
+    client: Client, method: str, request: Any, sources: Sequence[Source], on_progress: Progress | None
+) -> Any:
+    """Uploads files, and sends a request with them that can be repeated, and so needs no session."""
+    connection = client.connection
+    with client.uploads(sources, on_progress) as uploads:
+        retry = Retry(connection, Retry.PATIENT_ATTEMPTS)
+        while True:
+            del request.files[:]
+            for sent in uploads:
+                request.files.append(_wire.IngestFile(upload_id=sent.upload_id, name=sent.source.name, hash=sent.hash))
+            try:
+                return connection.follow(method, request, on_progress)
+            except LineateError as error:
+                if error._remedy != UPLOAD:
+                    retry.wait_if_unavailable(error)
+                    continue
+                retry.count(error)
+                upload_again(connection, uploads, Retry(connection, Retry.PATIENT_ATTEMPTS))
