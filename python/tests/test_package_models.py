@@ -183,7 +183,7 @@ def test_a_batch_has_withdrawn_rows_only_where_they_were_served(bank):
     wrong = "".join(f"{shop},{bank.ago(1).isoformat()},9\n" for shop in (1, 2))
     load = bank.program.json("ingest", "shops", bank.program.write("wrong.csv", "shop,ts,x\n" + wrong))["load_id"]
     before = store.get_batch("shops").as_of
-    bank.program.json("withdraw", f"load:{load}", "--yes")
+    bank.program.json("withdraw", f"load:l{load}", "--yes")
     for at, expected in ((None, {"shop": [1], "shops__x": [1]}), (before, {"shop": [1, 2], "shops__x": [9, 9]})):
         assert store.get_batch("shops", at=at).to_arrow().sort_by("shop").to_pydict() == expected
 

@@ -42,6 +42,11 @@ def write(program, name, *rows):
     return program.write(name, "".join(json.dumps(one, default=str) + "\n" for one in rows)).name
 
 
+def stored(program, view):
+    lines = program.run("sql", f"SELECT x FROM {view}__history ORDER BY x", "--format", "json").stdout
+    return [json.loads(line)["x"] for line in lines.splitlines()]
+
+
 def expected(rows, key, at):
     """The latest value and the sum, of rows in the order of their arrival."""
     own = [one for one in rows if one["id"] == key and one["event_timestamp"] <= at]
@@ -162,10 +167,10 @@ def mistaken(tmp_path):
 
 
 def test_a_withdrawal_names_what_learned_from_it_and_marks_it(mistaken):
-    mistaken.json("model", "promote", "m@v2", "--alias", "production")
+    mistaken.json("model", "promote", "m@v2", "production")
     mistaken.json("fill", "twin", "--from", "prices")
     planned = mistaken.json("withdraw", "load:l2", "--plan")
-    assert planned["record"] is None and "use --yes" in mistaken.refused("withdraw", "load:l2", kind="usage")
+    assert planned["record"] is None and "use --yes" in mistaken.run("withdraw", "load:l2").stderr
     done = mistaken.json("withdraw", "load:l2", "--reason", "wrong sign", "--yes")
     assert done | {"record": None, "commit_time": None} == planned
     assert (done["rows"], done["services"], done["datasets"]) == (1, ["service:shop/s@v1"], ["dataset:shop/d@v2"])
@@ -175,7 +180,7 @@ def test_a_withdrawal_names_what_learned_from_it_and_marks_it(mistaken):
     [computed] = done["computed"]
     for command in computed["command"].split(" && "):
         mistaken.json(*command.split()[1:], *(["--yes"] if "withdraw" in command else []))
-    assert mistaken.json("sql", "SELECT x FROM twin__history ORDER BY x")["rows"] == [{"x": 10}, {"x": 20}]
+    assert stored(mistaken, "twin") == [10, 20]
 
     mistaken.json("dataset", "create", "d", "--service", "s", "--spine", "labels.ndjson")
     mistaken.json("model", "register", "m", "--dataset", "d")
@@ -189,7 +194,7 @@ def test_a_withdrawal_names_what_learned_from_it_and_marks_it(mistaken):
 
 def test_a_replacement_is_all_or_nothing(mistaken):
     def values():
-        return [one["x"] for one in mistaken.json("sql", "SELECT x FROM prices__history ORDER BY x")["rows"]]
+        return stored(mistaken, "prices")
 
     broken = mistaken.write("broken.ndjson", '{"id": 1}\n')
     mistaken.refused("ingest", "prices", broken, "--replace", "load:l2", "--yes")
@@ -209,8 +214,8 @@ def test_a_replacement_is_all_or_nothing(mistaken):
 
 def test_exports_and_delta_tables_lose_withdrawn_rows(mistaken):
     def values():
-        mistaken.json("export", "prices", "--delta", "--output", "copy")
-        mistaken.json("export", "prices", "--delta", "--in-place")
+        mistaken.json("export", "prices", "--as", "delta", "--output", "copy")
+        mistaken.json("export", "prices", "--as", "delta", "--in-place")
         mistaken.json("export", "prices", "--output", "all.parquet", "--force")
         tables = [pl.read_delta(str(mistaken.directory / path)) for path in ("copy", "store/delta/shop.prices.v1")]
         found = [sorted(table["x"].to_list()) for table in tables]
