@@ -40,8 +40,8 @@ A file:
       naive_times: utc                   # optional: read times without a zone as UTC
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
       features: [{name: temp, type: float64}]
-    - {name: recent, entity: airport, events: weather,    # windows: count, sum, avg, min, max and more
-       aggregates: [{name: low, min: temp, over: [1h, 1d]}]}    # low_1h and low_1d; see docs/windows.md
+    - {name: recent, entity: airport, events: weather,    # windows; see docs/windows.md
+       aggregates: [{name: low, min: temp, over: [1h, 1d]}]}    # low_1h and low_1d
   services:
     - name: delay_model                  # a view can be used twice, with different keys
       features: [weather.temp, {view: weather, as: dest_weather, keys: {origin: dest}}]
