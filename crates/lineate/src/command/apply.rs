@@ -24,7 +24,6 @@ const EXAMPLES: &str = "\
 Examples:
   lineate apply features.yaml --plan     show what would change
   lineate apply features.yaml            show it, then apply it
-  lineate apply features.yaml --yes      in a script, also if services answer differently
   lineate infer sales.csv | lineate apply -
 
 A file:
@@ -39,6 +38,7 @@ A file:
       retention: 400d                    # optional: how long rows are kept; older ones are removed
       naive_times: utc                   # optional: read times without a zone as UTC
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
+      identity: []                       # for windows: the key and the time identify an event
       features: [{name: temp, type: float64}]
     - {name: recent, entity: airport, events: weather,    # windows; see docs/windows.md
        aggregates: [{name: low, min: temp, over: [1h, 1d]}]}    # low_1h and low_1d
