@@ -117,6 +117,14 @@ def test_a_load_of_a_query_leads_to_the_rows_that_it_read(shared, program, model
         shared.ingest("total", shared.sql("SELECT id, ts, 1 / (id - 1) AS x FROM daily__history"))
     assert shared.verify(load)
 
+    for earlier in (
+        "daily AT (SNAPSHOT => 'daily')",
+        f"daily FOR SYSTEM_TIME AS OF '{shared.dataset('daily').snapshot.isoformat()}'",
+    ):
+        load = program.json("ingest", "total", "--sql", f"SELECT id, ts, x FROM {earlier}")["load_id"]
+        kinds = [node.kind for node in shared.trace(f"load:l{load}").nodes]
+        assert (kinds.count("load"), kinds.count("seal")) == (LOADS + 1, 0), earlier
+
 
 def test_labels_of_a_query_lead_to_what_it_read_and_keep_the_service_of_a_model(shared, program, model):
     define(shared, "other")

@@ -213,10 +213,10 @@ pub enum Command {
     /// Adds rows to a view if it has an expected position, and stores the next one. Since level 2.
     #[n(34)]
     Advance(#[n(0)] Advance),
-    /// Withdraws rows, and records it. Since level 2.
+    /// Withdraws rows, and records it. Since level 3.
     #[n(35)]
     Withdraw(#[n(0)] Withdraw),
-    /// Retires service versions, and records it. Since level 2.
+    /// Retires service versions, and records it. Since level 3.
     #[n(36)]
     Retire {
         /// Their records.
@@ -226,7 +226,7 @@ pub enum Command {
         #[n(1)]
         note: Hash,
     },
-    /// Records the collections by which a run can name the many loads and seals of a view as its inputs. Since level 2.
+    /// Records the collections by which a run can name the many loads and seals of a view as its inputs. Since level 3.
     #[n(37)]
     CollectRows {
         /// The view version.
@@ -502,7 +502,7 @@ pub struct Load {
     /// The record of the run that made the files.
     #[n(5)]
     pub run: Option<Hash>,
-    /// The rows that it copies. Since level 2, these can be rows of its own view, with values from its files.
+    /// The rows that it copies. Since level 3, these can be rows of its own view, with values from its files.
     #[n(6)]
     pub filled_from: Option<FilledFrom>,
     /// The same rows for each copy of the events. `None` if there is no copy. Since level 2.
@@ -612,7 +612,7 @@ pub struct SpineDraft {
     /// The number of its columns. They are the first columns of the training set.
     #[n(4)]
     pub columns: u32,
-    /// How the last of them splits the labels, if they are split. Since level 2.
+    /// How the last of them splits the labels, if they are split. Since level 3.
     #[n(5)]
     pub split: Option<SplitDraft>,
 }

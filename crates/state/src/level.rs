@@ -21,10 +21,10 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// The level with events, aggregates, derived views and keys from features.
     pub const COMPUTED_FEATURES: Self = Self(2);
-    /// The level with withdrawals.
-    pub const WITHDRAWALS: Self = Self(2);
+    /// The level with withdrawals, retired services, splits, filled values and the inputs of queries.
+    pub const WITHDRAWALS: Self = Self(3);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::COMPUTED_FEATURES;
+    pub const SUPPORTED: Self = Self::WITHDRAWALS;
 }
 
 impl fmt::Display for Level {

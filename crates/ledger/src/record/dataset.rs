@@ -20,7 +20,7 @@ pub struct Spine {
     /// The column with the label times.
     #[n(2)]
     pub time_column: String,
-    /// The rule by which the last of the columns splits the labels into parts, if they are split. Since level 2.
+    /// The rule by which the last of the columns splits the labels into parts, if they are split. Since level 3.
     #[n(3)]
     pub split: Option<String>,
 }

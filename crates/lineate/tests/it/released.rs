@@ -254,3 +254,22 @@ fn store_and_backup_of_level_2_answer_as_they_did_and_copy_new_events() {
         assert_eq!(fixture.json(target, "verify")["verified"], true);
     }
 }
+
+#[test]
+fn store_and_backup_of_level_3_answer_as_they_did_and_withdraw_more() {
+    let fixture = Fixture::named("level-3");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        for line in ["dataset verify early", "dataset verify old", "verify"] {
+            assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
+        let home = || {
+            let found = fixture.json(target, "get fraud --entity card_id=1,merchant_id=m1");
+            found["entities"][0]["features"]["cards__home"]["value"].clone()
+        };
+        assert_eq!(home(), "m3");
+        fixture.json(target, "withdraw load:l6 --yes");
+        assert_eq!(home(), "m1");
+    }
+}

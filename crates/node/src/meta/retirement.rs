@@ -79,7 +79,7 @@ pub(crate) async fn retire(
     let (answered, effects) = match replica.answer_if_repeated(requester, is_retirement).await? {
         Some(earlier) => (earlier, Vec::new()),
         None => {
-            replica.require_level(Level::COMPUTED_FEATURES).await?;
+            replica.require_level(Level::WITHDRAWALS).await?;
             let (planned, services) = retirable(replica, wanted)?;
             super::removal::check_confirmed(&planned.titles, confirmed, "retired")?;
             let texts = replica.commands.store_texts(&requester.principal, &[reason.as_bytes()]).await?;

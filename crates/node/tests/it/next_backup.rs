@@ -189,7 +189,7 @@ async fn the_log_is_truncated_only_up_to_the_end_of_a_complete_backup() {
 async fn every_node_can_copy_the_files_that_others_have_kept() {
     let cluster = Cluster::start(limits::CACHE_BYTES).await;
     let all = &cluster.nodes;
-    until("the level on all nodes", || all.iter().all(|node| node.meta().read().level().0 > 1)).await;
+    until("the level on all nodes", || all.iter().all(|node| node.meta().read().level().0 >= 3)).await;
     back_up(&all[0]).await;
     for value in 0..3 {
         cluster.load(line("a", value)).await;

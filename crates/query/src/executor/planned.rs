@@ -1,6 +1,6 @@
 //! Statements that the query engine plans.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
@@ -109,6 +109,11 @@ impl Planned {
         Ok((self.state, plan))
     }
 
+    /// The numbers of the tables that it reads.
+    pub(super) fn tables(&self) -> Result<BTreeSet<usize>> {
+        tables_of(&self.plan)
+    }
+
     /// The types of the parameters. An unknown one is null.
     pub(super) fn parameter_types(&self) -> Result<SchemaRef> {
         let mut known = self.plan.get_parameter_fields()?;
@@ -147,6 +152,24 @@ fn only_selects(plan: &LogicalPlan) -> Result<bool> {
         Ok(if selects { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;
     Ok(selects)
+}
+
+/// The numbers of the tables that a plan reads, also for the labels of a join.
+fn tables_of(plan: &LogicalPlan) -> Result<BTreeSet<usize>> {
+    let (mut plans, mut numbers) = (vec![plan.clone()], BTreeSet::new());
+    while let Some(plan) = plans.pop() {
+        plan.apply_with_subqueries(|operator| {
+            if let LogicalPlan::TableScan(scan) = operator
+                && let Ok(provider) = source_as_provider(&scan.source)
+                && let Some(table) = provider.downcast_ref::<Table>()
+            {
+                numbers.insert(table.number());
+                plans.extend(table.labels().cloned());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+    }
+    Ok(numbers)
 }
 
 /// Whether a plan has a join, or a subquery that can become one.

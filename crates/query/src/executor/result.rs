@@ -25,6 +25,7 @@ pub(super) async fn describe(host: &Host, mut planned: Planned) -> Result<()> {
     if let Some(sources) = planned.sources.take() {
         host.send(&ToHost::Sources(sources), None)?;
     }
+    host.send(&ToHost::Inputs(planned.tables()?), None)?;
     let parameters = planned.parameter_types()?;
     let columns = plain::schema(planned.columns().await?.as_ref());
     send_schema(host, &ToHost::Parameters, parameters)?;

@@ -95,6 +95,9 @@ impl Exchange<'_> {
                     ToHost::Sources(sources) => {
                         required(session.derivation.as_ref())?.found().sources = sources
                     }
+                    ToHost::Inputs(tables) => session
+                        .inputs()
+                        .extend(tables.into_iter().filter_map(|table| self.tables.get(table)?.input())),
                     ToHost::Ended { failure, is_idle } => return Ok(Ended { failure, is_idle }),
                 }
             }

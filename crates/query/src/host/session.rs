@@ -116,7 +116,7 @@ impl Session {
         }))
     }
 
-    /// What the tables that were opened so far read.
+    /// What the statement reads, once it is described.
     pub(crate) fn inputs(&self) -> MutexGuard<'_, BTreeSet<QueryInput>> {
         self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -87,6 +87,9 @@ pub(crate) enum ToHost {
     /// What each column of a derived view depends on.
     #[n(8)]
     Sources(#[n(0)] Vec<Sources>),
+    /// The numbers of the tables that the statement reads. Planning opens others, too.
+    #[n(9)]
+    Inputs(#[n(0)] BTreeSet<usize>),
 }
 
 /// A statement.

@@ -14,10 +14,10 @@ use crate::{
     stored::dataset,
 };
 
-/// Applies a command that is refused at the first level, and accepted at the second.
-fn apply_at_level_2(host: &mut Host, command: Command) {
-    assert!(refusal(host.apply(command.clone())).to_string().contains("needs level 2"));
-    let level = Level::COMPUTED_FEATURES;
+/// Applies a command that is refused at the first level, and accepted at the third.
+fn apply_at_level_3(host: &mut Host, command: Command) {
+    assert!(refusal(host.apply(command.clone())).to_string().contains("needs level 3"));
+    let level = Level::WITHDRAWALS;
     host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
     let reply = host.apply(command);
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
@@ -28,7 +28,7 @@ fn a_service_stays_retired_and_makes_no_training_sets() {
     let mut host = Host::new();
     let services = host.store.meta.ledger().entries_of(Kind::Service).map(|entry| entry.record).collect();
     let retire = Command::Retire { services, note: hash(70) };
-    apply_at_level_2(&mut host, retire.clone());
+    apply_at_level_3(&mut host, retire.clone());
     for store in [&host.store, &host.restored()] {
         let catalog = store.meta.catalog();
         assert!(catalog.services().count() > 0 && catalog.live_services().count() == 0);
@@ -48,7 +48,7 @@ fn many_loads_are_collected_once() {
     let (view, up_to) = (ViewId(1), host.now());
     let records = |host: &Host| host.store.meta.records_of_read_rows(view, up_to).expect("is a view");
     assert_eq!(records(&host), None);
-    apply_at_level_2(&mut host, Command::CollectRows { view, up_to });
+    apply_at_level_3(&mut host, Command::CollectRows { view, up_to });
     let collections = host.store.meta.ledger().entries_of(Kind::Collection).map(|entry| entry.record);
     assert_eq!(records(&host), Some(collections.collect()));
     let size = host.store.meta.ledger().size();

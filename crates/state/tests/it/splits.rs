@@ -16,8 +16,8 @@ fn split(last_column: &str) -> CreateDataset {
 }
 
 #[test]
-fn a_split_needs_level_2_and_its_column_and_is_recorded() {
-    let (mut host, level) = (Host::new(), Level::COMPUTED_FEATURES);
+fn a_split_needs_level_3_and_its_column_and_is_recorded() {
+    let (mut host, level) = (Host::new(), Level::WITHDRAWALS);
     assert!(matches!(host.apply(Command::CreateDataset(split("split"))), Reply::Refused(_)));
     host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
     assert!(matches!(host.apply(Command::CreateDataset(split("other"))), Reply::Refused(_)));

@@ -49,7 +49,7 @@ pub(crate) async fn records_of_rows(
     if let Some(records) = recorded()? {
         return Ok(records);
     }
-    match replica.require_level(Level::COMPUTED_FEATURES).await {
+    match replica.require_level(Level::WITHDRAWALS).await {
         Err(error) if error.kind() == ErrorKind::Conflict => return Ok(BTreeSet::new()),
         raised => raised?,
     }

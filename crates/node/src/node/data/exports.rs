@@ -43,7 +43,7 @@ impl ExportsHandle<'_> {
     pub async fn announce_backup(self, step: BackupStep) {
         let replica = &self.node.inner.replica;
         // An earlier release would not remove what is kept when something is erased.
-        if replica.meta().level() < Level::COMPUTED_FEATURES {
+        if replica.meta().level() < Level::WITHDRAWALS {
             return;
         }
         tokio::join!(self.note_backup(step), replica.announce_backup(step));

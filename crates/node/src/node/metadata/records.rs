@@ -40,7 +40,7 @@ impl RecordsHandle<'_> {
     /// # Errors
     /// Some nodes run an earlier release or do not answer, or this node does not lead.
     pub async fn require_splits(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::COMPUTED_FEATURES).await
+        self.node.inner.replica.require_level(Level::WITHDRAWALS).await
     }
 
     /// Stores `texts` as erasable texts, then proposes the command that `command` builds from their commitments. The command creates a

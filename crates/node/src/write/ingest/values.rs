@@ -59,7 +59,7 @@ impl ValueFill {
         let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
         let newest = {
             let meta = replica.meta();
-            if meta.level() < Level::COMPUTED_FEATURES {
+            if meta.level() < Level::WITHDRAWALS {
                 return Err(conflict(
                     "values can be filled when all nodes run this release; upgrade the others",
                 ));

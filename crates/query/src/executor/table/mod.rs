@@ -58,6 +58,15 @@ impl Table {
         Ok(Self { session: session.clone(), info, schema, labels: Some(labels) })
     }
 
+    /// The number by which the host knows it.
+    pub(super) const fn number(&self) -> usize {
+        self.info.number
+    }
+
+    pub(super) const fn labels(&self) -> Option<&LogicalPlan> {
+        self.labels.as_ref()
+    }
+
     pub(super) fn is_view(&self) -> bool {
         matches!(self.info.kind, TableKind::View(_))
     }

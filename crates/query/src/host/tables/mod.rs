@@ -87,16 +87,14 @@ pub(super) fn open(
     if session.derivation.is_some() {
         inputs::check(wanted, &session.schema)?;
     }
-    let table: Box<dyn Table> = match wanted {
+    Ok(match wanted {
         TableRef::Named(table) if table.schema == SYSTEM => Box::new(system::open(session, &table.name)?),
         TableRef::Named(table) => open_stored(session, table)?,
         TableRef::Earlier { table, time } => Box::new(ViewTable::open(session, table)?.at(time)?),
         TableRef::Joined { service, time_column } => {
             Box::new(JoinedLabels::open(session, service, &required(labels)?, time_column)?)
         }
-    };
-    session.inputs().extend(table.input());
-    Ok(table)
+    })
 }
 
 /// The projects that the caller may read, and `system`.

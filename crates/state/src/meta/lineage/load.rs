@@ -113,7 +113,7 @@ impl Meta {
             (Some(inputs), _) => inputs,
             (None, Some(from)) if load.sources.is_empty() => self.filled_inputs(&project, load.view, from)?,
             // Copies of the view's own rows, with values from the files.
-            (None, Some(from)) if from.view == load.view && self.level() >= Level::COMPUTED_FEATURES => {
+            (None, Some(from)) if from.view == load.view && self.level() >= Level::WITHDRAWALS => {
                 self.inputs_at(&project, &[history].into(), from.up_to)?
             }
             _ if load.sources.is_empty() => {

@@ -27,7 +27,7 @@ impl Meta {
         up_to: TimestampUs,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
-        self.check_level(Level::COMPUTED_FEATURES, "collecting loads")?;
+        self.check_level(Level::WITHDRAWALS, "collecting loads")?;
         for collection in &self.inputs_of_view(view, up_to)?.collections {
             self.ledger.append(collection, at.commit_time, batch)?;
         }

@@ -87,9 +87,9 @@ impl Meta {
         draft: CreateDataset,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
-        if draft.spine.split.is_some() && self.level() < Level::COMPUTED_FEATURES {
+        if draft.spine.split.is_some() && self.level() < Level::WITHDRAWALS {
             return Err(Error::Conflict(
-                "a split needs level 2 of the store; upgrade all nodes first".into(),
+                "a split needs level 3 of the store; upgrade all nodes first".into(),
             ));
         }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };

@@ -50,7 +50,7 @@ impl Meta {
         note: Hash,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
-        self.check_level(Level::COMPUTED_FEATURES, "retiring a service")?;
+        self.check_level(Level::WITHDRAWALS, "retiring a service")?;
         let services: Vec<ServiceDefinition> = self.retirable(records)?.into_iter().cloned().collect();
         let mut last = None;
         for (record, service) in records.iter().zip(&services) {
