@@ -19,5 +19,5 @@ mod words;
 pub use error::{Error, Result};
 pub use rank::event_rank;
 pub use results::Scalar;
-pub use sweep::{EventColumns, Sweep, Version};
+pub use sweep::{EventColumns, Slices, Sweep, Version};
 pub use windows::{Input, Windows};

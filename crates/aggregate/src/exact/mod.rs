@@ -2,9 +2,11 @@
 
 mod digits;
 mod rounding;
+mod running;
 mod scaled;
 mod squares;
 mod sum;
 
+pub(crate) use running::RunningTotals;
 pub(crate) use squares::Squares;
 pub(crate) use sum::{Number, Sum};

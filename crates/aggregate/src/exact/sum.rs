@@ -51,6 +51,12 @@ impl Number {
 }
 
 impl Sum {
+    /// `whole * 2^exponent`.
+    #[inline]
+    pub(super) const fn scaled(whole: i128, exponent: i32) -> Self {
+        Self { finite: Scaled { whole, exponent, overflow: None }, infinities: None }
+    }
+
     #[inline]
     pub(crate) fn add(&mut self, number: Number) {
         self.change(number, false);
@@ -65,7 +71,14 @@ impl Sum {
     /// Adds all numbers of another sum.
     #[inline]
     pub(crate) fn merge(&mut self, other: &Self) {
-        self.finite.merge(&other.finite);
+        // Sums of similar values have about the same exponent, and far fewer than 128 bits.
+        let Scaled { whole, exponent, overflow } = &other.finite;
+        let by = exponent - self.finite.exponent;
+        let fits = (0..32).contains(&by) && whole.unsigned_abs() >> 95 == 0 && overflow.is_none();
+        match fits.then(|| self.finite.whole.checked_add(whole << by)).flatten() {
+            Some(sum) => self.finite.whole = sum,
+            None => self.finite.merge(&other.finite),
+        }
         if let Some(more) = &other.infinities {
             self.count_infinities(**more);
         }

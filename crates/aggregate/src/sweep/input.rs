@@ -1,52 +1,43 @@
 //! Computes all aggregates of one input, one function and window at a time. So each inner loop does one thing.
 
-use std::ops::Range;
-
 use lineate_types::{
-    AggregateFunction::{self, Avg, Distinct, LastK, Max, Min, Percentile, Sum, Variance},
+    AggregateFunction::{self, Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance},
     DataType, DurationUs,
 };
 
 use super::{
-    accumulators::{Count, DistinctValues, Histogram, Sums},
     columns::InputColumn,
-    max_tree::{MaxTree, NONE},
-    timeline::Timeline,
+    max_tree::NONE,
+    partials::Partials,
+    windows::{Buffers, LabelWindows},
 };
 use crate::{
-    Scalar, Windows,
-    exact::Number,
+    Scalar, Windows, exact,
     percentile::{rank_of, value_of},
     results::ResultColumn,
     value_bytes::ValueBytes,
     words::WordType,
 };
 
-/// The aggregates of an input, by window.
+/// `max` and `min`, with the bits that they invert. The least word is the greatest of the inverted ones.
+const EXTREMES: [(AggregateFunction, i64); 2] = [(Max, 0), (Min, -1)];
+
+/// The aggregates of an input.
 #[derive(Debug)]
 pub(super) struct InputSweep {
-    windows: Vec<Window>,
-}
-
-/// Memory that all keys and inputs use in turn.
-#[derive(Debug, Default)]
-pub(super) struct Buffers {
-    pub(super) timeline: Timeline,
-    words: Vec<i64>,
-    numbers: Vec<u32>,
-    tree: MaxTree,
-    distinct: DistinctValues,
-    histogram: Histogram,
+    word_type: Option<WordType>,
+    /// From the shortest.
+    windows: Vec<LabelWindows>,
+    /// One for each of `windows`.
+    aggregates: Vec<Aggregates>,
 }
 
 /// The aggregates with one length of window.
 #[derive(Debug)]
-struct Window {
-    length: DurationUs,
-    /// For each label of the key, the events in its window, and how many of them count.
-    events: Vec<Range<usize>>,
-    counts: Vec<u64>,
+struct Aggregates {
     outputs: Vec<OutputColumn>,
+    /// Empty unless a key is swept in slices.
+    partials: Partials,
 }
 
 #[derive(Debug)]
@@ -69,151 +60,183 @@ impl InputSweep {
                 data_type: output.data_type.clone(),
                 results: ResultColumn::new(&output.data_type, labels),
             });
-            Window { length: *length, events: Vec::new(), counts: Vec::new(), outputs: outputs.collect() }
+            (
+                LabelWindows::new(*length),
+                Aggregates { outputs: outputs.collect(), partials: Partials::default() },
+            )
         };
-        let windows = windows.lengths().iter().enumerate().map(of_length);
-        Self { windows: windows.filter(|window| !window.outputs.is_empty()).collect() }
+        let word_type = windows.inputs().get(input).and_then(|input| WordType::of(input.data_type()));
+        let lengths = windows.lengths().iter().enumerate().map(of_length);
+        let (windows, aggregates) = lengths.filter(|(_, aggregates)| !aggregates.outputs.is_empty()).unzip();
+        Self { word_type, windows, aggregates }
     }
 
-    /// Finds the events in the windows of some labels.
+    /// Finds the events in the windows of some labels, up to the first label for which `start` returns `None`.
     pub(super) fn place_windows(
         &mut self,
-        timeline: &Timeline,
+        buffers: &mut Buffers,
         labels: &[i64],
-        start: impl Fn(i64, DurationUs) -> i64,
+        start: impl Fn(i64, DurationUs) -> Option<i64>,
     ) {
-        for Window { length, events, .. } in &mut self.windows {
-            events.clear();
-            events.extend(timeline.windows(labels.iter().map(|label| start(*label, *length))));
+        for windows in &mut self.windows {
+            let length = windows.length;
+            windows.place(buffers, labels.iter().map_while(|label| start(*label, length)));
         }
     }
 
     /// Appends the results for the labels whose windows were placed.
     pub(super) fn answer(&mut self, column: &InputColumn, buffers: &mut Buffers) {
-        self.windows.iter_mut().for_each(|window| window.count(buffers));
+        self.each(Aggregates::count);
         if let Some((word_type, words)) = &column.words {
-            buffers.timeline.gather(words, &mut buffers.words);
-            self.windows.iter_mut().for_each(|window| window.sum(*word_type, buffers));
-            self.extremes(Max, *word_type, buffers);
-            self.extremes(Min, *word_type, buffers);
+            buffers.gather_words(words);
+            self.each(|aggregates, windows| aggregates.sum(windows, *word_type, buffers));
+            for (function, inverted) in EXTREMES {
+                if self.has(function) {
+                    buffers.find_maxima(inverted, &mut self.windows);
+                    let scalar = |word: i64| word_type.scalar(word ^ inverted);
+                    self.each(|aggregates, windows| aggregates.extremes(windows, function, scalar));
+                }
+            }
         }
         if let Some((numbers, count)) = &column.numbers {
             buffers.timeline.gather(numbers, &mut buffers.numbers);
             buffers.distinct.resize(*count);
-            self.windows.iter_mut().for_each(|window| window.distinct(buffers));
+            self.each(|aggregates, windows| aggregates.distinct(windows, buffers));
         }
         if let Some((positions, bins)) = &column.bins {
             buffers.timeline.gather(positions, &mut buffers.numbers);
             buffers.histogram.resize(bins.len());
-            self.windows.iter_mut().for_each(|window| window.percentiles(bins, buffers));
+            self.each(|aggregates, windows| aggregates.percentiles(windows, bins, buffers));
         }
         if let Some(bytes) = &column.bytes {
-            self.windows.iter_mut().for_each(|window| window.last_values(bytes, buffers));
+            self.each(|aggregates, windows| aggregates.last_values(windows, bytes, buffers));
+        }
+    }
+
+    /// Prepares for slices of events.
+    pub(super) fn begin_slices(&mut self, labels: usize) {
+        for Aggregates { outputs, partials } in &mut self.aggregates {
+            *partials = Partials::new(outputs.iter().map(|output| output.function), labels);
+        }
+    }
+
+    /// Adds the windows that were placed to those of the labels from `first` on.
+    pub(super) fn add_slice(&mut self, first: usize, column: &InputColumn, buffers: &mut Buffers) {
+        self.each(|aggregates, windows| aggregates.partials.add_counts(first, windows));
+        let Some((word_type, words)) = &column.words else { return };
+        buffers.gather_words(words);
+        self.each(|aggregates, windows| aggregates.partials.add_sums(first, *word_type, windows, buffers));
+        for (function, inverted) in EXTREMES {
+            if self.has(function) {
+                buffers.find_maxima(inverted, &mut self.windows);
+                self.each(|aggregates, windows| aggregates.partials.add_maxima(first, function, windows));
+            }
+        }
+    }
+
+    /// Appends the results of all slices.
+    pub(super) fn finish_slices(&mut self) {
+        for Aggregates { outputs, partials } in &mut self.aggregates {
+            let partials = std::mem::take(partials);
+            for OutputColumn { function, data_type, results, .. } in outputs {
+                for label in 0..partials.labels() {
+                    results.push(partials.result(label, *function, data_type, self.word_type));
+                }
+            }
         }
     }
 
     /// The results, each with its position among all aggregates.
     pub(super) fn into_columns(self) -> impl Iterator<Item = (usize, ResultColumn)> {
-        self.windows
+        self.aggregates
             .into_iter()
-            .flat_map(|window| window.outputs)
+            .flat_map(|aggregates| aggregates.outputs)
             .map(|output| (output.position, output.results))
     }
 
-    /// Computes the minima or the maxima of all windows.
-    fn extremes(&mut self, function: AggregateFunction, word_type: WordType, buffers: &mut Buffers) {
-        let Buffers { timeline, words, tree, .. } = buffers;
-        // The least word is the greatest of the inverted ones.
-        let inverted = if function == Min { -1 } else { 0 };
-        let mut is_built = false;
-        for Window { events, counts, outputs, .. } in &mut self.windows {
-            for output in outputs.iter_mut().filter(|output| output.function == function) {
-                if !is_built {
-                    tree.build(words.iter().map(|word| word ^ inverted), timeline.late_events());
-                    is_built = !timeline.has_changes();
-                }
-                for ((events, count), changes) in events.iter().zip(&*counts).zip(timeline.changes()) {
-                    for change in changes {
-                        let word = words.get(change.event).filter(|_| change.enters);
-                        tree.set(change.event, word.map_or(NONE, |word| word ^ inverted));
-                    }
-                    output.results.push(match count {
-                        0 => Scalar::Null,
-                        _ => word_type.scalar(tree.max(events.clone()) ^ inverted),
-                    });
-                }
-            }
-        }
+    fn each(&mut self, mut work: impl FnMut(&mut Aggregates, &LabelWindows)) {
+        self.aggregates
+            .iter_mut()
+            .zip(&self.windows)
+            .for_each(|(aggregates, windows)| work(aggregates, windows));
+    }
+
+    fn has(&self, wanted: AggregateFunction) -> bool {
+        self.aggregates.iter().any(|aggregates| aggregates.has(|function| function == wanted))
     }
 }
 
-impl Window {
+impl Aggregates {
     fn has(&self, is_wanted: impl Fn(AggregateFunction) -> bool) -> bool {
         self.outputs.iter().any(|output| is_wanted(output.function))
     }
 
-    fn count(&mut self, Buffers { timeline, numbers, .. }: &mut Buffers) {
-        self.counts.clear();
-        if timeline.has_changes() {
-            // Counting needs a value for each event, but ignores it.
-            numbers.resize(timeline.rows().len(), 0);
-            timeline.slide(numbers, &self.events, &mut Count(0), |count| self.counts.push(count.0));
-        } else {
-            self.counts.extend(self.events.iter().map(|events| events.len() as u64));
-        }
-        for output in self.outputs.iter_mut().filter(|output| output.function == AggregateFunction::Count) {
-            self.counts.iter().for_each(|count| output.results.push(Scalar::Integer(*count as i64)));
+    fn count(&mut self, windows: &LabelWindows) {
+        for output in self.outputs.iter_mut().filter(|output| output.function == Count) {
+            windows.counts.iter().for_each(|count| output.results.push(Scalar::Integer(*count as i64)));
         }
     }
 
     /// Computes sums, averages and variances.
-    fn sum(&mut self, word_type: WordType, buffers: &mut Buffers) {
-        if self.has(|function| function == Variance) {
-            self.sum_with::<_, true>(|word| word_type.number(word), buffers);
-        } else if self.has(|function| matches!(function, Sum | Avg)) {
-            match word_type {
-                WordType::Float64 => {
-                    self.sum_with::<_, false>(|word| WordType::Float64.number(word), buffers)
+    fn sum(&mut self, windows: &LabelWindows, word_type: WordType, buffers: &mut Buffers) {
+        let has_squares = self.has(|function| function == Variance);
+        let has_sums = self.has(|function| matches!(function, Sum | Avg));
+        let mut counts = windows.counts.iter().copied();
+        let mut answer = |sum: &exact::Sum, squares: Option<&exact::Squares>| {
+            let count = counts.next().expect(COUNTED);
+            for OutputColumn { function, data_type, results, .. } in &mut self.outputs {
+                match (function, squares) {
+                    (Sum, _) => results.push(sum.total(data_type)),
+                    (Avg, _) => results.push(sum.average(count)),
+                    (Variance, Some(squares)) => results.push(squares.variance(count, sum)),
+                    _ => {}
                 }
-                WordType::Float32 => {
-                    self.sum_with::<_, false>(|word| WordType::Float32.number(word), buffers)
-                }
-                WordType::Integer | WordType::Decimal => {
-                    self.sum_with::<_, false>(Number::of_integer, buffers)
-                }
+            }
+        };
+        if has_squares {
+            buffers.sums_and_squares(word_type, windows, |sum, squares| answer(sum, Some(squares)));
+        } else if has_sums {
+            buffers.sums(word_type, windows, |sum| answer(sum, None));
+        }
+    }
+
+    /// Appends the maxima that were found for `min` or `max`.
+    fn extremes(
+        &mut self,
+        windows: &LabelWindows,
+        function: AggregateFunction,
+        scalar: impl Fn(i64) -> Scalar,
+    ) {
+        for output in self.outputs.iter_mut().filter(|output| output.function == function) {
+            for (count, word) in windows.counts.iter().zip(&windows.maxima) {
+                output.results.push(if *count == 0 { Scalar::Null } else { scalar(*word) });
             }
         }
     }
 
-    fn sum_with<F: Fn(i64) -> Number, const SQUARES: bool>(&mut self, number: F, buffers: &mut Buffers) {
-        let mut counts = self.counts.iter().copied();
-        buffers.timeline.slide(&buffers.words, &self.events, &mut Sums::<F, SQUARES>::new(number), |sums| {
-            let count = counts.next().expect(COUNTED);
-            for OutputColumn { function, data_type, results, .. } in &mut self.outputs {
-                match function {
-                    Sum => results.push(sums.sum.total(data_type)),
-                    Avg => results.push(sums.sum.average(count)),
-                    Variance => results.push(sums.squares.variance(count, &sums.sum)),
-                    _ => {}
-                }
-            }
-        });
-    }
-
-    fn distinct(&mut self, Buffers { timeline, numbers, distinct, .. }: &mut Buffers) {
+    fn distinct(
+        &mut self,
+        windows: &LabelWindows,
+        Buffers { timeline, numbers, distinct, .. }: &mut Buffers,
+    ) {
         for output in self.outputs.iter_mut().filter(|output| output.function == Distinct) {
-            timeline.slide(numbers, &self.events, distinct, |values| {
+            timeline.slide(numbers, &windows.events, distinct, |values| {
                 output.results.push(Scalar::Integer(values.distinct))
             });
         }
     }
 
-    fn percentiles(&mut self, bins: &[i64], Buffers { timeline, numbers, histogram, .. }: &mut Buffers) {
+    fn percentiles(
+        &mut self,
+        windows: &LabelWindows,
+        bins: &[i64],
+        Buffers { timeline, numbers, histogram, .. }: &mut Buffers,
+    ) {
         if !self.has(|function| matches!(function, Percentile { .. })) {
             return;
         }
-        let mut counts = self.counts.iter().copied();
-        timeline.slide(numbers, &self.events, histogram, |histogram| {
+        let mut counts = windows.counts.iter().copied();
+        timeline.slide(numbers, &windows.events, histogram, |histogram| {
             let count = counts.next().expect(COUNTED);
             for output in &mut self.outputs {
                 let Percentile { millionths } = output.function else { continue };
@@ -223,20 +246,25 @@ impl Window {
         });
     }
 
-    fn last_values(&mut self, bytes: &ValueBytes, Buffers { timeline, tree, .. }: &mut Buffers) {
+    fn last_values(
+        &mut self,
+        windows: &LabelWindows,
+        bytes: &ValueBytes,
+        Buffers { timeline, tree, .. }: &mut Buffers,
+    ) {
         let rows = timeline.rows();
         let value = |event: usize| Some(bytes.get(*rows.get(event)? as usize));
         for output in &mut self.outputs {
             let LastK { k } = output.function else { continue };
             if !timeline.has_changes() {
-                for events in &self.events {
+                for events in &windows.events {
                     output.results.push_list(events.clone().rev().take(k as usize).filter_map(value));
                 }
                 continue;
             }
             // The word of an event is its position, so the maximum is the latest event that counts.
             tree.build(0..rows.len() as i64, timeline.late_events());
-            for (events, changes) in self.events.iter().zip(timeline.changes()) {
+            for (events, changes) in windows.events.iter().zip(timeline.changes()) {
                 for change in changes {
                     tree.set(change.event, if change.enters { change.event as i64 } else { NONE });
                 }

@@ -1,26 +1,28 @@
 //! Computes aggregates for many labels at once: one key at a time, with its labels in the order of their times.
 //!
 //! Versions first become events, each with the labels for which it counts. A window then slides over the events, which are added when
-//! they enter it and subtracted when they leave. An event that is late, corrected or deleted also enters or leaves in the middle. So the
-//! cost is linear in events plus labels, times a logarithm for minima, maxima, percentiles and `last_k`.
+//! they enter it and subtracted when they leave. An event that is late, corrected or deleted also enters or leaves in the middle. If none
+//! does, all windows share running totals. So the cost is linear in events plus labels, times a logarithm for minima, maxima, percentiles
+//! and `last_k`.
 
 mod accumulators;
 mod columns;
 mod input;
 mod max_tree;
+mod partials;
+mod slices;
 mod timeline;
 mod versions;
+mod windows;
 
 use arrow::array::ArrayRef;
 use lineate_types::DurationUs;
 
 pub use columns::EventColumns;
+pub use slices::Slices;
 pub use versions::Version;
 
-use self::{
-    input::{Buffers, InputSweep},
-    versions::Events,
-};
+use self::{input::InputSweep, versions::Events, windows::Buffers};
 use crate::{Result, Windows};
 
 /// Collects the results of some aggregates, one row for each label. Its buffers are reused from key to key.
@@ -29,13 +31,21 @@ pub struct Sweep {
     inputs: Vec<InputSweep>,
     events: Events,
     buffers: Buffers,
+    longest: DurationUs,
+    takes_slices: bool,
 }
 
 impl Sweep {
     /// Begins without rows, with room for the results of some labels.
     pub fn new(windows: &Windows, labels: usize) -> Self {
         let inputs = (0..windows.inputs().len()).map(|input| InputSweep::new(windows, input, labels));
-        Self { inputs: inputs.collect(), events: Events::default(), buffers: Buffers::default() }
+        Self {
+            inputs: inputs.collect(),
+            events: Events::default(),
+            buffers: Buffers::default(),
+            longest: windows.longest(),
+            takes_slices: Slices::bytes_per_label(windows).is_some(),
+        }
     }
 
     /// Appends a row for each label of one key. `versions` must be in ascending order of rank, and refer to rows of `columns`. `labels`
@@ -51,9 +61,13 @@ impl Sweep {
         start: impl Fn(i64, DurationUs) -> i64,
     ) {
         let events = self.events.resolve(versions, columns.ids.as_ref(), labels);
+        let mut has_all_events = false;
         for (input, column) in self.inputs.iter_mut().zip(&columns.inputs) {
-            self.buffers.timeline.fill(events, column.nulls.as_ref(), labels);
-            input.place_windows(&self.buffers.timeline, labels, &start);
+            if !has_all_events || column.nulls.is_some() {
+                self.buffers.timeline.fill(events, column.nulls.as_ref(), labels);
+                has_all_events = column.nulls.is_none();
+            }
+            input.place_windows(&mut self.buffers, labels, |label, length| Some(start(label, length)));
             input.answer(column, &mut self.buffers);
         }
     }

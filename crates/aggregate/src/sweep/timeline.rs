@@ -60,6 +60,11 @@ impl Timeline {
         &self.rows
     }
 
+    /// For each label, how many events are before it.
+    pub(super) fn ends(&self) -> &[usize] {
+        &self.ends
+    }
+
     /// Replaces `values` by the value of each event in a column.
     pub(super) fn gather<T: Copy>(&self, column: &[T], values: &mut Vec<T>) {
         let value =

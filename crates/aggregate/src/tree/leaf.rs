@@ -88,13 +88,13 @@ impl Leaf {
             true => row.clear_values(layout),
             false => row.adopt(layout, version.row),
         }
-        row.set_times(version.rank, version.span);
+        row.set_times(layout, version.rank, version.span);
     }
 
     /// Changes when a version counts, or removes it if there is no such time.
     pub(super) fn set_span(&mut self, layout: &Layout, index: usize, span: Option<Span>) {
         match span.zip(self.get(layout, index).map(Row::rank)) {
-            Some((span, rank)) => self.row_mut(layout, index).set_times(rank, span),
+            Some((span, rank)) => self.row_mut(layout, index).set_times(layout, rank, span),
             None => {
                 *self =
                     Self::of(layout, self.rows(layout).take(index).chain(self.rows(layout).skip(index + 1)))

@@ -100,8 +100,8 @@ impl Lookup<'_> {
     }
 
     fn fold_leaf(&self, leaf: &Leaf, start: i64, end: i64, summary: &mut Summary) {
-        let newest_first = leaf.rows(self.layout).rev().skip_while(|row| row.time() >= end);
-        for row in newest_first.take_while(|row| row.time() >= start) {
+        let before = |time: i64| leaf.partition_point(self.layout, &|row| row.time() < time);
+        for row in leaf.rows(self.layout).take(before(end)).skip(before(start)) {
             if row.has(self.input.position) && row.span().contains(self.at()) {
                 summary.add(self.input, row);
             }

@@ -3,14 +3,15 @@
 //! | words | content |
 //! |---|---|
 //! | 0 | event time |
-//! | 1 | created time; meaningless without its flag |
-//! | 2 | commit time |
-//! | 3.. | the ordinal in 32 bits, three flags, and a bit for each input that has a value |
+//! | 1 | commit time |
+//! | 2.. | the ordinal in 32 bits, three flags, and a bit for each input that has a value |
 //! | then | the id, if it has columns |
 //! | then | the values |
+//! | last | the created time, if the view has one; meaningless without its flag |
 //!
 //! Most rows count from the latest of their times on, and are never replaced, so their [`Span`] is not stored. The others are
-//! *irregular*: in place of the ordinal, they have the position of an entry in the [`Overflow`]. A tombstone is a version without values.
+//! *irregular*: in place of the ordinal, they have the position of an entry in the [`Overflow`]. So is a row with a created time that
+//! has no word. A tombstone is a version without values.
 
 use std::ops::Range;
 
@@ -23,9 +24,8 @@ use super::memory::{block_bytes, make_room, vector_bytes};
 pub(super) const FOREVER: i64 = i64::MAX;
 
 const EVENT_TIME: usize = 0;
-const CREATED_TIME: usize = 1;
-const COMMIT_TIME: usize = 2;
-const FLAGS: usize = 3;
+const COMMIT_TIME: usize = 1;
+const FLAGS: usize = 2;
 
 const ORDINAL: u64 = u32::MAX as u64;
 const HAS_CREATED_TIME: u64 = 1 << 32;
@@ -40,6 +40,8 @@ pub(super) struct Layout {
     pub(super) width: usize,
     /// False if every row is an event of its own.
     pub(super) has_identity: bool,
+    /// Whether the last word is for the created time.
+    pub(super) has_created_time: bool,
     /// The words of the id.
     pub(super) id: Range<usize>,
     /// The words that hold the position of bytes in the [`Overflow`], plus one. They are 0 for nulls.
@@ -58,10 +60,18 @@ pub(super) struct Span {
 /// What does not fit into the words of some rows.
 #[derive(Debug, Default)]
 pub(super) struct Overflow {
-    /// The ordinals and spans of irregular rows.
-    irregular: Vec<(i64, Span)>,
+    irregular: Vec<Irregular>,
     /// Values of varying length, each after its length in eight bytes.
     bytes: Vec<u8>,
+}
+
+/// The times of an irregular row.
+#[derive(Debug, Clone, Copy)]
+struct Irregular {
+    ordinal: i64,
+    /// Meaningless without its flag.
+    created_time: i64,
+    span: Span,
 }
 
 /// A row of a leaf or of a batch. The rows of a batch have no times.
@@ -82,7 +92,13 @@ impl Layout {
     pub(super) fn new(inputs: usize, id_columns: Option<usize>) -> Self {
         let first_id = FLAGS + (FIRST_INPUT_BIT + inputs).div_ceil(64);
         let id = first_id..first_id + id_columns.unwrap_or(0).min(1);
-        Self { width: id.end, has_identity: id_columns.is_some(), id, varying: Vec::new() }
+        Self {
+            width: id.end,
+            has_identity: id_columns.is_some(),
+            has_created_time: false,
+            id,
+            varying: Vec::new(),
+        }
     }
 
     /// Adds words to the rows, and returns the position of the first.
@@ -147,14 +163,14 @@ impl<'a> Row<'a> {
             event_time: TimestampUs(self.time()),
             created_time: self.created_time().map(TimestampUs),
             commit_time: TimestampUs(self.word(COMMIT_TIME) as i64),
-            ordinal: self.irregular().map_or((self.word(FLAGS) & ORDINAL) as i64, |(ordinal, _)| ordinal),
+            ordinal: self.irregular().map_or((self.word(FLAGS) & ORDINAL) as i64, |entry| entry.ordinal),
         }
     }
 
     #[inline]
     pub(super) fn span(self) -> Span {
         match self.irregular() {
-            Some((_, span)) => span,
+            Some(entry) => entry.span,
             None => Span::regular(self.time(), self.created_time(), self.word(COMMIT_TIME) as i64),
         }
     }
@@ -180,11 +196,13 @@ impl<'a> Row<'a> {
 
     #[inline]
     fn created_time(self) -> Option<i64> {
-        (self.word(FLAGS) & HAS_CREATED_TIME != 0).then(|| self.word(CREATED_TIME) as i64)
+        let last_word = || self.word(self.words.len() - 1) as i64;
+        (self.word(FLAGS) & HAS_CREATED_TIME != 0)
+            .then(|| self.irregular().map_or_else(last_word, |entry| entry.created_time))
     }
 
     #[inline]
-    fn irregular(self) -> Option<(i64, Span)> {
+    fn irregular(self) -> Option<Irregular> {
         let flags = self.word(FLAGS);
         if flags & IS_IRREGULAR == 0 {
             return None;
@@ -209,26 +227,30 @@ impl RowMut<'_> {
         }
     }
 
-    pub(super) fn set_times(&mut self, rank: Rank, span: Span) {
+    pub(super) fn set_times(&mut self, layout: &Layout, rank: Rank, span: Span) {
         let (time, commit_time) = (rank.event_time.0, rank.commit_time.0);
         let created_time = rank.created_time.map(|created| created.0);
         *self.word(EVENT_TIME) = time as u64;
-        *self.word(CREATED_TIME) = created_time.unwrap_or(0) as u64;
+        if layout.has_created_time {
+            *self.word(layout.width - 1) = created_time.unwrap_or(0) as u64;
+        }
         *self.word(COMMIT_TIME) = commit_time as u64;
         let before = *self.word(FLAGS);
         let was_irregular = before & IS_IRREGULAR != 0;
-        let is_regular =
-            span == Span::regular(time, created_time, commit_time) && rank.ordinal as u64 <= ORDINAL;
+        let is_regular = span == Span::regular(time, created_time, commit_time)
+            && rank.ordinal as u64 <= ORDINAL
+            && (layout.has_created_time || created_time.is_none());
         let ordinal = if is_regular && !was_irregular {
             rank.ordinal as u64
         } else {
             let entries = &mut self.overflow.get_or_insert_default().irregular;
             let position = if was_irregular { (before & ORDINAL) as usize } else { entries.len() };
+            let times = Irregular { ordinal: rank.ordinal, created_time: created_time.unwrap_or(0), span };
             if let Some(entry) = entries.get_mut(position) {
-                *entry = (rank.ordinal, span);
+                *entry = times;
             } else {
                 make_room(entries, 1);
-                entries.push((rank.ordinal, span));
+                entries.push(times);
             }
             IS_IRREGULAR | position as u64
         };

@@ -72,6 +72,14 @@ pub(super) struct Feature {
 impl Shape {
     /// The shape for some aggregates. `ids` has the columns of the identity, and is `None` if every row is an event.
     pub fn new(windows: &Windows, ids: Option<&Schema>) -> Self {
+        let mut shape = Self::without_created_times(windows, ids);
+        shape.layout.add_words(1);
+        shape.layout.has_created_time = true;
+        shape
+    }
+
+    /// Like [`Self::new`], but smaller if rows have no created time. One that has it anyway takes more memory.
+    pub fn without_created_times(windows: &Windows, ids: Option<&Schema>) -> Self {
         let id_columns = ids.map(|ids| ids.fields().len());
         let mut layout = Layout::new(windows.inputs().len(), id_columns);
         let mut inputs: Vec<InputShape> = Vec::new();

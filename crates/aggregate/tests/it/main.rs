@@ -3,4 +3,5 @@
 #![cfg(test)]
 
 mod chronon;
+mod slices;
 mod tree;

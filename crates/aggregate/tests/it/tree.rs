@@ -54,7 +54,7 @@ enum Answer {
     List(Vec<Answer>),
 }
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 /// A view with its events.
 struct Case {
@@ -203,7 +203,10 @@ impl Case {
         let fields: Vec<Field> =
             ids.iter().map(|id| Field::new("id", id.data_type().clone(), true)).collect();
         let windows = Windows::new(&aggregates).unwrap();
-        let shape = Shape::new(&windows, Some(&Schema::new(fields)).filter(|_| identity != Identity::Row));
+        // Created times must count also where the shape does not expect them.
+        let shape =
+            if identity == Identity::TextAndInteger { Shape::without_created_times } else { Shape::new };
+        let shape = shape(&windows, Some(&Schema::new(fields)).filter(|_| identity != Identity::Row));
         let inputs = windows.inputs().iter().map(|input| -> ArrayRef {
             let kept =
                 events.iter().map(|event| Some(event).filter(|event| event.online || input.filter.is_none()));
@@ -266,7 +269,7 @@ impl Case {
 
 impl Random {
     /// SplitMix64.
-    fn below(&mut self, end: i64) -> i64 {
+    pub(crate) fn below(&mut self, end: i64) -> i64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -274,12 +277,12 @@ impl Random {
     }
 
     /// Mostly little, and now and then up to `longest`.
-    fn delay(&mut self, longest: i64) -> i64 {
+    pub(crate) fn delay(&mut self, longest: i64) -> i64 {
         if self.below(15) == 0 { self.below(longest) } else { self.below(3) }
     }
 }
 
-fn aggregate(function: AggregateFunction, column: &str, window: i64) -> Aggregate {
+pub(crate) fn aggregate(function: AggregateFunction, column: &str, window: i64) -> Aggregate {
     let data_type = match column {
         "amount" => Some(DataType::Float64),
         "items" => Some(DataType::Int32),

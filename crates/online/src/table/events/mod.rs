@@ -72,7 +72,10 @@ impl EventTable {
     ) -> Result<Self> {
         let features: Vec<usize> = (0..view.features.len()).collect();
         let plan = EventPlan::of(catalog, view, &features, compile)?;
-        let shape = Arc::new(Shape::new(plan.windows(), plan.id_columns().map(AsRef::as_ref)));
+        let events = view.aggregates().and_then(|aggregates| catalog.view_by_id(aggregates.events));
+        let has_created_time = events.is_some_and(|events| events.created_time.is_some());
+        let shape = if has_created_time { Shape::new } else { Shape::without_created_times };
+        let shape = Arc::new(shape(plan.windows(), plan.id_columns().map(AsRef::as_ref)));
         let ids = plan.id_columns().into_iter().flat_map(|ids| ids.fields());
         let other_ids = ids.filter(|id| plan.columns().column_with_name(id.name()).is_none());
         let columns: Vec<FieldRef> = plan.columns().fields().iter().chain(other_ids).cloned().collect();

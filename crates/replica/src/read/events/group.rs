@@ -10,7 +10,7 @@ use arrow::{
     compute::concat_batches,
     datatypes::SchemaRef,
 };
-use lineate_aggregate::{EventColumns, Sweep, Version, event_rank};
+use lineate_aggregate::{EventColumns, Slices, Sweep, Version, event_rank};
 use lineate_segment::{
     Rank,
     matcher::{Visibility, WithdrawalTimes},
@@ -18,7 +18,7 @@ use lineate_segment::{
 };
 use lineate_types::TimestampUs;
 
-use super::{EventPlan, reach::reach};
+use super::EventPlan;
 use crate::{Error, Result};
 
 const READ: &str = "invariant: the rows of each key were read, and each has a version or none";
@@ -30,6 +30,8 @@ pub(super) struct Group<'a> {
     runs: Vec<RunRows<'a>>,
     /// The labels of each key.
     labels: Vec<&'a [i64]>,
+    /// The event times that are read of each key.
+    reaches: Vec<Range<i64>>,
     rows: usize,
     /// The versions of all keys. [`Version::row`] counts the reached rows of all runs, one run after the other.
     versions: Vec<Version>,
@@ -66,6 +68,7 @@ impl<'a> Group<'a> {
             visibility,
             runs: runs.collect(),
             labels: Vec::new(),
+            reaches: Vec::new(),
             rows: 0,
             versions: Vec::new(),
             keys: Vec::new(),
@@ -78,8 +81,9 @@ impl<'a> Group<'a> {
         self.rows
     }
 
-    /// Adds a key, given its labels and its rows in each run.
-    pub(super) fn add(&mut self, labels: &'a [i64], rows: &[Range<u32>]) {
+    /// Adds a key, given its labels, the event times to read, and its rows in each run.
+    pub(super) fn add(&mut self, labels: &'a [i64], times: Range<i64>, rows: &[Range<u32>]) {
+        self.reaches.push(times);
         self.labels.push(labels);
         for (run, rows) in self.runs.iter_mut().zip(rows) {
             run.of_keys.push(rows.clone());
@@ -89,6 +93,18 @@ impl<'a> Group<'a> {
 
     /// Answers the labels of all keys, and removes these.
     pub(super) fn answer(&mut self, sweep: &mut Sweep) -> Result<()> {
+        self.drain(|columns, versions, labels, _| sweep.answer(columns, versions, labels, Sweep::exact_start))
+    }
+
+    /// Adds the events of the only key to its labels, and removes it.
+    pub(super) fn add_to(&mut self, slices: &mut Slices<'_>) -> Result<()> {
+        self.drain(|columns, versions, labels, first| {
+            slices.add(columns, versions, first..first + labels.len())
+        })
+    }
+
+    /// Reads and removes all keys. Calls `take` for each with its versions, the labels that see them, and the position of the first of these.
+    fn drain(&mut self, mut take: impl FnMut(&EventColumns, &[Version], &[i64], usize)) -> Result<()> {
         if self.labels.is_empty() {
             return Ok(());
         }
@@ -111,29 +127,30 @@ impl<'a> Group<'a> {
         for (labels, versions) in self.labels.drain(..).zip(self.keys.drain(..)) {
             let versions = self.versions.get(versions).expect(READ);
             if self.withdrawn.is_empty() {
-                sweep.answer(&columns, versions, labels, Sweep::exact_start);
+                take(&columns, versions, labels, 0);
                 continue;
             }
+            let mut first = 0;
             for labels in self.withdrawal_times.split(labels) {
                 let counts = |version: &&Version| {
                     self.withdrawn.get(&version.row).is_none_or(|end| labels.first() < Some(end))
                 };
                 let versions: Vec<Version> = versions.iter().filter(counts).copied().collect();
-                sweep.answer(&columns, &versions, labels, Sweep::exact_start);
+                take(&columns, &versions, labels, first);
+                first += labels.len();
             }
         }
         self.runs.iter_mut().for_each(|run| run.of_keys.clear());
+        self.reaches.clear();
         self.rows = 0;
         Ok(())
     }
 
     /// Reads the times, and sorts the versions of each key by event time. Equal times keep the order of the runs, and of their rows.
     fn read_versions(&mut self) -> Result<()> {
-        let longest = self.plan.windows().longest();
         let (mut of_runs, mut next_row) = (Vec::new(), 0);
         for run in &mut self.runs {
-            let reaches = self.labels.iter().map(|labels| reach(labels, longest));
-            of_runs.extend(run.read_times(reaches, self.visibility, next_row)?);
+            of_runs.extend(run.read_times(self.reaches.iter().cloned(), self.visibility, next_row)?);
             next_row += run.reached.len() as u32;
         }
         self.versions.clear();

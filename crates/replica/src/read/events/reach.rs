@@ -52,6 +52,14 @@ pub(super) fn narrow(
     Ok(start..end)
 }
 
+/// How many of the rows that [`narrow`] has returned surely have these times.
+pub(super) fn surely_within(run: &dyn RowSource, rows: &Range<u32>, times: &Range<i64>) -> usize {
+    match run.event_times().is_some_and(|held| times.start <= held.min.0 && held.max.0 < times.end) {
+        true => rows.len(),
+        false => rows.len().saturating_sub(SEARCHED_ROWS),
+    }
+}
+
 /// Returns a few of the rows of a key. Those before them are earlier than a time, and those after them are not.
 fn search(
     run: &dyn RowSource,

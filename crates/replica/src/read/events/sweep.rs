@@ -1,13 +1,13 @@
 //! Computes the aggregates of labels from the runs of a history, in bounded memory.
 //!
-//! Keys are read in groups of a bounded number of rows. If one key has more, its labels are split by time. What remains is that a window
-//! is read as a whole: a group has at most [`GROUP_ROWS`], or [`WINDOWS_AT_ONCE`] times the rows in the longest window of one label.
-//! Both count the few pages of each run that a search leaves around the wanted rows.
+//! Keys are read in groups of a bounded number of rows. If one key has more, its labels are split by time, and then its events, into
+//! [`Slices`]. Only `distinct`, `percentile` and `last_k` need a window as a whole: with them, a group has up to [`WINDOWS_AT_ONCE`] times
+//! the rows in the longest window of one label. A search leaves a few more pages of each run around the wanted rows.
 
 use std::{ops::Range, sync::Arc};
 
 use arrow::array::{RecordBatch, RecordBatchOptions};
-use lineate_aggregate::Sweep;
+use lineate_aggregate::{Slices, Sweep};
 use lineate_segment::{
     matcher::{SpinePart, Visibility},
     run::{KeyRef, RowSource},
@@ -16,7 +16,7 @@ use lineate_segment::{
 use super::{
     EventPlan,
     group::Group,
-    reach::{narrow, overlaps, reach},
+    reach::{narrow, overlaps, reach, surely_within},
 };
 use crate::Result;
 
@@ -25,6 +25,8 @@ const GROUP_ROWS: usize = 1 << 17;
 const GROUP_BYTES: usize = 16 << 20;
 /// The labels of a key are not split further if they reach this many windows of rows. Otherwise, most rows would be read many times.
 const WINDOWS_AT_ONCE: usize = 3;
+/// The memory for the labels of a key whose events are read in slices.
+const SLICED_LABELS_BYTES: usize = 64 << 20;
 /// Keys that are looked up at a time.
 const KEYS_AT_ONCE: usize = 8_192;
 
@@ -102,13 +104,20 @@ impl<'a> Sweeper<'a> {
 
     /// Adds labels of a key to the group, given its rows in each run.
     fn add_key(&mut self, labels: &'a [i64], rows: &mut [Range<u32>]) -> Result<()> {
-        let count = self.narrow(labels, rows)?;
+        let times = reach(labels, self.plan.windows().longest());
+        let count = self.narrow(&times, rows)?;
         if self.group.rows() + count > self.group_rows {
             self.group.answer(&mut self.sweep)?;
         }
-        if count <= self.group_rows || count <= WINDOWS_AT_ONCE * self.window_rows(labels, rows)? {
-            self.group.add(labels, rows);
+        if count <= self.group_rows {
+            self.group.add(labels, times, rows);
             return Ok(());
+        }
+        let sliced_bytes = Slices::bytes_per_label(self.plan.windows()).map(|bytes| bytes * labels.len());
+        if (labels.len() == 1 || sliced_bytes <= Some(SLICED_LABELS_BYTES))
+            && count <= WINDOWS_AT_ONCE * self.window_rows(labels, rows)?
+        {
+            return self.add_large_key(labels, times, rows);
         }
         let (earlier, later) = labels.split_at(labels.len() / 2);
         self.add_key(earlier, &mut rows.to_vec())?;
@@ -117,18 +126,52 @@ impl<'a> Sweeper<'a> {
         self.add_key(later, rows)
     }
 
+    /// Answers labels in slices of their events if that is possible, and adds them to the group otherwise. The group is empty.
+    fn add_large_key(&mut self, labels: &'a [i64], times: Range<i64>, rows: &[Range<u32>]) -> Result<()> {
+        let Self { runs, visibility, group_rows, group, sweep, .. } = self;
+        let Some(mut slices) = Slices::new(sweep, labels) else {
+            group.add(labels, times, rows);
+            return Ok(());
+        };
+        let mut waiting = vec![(times, rows.to_vec())];
+        while let Some((times, mut rows)) = waiting.pop() {
+            let count = narrow_all(runs, visibility, &times, &mut rows)?;
+            // A cut would not remove the other rows.
+            let within: usize =
+                runs.iter().zip(&rows).map(|(run, rows)| surely_within(*run, rows, &times)).sum();
+            let middle = times.start.midpoint(times.end);
+            if within > *group_rows && times.start < middle && middle < times.end {
+                waiting.extend([(middle..times.end, rows.clone()), (times.start..middle, rows)]);
+            } else if count > 0 {
+                group.add(labels, times, &rows);
+                group.add_to(&mut slices)?;
+            }
+        }
+        slices.finish();
+        Ok(())
+    }
+
     /// The rows in the longest window of the first or the last label, whichever has more.
     fn window_rows(&self, labels: &[i64], rows: &[Range<u32>]) -> Result<usize> {
         let [first, .., last] = labels else { return Ok(rows.iter().map(Range::len).sum()) };
-        Ok(self.narrow(&[*first], &mut rows.to_vec())?.max(self.narrow(&[*last], &mut rows.to_vec())?))
+        let of = |label| self.narrow(&reach(&[label], self.plan.windows().longest()), &mut rows.to_vec());
+        Ok(of(*first)?.max(of(*last)?))
     }
 
-    /// Drops most of the rows that some labels do not reach. Returns how many remain.
-    fn narrow(&self, labels: &[i64], rows: &mut [Range<u32>]) -> Result<usize> {
-        let times = reach(labels, self.plan.windows().longest());
-        for (rows, run) in rows.iter_mut().zip(self.runs) {
-            *rows = narrow(*run, rows.clone(), &times, self.visibility)?;
-        }
-        Ok(rows.iter().map(Range::len).sum())
+    fn narrow(&self, times: &Range<i64>, rows: &mut [Range<u32>]) -> Result<usize> {
+        narrow_all(self.runs, self.visibility, times, rows)
     }
+}
+
+/// Drops most of the rows of a key in each run that are outside of some event times. Returns how many remain.
+fn narrow_all(
+    runs: &[&dyn RowSource],
+    visibility: &Visibility,
+    times: &Range<i64>,
+    rows: &mut [Range<u32>],
+) -> Result<usize> {
+    for (rows, run) in rows.iter_mut().zip(runs) {
+        *rows = narrow(*run, rows.clone(), times, visibility)?;
+    }
+    Ok(rows.iter().map(Range::len).sum())
 }

@@ -311,22 +311,33 @@ async fn training_sets_equal_the_brute_force() {
 /// A sweep reads at most 131,072 rows at a time, so it splits the labels of this card, and searches the segments for their windows.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_labels_of_a_large_key_are_split() {
+    check_large_key(6_000, 40).await;
+}
+
+/// Here all events are within two windows, so the sweep cuts them into slices.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_of_a_large_key_are_sliced() {
+    check_large_key(100, 4).await;
+}
+
+async fn check_large_key(minutes: i64, labels: usize) {
     const EVENTS: i64 = 75_000;
-    const MINUTES: i64 = 6_000;
     let setup =
         Setup { seed: 0, identity: Identity::Id, has_created_time: true, cache_bytes: limits::CACHE_BYTES };
     let (mut bank, mut random) = (Bank::open(setup, COMMON_FUNCTIONS).await, Random::new(setup));
     for _ in 0..2 {
         let event = |_| {
-            let time = random.time(START, -MINUTES, 0);
-            let (created, id) = (Some(random.time(time, 0, 9)), Some(random.below(20)));
+            let time = random.time(START, -minutes, 0);
+            let (created, id) =
+                (Some(random.time(time, 0, 9)), Some(random.below(120_000 / minutes.unsigned_abs())));
             let amount = Some(random.between(0, 1 << 40) as f64 / 100.0);
             Row { time, created, id, amount, deleted: random.one_in(20), ..Row::default() }
         };
         bank.pay((0..EVENTS).map(event).collect(), true).await;
     }
     let keys = Keys { card: Some(0), merchant: None };
-    let times = (0..40).map(|_| random.time(START, -MINUTES, 0)).chain([START - MINUTES * MINUTE, START]);
+    let times =
+        (0..labels).map(|_| random.time(START, -minutes, 0)).chain([START - minutes * MINUTE, START + 2]);
     let labels: Vec<_> = times.map(|time| (time, keys)).collect();
     bank.check_lookup(&[keys], None).await;
     bank.check_lookup(&[keys], Some((labels[0].0, MatchMode::Known))).await;

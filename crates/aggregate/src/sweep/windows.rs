@@ -1,0 +1,149 @@
+//! The windows of the labels of one key, and their counts, sums and maxima.
+
+use std::ops::Range;
+
+use lineate_types::DurationUs;
+
+use super::{
+    accumulators::{Count, DistinctValues, Histogram, Sums},
+    max_tree::{MaxTree, NONE},
+    timeline::Timeline,
+};
+use crate::{
+    exact::{Number, RunningTotals, Squares, Sum},
+    words::WordType,
+};
+
+/// The windows of one length, one for each label.
+#[derive(Debug)]
+pub(super) struct LabelWindows {
+    pub(super) length: DurationUs,
+    /// The events in each window. The last labels may be left out.
+    pub(super) events: Vec<Range<usize>>,
+    /// How many of them count.
+    pub(super) counts: Vec<u64>,
+    /// Set by [`Buffers::find_maxima`].
+    pub(super) maxima: Vec<i64>,
+}
+
+/// Memory that all keys and inputs use in turn.
+#[derive(Debug, Default)]
+pub(super) struct Buffers {
+    pub(super) timeline: Timeline,
+    pub(super) numbers: Vec<u32>,
+    pub(super) tree: MaxTree,
+    pub(super) distinct: DistinctValues,
+    pub(super) histogram: Histogram,
+    words: Vec<i64>,
+    totals: RunningTotals,
+    /// Whether `totals` has the words. `None` until a sum is needed.
+    has_totals: Option<bool>,
+    /// The events so far that are greater than all later ones, with their words.
+    peaks: Vec<(usize, i64)>,
+}
+
+impl LabelWindows {
+    pub(super) fn new(length: DurationUs) -> Self {
+        Self { length, events: Vec::new(), counts: Vec::new(), maxima: Vec::new() }
+    }
+
+    /// Finds and counts the events in the window of each label, given its first time.
+    pub(super) fn place(&mut self, buffers: &mut Buffers, starts: impl Iterator<Item = i64>) {
+        let Buffers { timeline, numbers, .. } = buffers;
+        self.events.clear();
+        self.events.extend(timeline.windows(starts));
+        self.counts.clear();
+        if timeline.has_changes() {
+            // Counting needs a value for each event, but ignores it.
+            numbers.resize(timeline.rows().len(), 0);
+            timeline.slide(numbers, &self.events, &mut Count(0), |count| self.counts.push(count.0));
+        } else {
+            self.counts.extend(self.events.iter().map(|events| events.len() as u64));
+        }
+    }
+}
+
+impl Buffers {
+    /// Takes the words of the events of the timeline from a column.
+    pub(super) fn gather_words(&mut self, column: &[i64]) {
+        self.timeline.gather(column, &mut self.words);
+        self.has_totals = None;
+    }
+
+    /// Calls `answer` with the sum of the words in each window.
+    #[inline]
+    pub(super) fn sums(&mut self, word_type: WordType, windows: &LabelWindows, answer: impl FnMut(&Sum)) {
+        match word_type {
+            WordType::Float64 => self.sums_of(|word| WordType::Float64.number(word), windows, answer),
+            WordType::Float32 => self.sums_of(|word| WordType::Float32.number(word), windows, answer),
+            WordType::Integer | WordType::Decimal => self.sums_of(Number::of_integer, windows, answer),
+        }
+    }
+
+    /// Calls `answer` with the sum of the words in each window, and that of their squares.
+    pub(super) fn sums_and_squares(
+        &mut self,
+        word_type: WordType,
+        windows: &LabelWindows,
+        mut answer: impl FnMut(&Sum, &Squares),
+    ) {
+        let mut sums = Sums::<_, true>::new(|word| word_type.number(word));
+        self.timeline.slide(&self.words, &windows.events, &mut sums, |sums| answer(&sums.sum, &sums.squares));
+    }
+
+    /// Finds the greatest of `word ^ inverted` in each window, or [`NONE`]. The lengths ascend.
+    pub(super) fn find_maxima(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
+        lengths.iter_mut().for_each(|windows| windows.maxima.clear());
+        match self.timeline.has_changes() {
+            false => self.maxima_on_time(inverted, lengths),
+            true => lengths.iter_mut().for_each(|windows| self.maxima_over_changes(inverted, windows)),
+        }
+    }
+
+    fn sums_of(
+        &mut self,
+        number: impl Fn(i64) -> Number,
+        windows: &LabelWindows,
+        mut answer: impl FnMut(&Sum),
+    ) {
+        let Self { timeline, words, totals, has_totals, .. } = self;
+        let numbers = words.iter().map(|word| number(*word));
+        if *has_totals.get_or_insert_with(|| !timeline.has_changes() && totals.fill(numbers)) {
+            return windows.events.iter().for_each(|events| answer(&totals.sum(events)));
+        }
+        timeline.slide(words, &windows.events, &mut Sums::<_, false>::new(number), |sums| answer(&sums.sum));
+    }
+
+    /// All windows of a label end at the same event, so the maximum of each is the first peak in it.
+    fn maxima_on_time(&mut self, inverted: i64, lengths: &mut [LabelWindows]) {
+        let Self { timeline, words, peaks, .. } = self;
+        peaks.clear();
+        let mut next = 0;
+        for (label, end) in timeline.ends().iter().enumerate() {
+            for (word, event) in words.get(next..*end).unwrap_or_default().iter().zip(next..) {
+                while peaks.last().is_some_and(|(_, peak)| *peak <= word ^ inverted) {
+                    peaks.pop();
+                }
+                peaks.push((event, word ^ inverted));
+            }
+            next = *end;
+            for windows in lengths.iter_mut() {
+                let Some(events) = windows.events.get(label) else { continue };
+                let first = peaks.partition_point(|(event, _)| *event < events.start);
+                windows.maxima.push(peaks.get(first).map_or(NONE, |(_, peak)| *peak));
+            }
+        }
+    }
+
+    fn maxima_over_changes(&mut self, inverted: i64, windows: &mut LabelWindows) {
+        let Self { timeline, words, tree, .. } = self;
+        tree.build(words.iter().map(|word| word ^ inverted), timeline.late_events());
+        for (events, changes) in windows.events.iter().zip(timeline.changes()) {
+            for change in changes {
+                let word = words.get(change.event).filter(|_| change.enters);
+                tree.set(change.event, word.map_or(NONE, |word| word ^ inverted));
+            }
+            windows.maxima.push(tree.max(events.clone()));
+        }
+    }
+}
