@@ -66,6 +66,9 @@ impl Histories {
     pub const W3: Self = Self { histories: 50, history_rows: 1_000_000, ..Self::W1 };
     /// A thousand labels, and a history of 100 million rows.
     pub const W4: Self = Self { histories: 1, history_rows: 100_000_000, labels: 1_000, ..Self::W1 };
+    /// One history of 20 million rows.
+    pub(crate) const WITHDRAWN: Self =
+        Self { histories: 1, history_rows: 20_000_000, labels: 1_000, ..Self::W1 };
     /// Like W1, with two texts as keys.
     pub const W7: Self = Self { text_keys: true, ..Self::W1 };
 

@@ -18,6 +18,7 @@ mod training_beside_pushes;
 mod training_growth;
 mod training_on_clusters;
 mod windows;
+mod withdrawal;
 
 use std::{
     collections::BTreeMap,
@@ -115,6 +116,8 @@ pub enum Workload {
     WindowsGrowth,
     /// Lookups of aggregates, the memory of their events, and pushes of events.
     WindowsOnline,
+    /// Withdrawing a load of 20 million rows.
+    Withdrawal,
     /// W1 with two texts as keys.
     W7,
     /// A training set of 100,000 labels and 20 histories of 2 million rows.
@@ -200,6 +203,7 @@ impl Workload {
             Self::Windows => windows::run(bench).await,
             Self::WindowsGrowth => windows::run_growth(bench).await,
             Self::WindowsOnline => windows::run_online(bench).await,
+            Self::Withdrawal => withdrawal::run(bench).await,
             Self::W7 => training::run_histories(bench, "W7", &Histories::W7, 5.0).await,
             Self::W2 => training::run_histories(bench, "W2", &Histories::W2, 10.0).await,
             Self::Tpch => tpch::run(bench).await,
