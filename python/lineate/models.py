@@ -14,8 +14,14 @@ from ._client import Client
 from .errors import InvalidError, unexpected
 
 
+class _InStore:
+    """Has the store of a model in a slot, so that `vars` only returns plain values."""
+
+    __slots__ = ("_client",)
+
+
 @dataclass(frozen=True)
-class Model:
+class Model(_InStore):
     """A version of a model."""
 
     name: str
@@ -58,7 +64,7 @@ class Model:
             NotFoundError: The store has no files of the model.
             CorruptError: A file does not have its hash.
         """
-        client: Client | None = vars(self).get("_client")
+        client: Client | None = getattr(self, "_client", None)
         if client is None:
             raise InvalidError(f'this copy of the model has no store; use `store.model("{self.name}").download()`')
         if not isinstance(directory, str | os.PathLike | None) or directory == "":
@@ -74,11 +80,11 @@ class Model:
 
     def _in(self, client: Client) -> Model:
         """Remembers the store of the model. It is not a field, so models stay plain values."""
-        vars(self)["_client"] = client
+        object.__setattr__(self, "_client", client)
         return self
 
     def __getstate__(self) -> dict[str, Any]:
-        return {name: value for name, value in vars(self).items() if name != "_client"}
+        return dict(vars(self))
 
     def _repr_html_(self) -> str:
         facts = [("code", self.code[:12]), ("aliases", ", ".join(self.aliases)), ("data", ", ".join(self.datasets))]

@@ -326,7 +326,8 @@ class Store:
             check_texts(name=name)
             _check_columns(columns)
             reference, sources = self._client.reference(_name(view)), _sources(values, name)
-            wanted = _wire.FillValuesRequest(view=reference, run=self._run_id(), columns=columns, strict=bool(strict))
+            wanted = _wire.FillValuesRequest(view=reference, columns=columns, strict=bool(strict))
+            wanted.run = self._run_of(values, reference)
             with advising(values):
                 filled = _send_files(self._client, "Store.FillValues", wanted, sources, on_progress)
             warn(filled.notices, _unmatched(filled))

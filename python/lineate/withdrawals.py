@@ -50,7 +50,7 @@ class Withdrawal:
             "read by": self.services,
             "training sets": self.datasets,
             "models": self.models,
-            "computed loads, which stay": list(self.computed),
+            "computed loads, which stay": [f"{load} (`{command}`)" for load, command in self.computed.items()],
         }
         first = f"{'withdrawn' if self.at else 'to be withdrawn'}: {self.title}, {self.rows:,} rows"
         return "\n".join([first, *(f"  {what}: {', '.join(names)}" for what, names in lists.items() if names)])

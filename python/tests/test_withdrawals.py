@@ -5,12 +5,13 @@ import json
 import random
 import subprocess
 import sys
+import time
 
 import lineate
 import polars as pl
 import pyarrow.parquet as pq
 import pytest
-from program import DEADLINE_S, Lineate, binary, clustered, serving
+from program import DEADLINE_S, Lineate, binary, clustered, environment, serving
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -64,7 +65,9 @@ def check(store, rows, past):
     """Compares all ways to read with these rows, and the past with what was answered then."""
     assert looked_up(store) == [expected(rows, key, now()) for key in KEYS]
     history = store.sql("SELECT id, event_timestamp, x, __deleted FROM prices__history").to_arrow().to_pylist()
-    assert sorted(map(repr, history)) == sorted(repr({**one, "event_timestamp": found}) for one, found in times(rows, history))
+    assert sorted(map(repr, history)) == sorted(
+        repr({**one, "event_timestamp": found}) for one, found in times(rows, history)
+    )
     for at, answers in past:
         assert looked_up(store, at=at) == answers
 
@@ -152,6 +155,42 @@ def test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader(tmp_pa
                 check(store, left, past[-4:])
 
 
+@pytest.mark.parametrize("replaces", [False, True])
+def test_a_kill_leaves_all_or_nothing(tmp_path, replaces):
+    """The kills close in on the moment of the commit. The first comes after the command, and the second before it."""
+    embedded = Lineate(tmp_path)
+    embedded.json("apply", "-", stdin=DEFINITIONS)
+    embedded.json("ingest", "prices", write(embedded, "good.ndjson", row(0, 0, 1)))
+    early, late, outcomes, kept = 0.0, None, [], [row(0, 0, 1)]
+    for attempt in range(6):
+        wrong, fixed = ([row(key, attempt + 1, x) for key in KEYS[x % 2 :]] for x in (-100, 101))
+        load = f"load:l{embedded.json('ingest', 'prices', write(embedded, 'wrong.ndjson', *wrong))['load_id']}"
+        words = ["ingest", "prices", write(embedded, "fixed.ndjson", *fixed), "--replace"] if replaces else ["withdraw"]
+        words += [load, "--yes"]
+        with serving(tmp_path) as server:
+            line, began = [binary(), *words, "--addr", server.address], time.monotonic()
+            with subprocess.Popen(line, cwd=tmp_path, env=environment(), stdout=subprocess.DEVNULL) as command:
+                delay = (early + late) / 2 if attempt > 1 else 0.0
+                if late is None:
+                    assert command.wait(DEADLINE_S) == 0
+                    delay = time.monotonic() - began
+                else:
+                    time.sleep(delay)
+                server.kill()
+                command.kill()
+        before, after = kept + wrong, kept + fixed * replaces
+        with serving(tmp_path) as server, lineate.connect(server.address) as store:
+            is_done = looked_up(store) != [expected(before, key, now()) for key in KEYS]
+            check(store, after if is_done else before, [])
+            server.client.json(*words)
+            check(store, after, [])
+        outcomes.append(is_done)
+        early, late = (early, delay) if is_done else (delay, late)
+        kept = after
+    assert outcomes[0] and not all(outcomes)
+    embedded.verified()
+
+
 @pytest.fixture
 def mistaken(tmp_path):
     """A server with a good load, a wrong one, and a model of each state."""
@@ -185,7 +224,9 @@ def test_a_withdrawal_names_what_learned_from_it_and_marks_it(mistaken):
     mistaken.json("dataset", "create", "d", "--service", "s", "--spine", "labels.ndjson")
     mistaken.json("model", "register", "m", "--dataset", "d")
     for command in ("show", "trace"):
-        marked = ["withdrawn load:shop/l2" in mistaken.run(command, f"model:m@v{version}").stdout for version in (1, 2, 3)]
+        marked = [
+            "withdrawn load:shop/l2" in mistaken.run(command, f"model:m@v{version}").stdout for version in (1, 2, 3)
+        ]
         assert marked == [False, True, False], command
     assert "wrong sign" in mistaken.run("show", "load:l2").stdout
     assert not mistaken.json("ingest", "prices", "wrong.ndjson")["already_loaded"]
@@ -198,7 +239,9 @@ def test_a_replacement_is_all_or_nothing(mistaken):
 
     broken = mistaken.write("broken.ndjson", '{"id": 1}\n')
     mistaken.refused("ingest", "prices", broken, "--replace", "load:l2", "--yes")
-    assert "no load of view `twin`" in mistaken.refused("ingest", "twin", "good.ndjson", "--replace", "load:l2", "--yes")
+    assert "no load of view `twin`" in mistaken.refused(
+        "ingest", "twin", "good.ndjson", "--replace", "load:l2", "--yes"
+    )
     assert "is not a load" in mistaken.refused("withdraw", "model:m", "--yes")
     assert "no rows were pushed" in mistaken.refused("withdraw", "view:prices", "--since", "2020-01-01", "--yes")
     assert values() == [-1, 10, 20]
@@ -229,3 +272,87 @@ def test_exports_and_delta_tables_lose_withdrawn_rows(mistaken):
     mistaken.json("withdraw", "view:prices", "--since", since, "--yes")
     mistaken.json("withdraw", "load:l2", "--yes")
     assert values() == [[10, 20, 30]] * 3
+
+
+@pytest.fixture
+def trial(shared, request):
+    """A project with a view `v`, and a service of the same name."""
+    with lineate.connect(shared.address, project=request.node.name[5:45].strip("_")) as store:
+        define(store, "v", x="float64", y="float64")
+        yield store
+
+
+def define(store, name, **features):
+    view = lineate.View(name, lineate.Entity("item", {"id": "int64"}), features, event_time="event_timestamp")
+    store.apply(view, lineate.Service(name, [view]), quiet=True, yes=True)
+
+
+def plain(key, **features):
+    return {"id": key, "event_timestamp": day(1), **features}
+
+
+def value(store, key, name="v"):
+    return store.get(name, {"id": key}).to_arrow()[f"{name}__x"].to_pylist()[0]
+
+
+def test_a_file_of_values_is_not_loaded_and_its_copies_are_named(trial, shared, tmp_path):
+    program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
+    wrong = program.json("ingest", "v", write(program, "wrong.ndjson", plain(1, x=-1.0, y=0.0)))["load_id"]
+    fixed = write(program, "fixed.ndjson", plain(1, x=1.0, y=1.0), plain(2, x=2.0, y=2.0))
+    filled = program.json("fill", "v", "--values", fixed)["load_id"]
+    report = program.json("ingest", "v", fixed, "--replace", f"load:l{wrong}", "--yes")
+    assert [value(trial, key) for key in (1, 2)] == [1.0, 2.0]
+    [computed], [notice] = report["withdrawal"]["computed"], report["withdrawal"]["notices"]
+    assert computed["command"] == f"lineate withdraw load:{trial._client.project}/l{filled}"
+    assert "can still answer with the withdrawn values" in notice["message"]
+
+
+def test_a_replacement_reaches_a_version_that_was_filled(trial, shared, tmp_path):
+    program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
+    file = write(program, "both.ndjson", plain(1, a=-1.0, b=1.0, y=0.0))
+    wrong = program.json("ingest", "v", file, "--column", "x=a")["load_id"]
+    define(trial, "v", x="float64")
+    trial.fill("v")
+    trial.retire("view:v@v1", yes=True)
+    report = program.json("ingest", "v", file, "--column", "x=b", "--replace", f"load:l{wrong}", "--yes")
+    assert value(trial, 1) == 1.0
+    replace = ["--replace", f"load:l{report['load_id']}", "--yes"]
+    assert "v@v2 would lose the rows" in program.refused("ingest", "v@v1", file, "--column", "x=b", *replace)
+    assert "fill" in program.json("withdraw", f"l{report['load_id']}", "--plan")["notices"][0]["message"]
+
+
+def test_a_withdrawn_refresh_is_computed_again_for_its_time(trial, shared, tmp_path):
+    program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
+    derived = {"name": "d", "entity": "item", "sql": "SELECT id, max(x) AS x FROM v GROUP BY id"}
+    derived["features"] = [{"name": "x", "type": "float64"}]
+    definitions = {
+        "project": trial._client.project,
+        "views": [derived],
+        "services": [{"name": "d", "features": ["d.x"]}],
+    }
+    program.json("apply", "-", stdin=json.dumps(definitions))
+    trial.ingest("v", [plain(1, x=1.0, y=0.0)])
+    wrong = program.json("ingest", "v", write(program, "wrong.ndjson", plain(1, x=-1.0, y=0.0)))["load_id"]
+    program.json("refresh", "d", "--at", day(2).isoformat())
+    [command] = trial.withdraw(f"load:l{wrong}", yes=True).computed.values()
+    withdraw, refresh = command.split(" && ")
+    program.json(*withdraw.split()[1:], "--yes")
+    program.json(*refresh.split()[1:])
+    made = trial.training_set([{"id": 1, "event_timestamp": day(3)}], "d")
+    assert made.to_arrow()["d__x"].to_pylist() == [1.0]
+
+
+def test_only_a_query_from_before_a_withdrawal_is_marked(trial):
+    define(trial, "copy", x="float64")
+    trial.push("v", [plain(1, x=1.0, y=0.0)])
+    since = now()
+    trial.push("v", [plain(2, x=-1.0, y=0.0)])
+    statement = "SELECT id, event_timestamp, x FROM v"
+    trial.ingest("copy", trial.sql(statement))
+    until = now()
+    [load] = trial.withdraw("view:v", since=since, until=until, yes=True).computed
+    trial.withdraw(load, yes=True)
+    trial.ingest("copy", trial.sql(statement))
+    made = trial.training_set([plain(1)], "copy")
+    assert "view:" + trial._client.project + "/v@v1" in trial.trace(made).tree
+    assert "made from withdrawn" not in trial.trace(made).tree

@@ -187,7 +187,11 @@ impl From<tonic::Status> for Error {
             let is_late = cause.is::<TimeoutExpired>();
             return if is_late { Self::TimedOut { waited: Duration::ZERO } } else { Self::lost(cause) };
         }
-        Self::Refused(Box::new(status::to_detail(&refusal)))
+        let mut detail = status::to_detail(&refusal);
+        if refusal.code() == tonic::Code::Unimplemented && detail.message.is_empty() {
+            detail.message = "the server is too old for this request; upgrade it".to_owned();
+        }
+        Self::Refused(Box::new(detail))
     }
 }
 

@@ -11,11 +11,13 @@ use lineate_segment::{
     run::PreparedRows,
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, HistoryId, SessionPosition, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, Withdraw, Write},
+    command::{
+        Advance, ChangeObjects, Command, Import, Load, RefreshPosition, Reply, Request, Withdraw, Write,
+    },
     meta::Meta,
     row_erasure::erase_rows,
     rows::{Rows, copy_part},
@@ -409,7 +411,7 @@ fn advance(
         _ => return Err(Error::Invalid("a refresh must be a load into its view".into())),
     };
     // The rows come first, so that a view has the rows of its position.
-    let reply = load_all(parts, at, agent, vec![load], Some(refresh.up_to), batch)?;
+    let reply = load_all(parts, at, agent, vec![load], Some(refresh), batch)?;
     parts.meta().record_refresh(history, refresh, batch);
     Ok(reply)
 }
@@ -435,17 +437,17 @@ fn withdraw(
     Ok(reply)
 }
 
-/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. A refresh has read its inputs up to `queried_up_to`.
+/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. A refresh has read its inputs up to `refresh`.
 fn load_all(
     parts: &mut impl Parts,
     at: Position,
     agent: Hash,
     loads: Vec<Load>,
-    queried_up_to: Option<TimestampUs>,
+    refresh: Option<RefreshPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
-    let loaded = parts.meta().load_files(at, agent, loads, queried_up_to, batch)?;
+    let loaded = parts.meta().load_files(at, agent, loads, refresh, batch)?;
     for (loaded, (segments, copies)) in loaded.iter().zip(segments) {
         parts.rows().load(at, loaded.history, loaded.load, segments, batch);
         for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {

@@ -218,11 +218,13 @@ impl Loading<'_> {
         let meta = self.replica.meta();
         let replaced =
             self.replaced.map(|load| load.files(&meta, view.history)).transpose()?.unwrap_or_default();
+        // A fill can have brought its rows from another history.
+        let is_replaced = |load| self.replaced.is_some_and(|replaced| replaced.takes(&meta, load));
         let mut seen = BTreeSet::new();
         let mut is_missing = |hash| {
             (outgrown.contains(&hash)
                 || replaced.contains(&hash)
-                || meta.load_of_file(view.history, &hash).is_none())
+                || meta.load_of_file(view.history, &hash).is_none_or(is_replaced))
                 && seen.insert(hash)
         };
         let read = sources.iter().filter(|source| is_missing(source.hash())).collect();

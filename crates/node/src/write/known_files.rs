@@ -38,7 +38,7 @@ pub(super) fn loaded_without_features(
     if !found.is_empty() {
         // Some were loaded again since.
         let complete = meta.loads().filter(|(_, load)| load.history == view.history && !is_narrow(load));
-        let complete = complete.filter(|(_, load)| meta.withdrawn_at(load).is_none());
+        let complete = complete.filter(|(_, load)| meta.withdrawn_at(load).is_none() && !load.fills_values());
         for file in complete.flat_map(|(_, load)| load.files.iter().flatten()) {
             found.remove(file);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use lineate_replica::Replica;
 use lineate_state::{
+    LoadId,
     command::{Command, Reply, Withdraw, WithdrawnRows},
     level::Level,
     meta::Meta,
@@ -27,6 +28,12 @@ impl WithdrawRequest {
         let WithdrawnRows::Load(id) = self.rows else { return Ok(BTreeSet::new()) };
         let loads = meta.loads_with(id)?.into_iter().filter(|(_, load)| load.history == history);
         Ok(loads.flat_map(|(_, load)| load.files.iter().flatten().copied()).collect())
+    }
+
+    /// Whether a load is one of those that lose their rows.
+    pub(super) fn takes(&self, meta: &Meta, load: LoadId) -> bool {
+        let WithdrawnRows::Load(id) = self.rows else { return false };
+        meta.loads_with(id).is_ok_and(|loads| loads.iter().any(|(id, _)| *id == load))
     }
 
     /// The text of the record. A record about a view does not say which rows, so the text does.

@@ -117,6 +117,10 @@ fn could_see(meta: &Meta, withdrawal: &Withdrawal, record: &Hash) -> Result<bool
         }
         Some(Record::Dataset(dataset)) => meanwhile.contains(&dataset.snapshot),
         Some(Record::Load(load)) => meanwhile.contains(&load.commit_time),
+        // A query is recorded when it is planned.
+        Some(Record::Run(_) | Record::RunEvent(_)) => {
+            meta.ledger().entry(record).is_none_or(|entry| meanwhile.contains(&entry.commit_time))
+        }
         _ => true,
     })
 }

@@ -47,6 +47,9 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Rea
     let receivers = catalog.receivers(&catalog.project(project).ok()?, wanted).ok()?;
     let named = receivers.first()?.view;
     let histories: BTreeSet<HistoryId> = receivers.iter().map(|receiver| receiver.view.history).collect();
+    // Daily loads go to the newest version without naming it, and are only told once.
+    let mut loads = meta.loads().filter(|(_, load)| load.view == named.id);
+    let may_be_trial = wanted.version.is_some() || loads.nth(1).is_none();
     let datasets: BTreeMap<Hash, &DatasetState> =
         meta.datasets().map(|dataset| (dataset.record, dataset)).collect();
     let (mut readers, mut of_others) = (Readers::default(), Vec::new());
@@ -65,7 +68,7 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Rea
         let Some(version) = versions.last() else { continue };
         let title = format!("{}/{}@v{}", model.draft.project, model.draft.name, model.version);
         let aliases: Vec<String> = model.aliases.iter().map(ToString::to_string).collect();
-        if wanted.version.is_some() && !versions.contains(&named.version) {
+        if may_be_trial && !versions.contains(&named.version) {
             of_others.push(format!("{title} ({}) reads {}@v{version}", aliases.join(", "), named.name));
         }
         readers.models.push(LiveModel { model: title, aliases, views: views.into_iter().collect() });

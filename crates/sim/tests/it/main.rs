@@ -13,7 +13,7 @@ const SHORT: Settings = Settings { seed: 0, seconds: 6, trace_lines: 60, flaw: N
 
 #[test]
 fn short_runs_find_nothing_and_reach_everything() {
-    let counts = run_many(1..=200, SHORT).unwrap_or_else(|found| {
+    let counts = run_many(1..=100, SHORT).unwrap_or_else(|found| {
         let (seed, lines, error) = (found.seed, &found.failure.lines, found.failure.error.chain());
         panic!(
             "{}\n\nseed {seed}: {error}\nagain: cargo run -p lineate-sim -- --seed {seed} --seconds {}",

@@ -189,7 +189,8 @@ impl Meta {
         let is_early = |load: &LoadState| load.commit_time <= until && self.withdrawn_at(load).is_none();
         if let Some(first) = self.loaded_files.get(&(history, *file)) {
             // Usually the first one is it. If that was withdrawn, the file may have been loaded again.
-            let mut loads = self.loads.range(first..).filter(|(_, load)| load.history == history);
+            let mut loads =
+                self.loads.range(first..).filter(|(_, load)| load.history == history && !load.fills_values());
             if let Some((id, _)) = loads.find(|(_, load)| is_early(load) && load.files.contains(&Some(*file)))
             {
                 return Some(*id);

@@ -17,7 +17,7 @@ use crate::{
 pub struct Refreshes {
     /// The one that was committed last.
     pub position: RefreshPosition,
-    /// The event times of all of them.
+    /// The event times of those that are not withdrawn.
     pub times: BTreeSet<TimestampUs>,
 }
 
@@ -62,6 +62,23 @@ impl Meta {
         refreshes.times.insert(position.at);
         batch.put(layout::position(history), codec::encode(&(history, ViewPosition::Refresh(position))));
         batch.put(layout::refresh(history, position.at), codec::encode(&(history, position.at)));
+    }
+
+    /// Lets a time be refreshed anew, unless a refresh for it is left that is not withdrawn.
+    pub(super) fn forget_withdrawn_refresh(
+        &mut self,
+        history: HistoryId,
+        at: TimestampUs,
+        batch: &mut KvBatch,
+    ) {
+        let mut loads =
+            self.loads.values().filter(|load| load.history == history && load.refreshed_for == Some(at));
+        if loads.all(|load| self.withdrawn_at(load).is_some())
+            && let Some(refreshes) = self.refreshes.get_mut(&history)
+        {
+            refreshes.times.remove(&at);
+            batch.delete(layout::refresh(history, at));
+        }
     }
 
     /// Deletes the refreshes of a history that is removed.

@@ -2,7 +2,7 @@
 
 use lineate_state::{
     LoadId, codec,
-    command::{Command, Reply, Withdraw, WithdrawnRows},
+    command::{Command, FilledFrom, Load, Reply, Withdraw, WithdrawnRows},
     level::{Level, RaiseLevel},
     meta::Withdrawal,
 };
@@ -37,6 +37,20 @@ fn a_load_is_withdrawn_once_and_its_file_can_come_again() {
     assert!(matches!(host.load(1, &[1], false), Reply::Loaded { .. }));
     assert!(matches!(host.load(1, &[1], false), Reply::Refused(_)));
     assert_eq!(withdrawn(&host), [true, false, false]);
+}
+
+#[test]
+fn copies_of_rows_are_refused_if_rows_were_withdrawn_since_they_were_read() {
+    let mut host = with_two_loads();
+    host.apply(withdraw(1, None));
+    let at = host.store.meta.withdrawals()[0].at;
+    let copies = |up_to| {
+        let Command::Load(load) = load(1, &[3], true) else { panic!("not a load") };
+        Command::Load(Load { filled_from: Some(FilledFrom { view: load.view, up_to }), ..load })
+    };
+    assert!(refusal(host.apply(copies(TimestampUs(at.0 - 1)))).to_string().contains("fill the view again"));
+    assert!(matches!(host.apply(copies(at)), Reply::Loaded { .. }));
+    assert!(matches!(host.load(1, &[3], false), Reply::Loaded { .. }), "a file of values is not loaded");
 }
 
 #[test]

@@ -268,6 +268,7 @@ impl<'a> Converter<'a> {
             segments: old.segments.len() as u64,
             segment_bytes: self.load_bytes.get(&old.number).copied().unwrap_or_default(),
             filled_from: None,
+            refreshed_for: None,
         };
         self.pairs.load(old.number, &state)?;
         Ok(record)

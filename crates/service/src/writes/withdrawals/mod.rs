@@ -6,8 +6,12 @@ use std::cmp::Reverse;
 
 use lineate_node::{RowRange, WithdrawRequest, api::Freshness};
 use lineate_proto::v1::{self, WithdrawEvent, WithdrawalReport, withdraw_event::Event};
-use lineate_state::{LoadId, command::WithdrawnRows, meta::Withdrawal};
-use lineate_types::{TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
+use lineate_state::{
+    LoadId,
+    command::WithdrawnRows,
+    meta::{Meta, Withdrawal},
+};
+use lineate_types::{TimestampUs, VersionedName, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
 
 use crate::{
     App, Error, Result, blocking, catalog, lineage, lookup,
@@ -46,12 +50,33 @@ pub(super) async fn replaced(app: &App, node: &str, view: &str, reason: String) 
     let of_load =
         meta.load(load).and_then(|load| meta.catalog().every_view().find(|view| view.id == load.view));
     match of_load.filter(|other| (&other.project, &other.name) == (&view.project, &view.name)) {
-        Some(_) => Ok(WithdrawRequest { rows: WithdrawnRows::Load(load), reason }),
+        Some(_) => {
+            check_receivers(&meta, load, &view)?;
+            Ok(WithdrawRequest { rows: WithdrawnRows::Load(load), reason })
+        }
         None => Err(Error::Invalid(format!(
             "load:l{0} is no load of view `{1}`; withdraw it with `lineate withdraw load:l{0}`, and load the files without replacing it",
             load.0, view.name
         ))),
     }
+}
+
+/// Checks that the replacement of a load reaches each version that loses its rows, and still gets new ones.
+fn check_receivers(meta: &Meta, load: LoadId, view: &ViewDefinition) -> Result<()> {
+    let receivers = |version| {
+        meta.catalog().receivers(&view.project, &VersionedName { name: view.name.clone(), version })
+    };
+    let (losing, reached) = (meta.loads_with(load)?, receivers(Some(view.version))?);
+    let left_out = receivers(None)?.into_iter().map(|receiver| receiver.view).find(|version| {
+        losing.iter().any(|(_, load)| load.history == version.history)
+            && reached.iter().all(|receiver| receiver.view.history != version.history)
+    });
+    left_out.map_or(Ok(()), |version| {
+        Err(Error::Invalid(format!(
+            "{version} would lose the rows of load:l{}, and get none from a load into {view}; name the view without a version",
+            load.0
+        )))
+    })
 }
 
 /// Returns what is left to withdraw of some rows.
@@ -139,7 +164,9 @@ async fn wanted_rows(app: &App, request: &v1::WithdrawRequest, now: TimestampUs)
     };
     let views = histories(app, view)?.iter().map(|view| view.id).collect();
     let corrections = app.node().time().clock_corrections();
-    let missing = |what: &str| Error::Invalid(format!("say {what} when the rows were pushed: `{what}`"));
+    let missing = |what: &str| {
+        Error::Invalid(format!("say {what} when the rows were pushed: `--{what}`, or `{what}` in a request"))
+    };
     let since = since_us.map(TimestampUs).ok_or_else(|| missing("since"))?;
     let now_of_day = corrections.time_of(now);
     // A retry must not take later rows, so only a plan may leave the end open.
@@ -180,7 +207,8 @@ fn histories(app: &App, name: &str) -> Result<Vec<ViewDefinition>> {
 }
 
 async fn load_named(app: &App, text: &str) -> Result<LoadId> {
-    let (app, text) = (app.clone(), text.to_owned());
+    let is_number = text.strip_prefix('l').is_some_and(|number| number.parse::<u64>().is_ok());
+    let (app, text) = (app.clone(), if is_number { format!("load:{text}") } else { text.to_owned() });
     blocking(move || {
         let wanted = lineage::checked_node(&app, &text)?;
         let meta = app.node().meta().read();

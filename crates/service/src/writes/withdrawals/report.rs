@@ -26,13 +26,15 @@ const LISTED: usize = 1_000;
 pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport> {
     let reached = withdrawn::reached_by(app, withdrawal)?;
     let views = newest_views(&app.node().meta().read(), withdrawal);
-    let notices = views.iter().filter_map(|view| removed_rows(app, view)).collect();
+    let mut notices: Vec<Notice> = views.iter().filter_map(|view| removed_rows(app, view)).collect();
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
     let is_kept = |record: &Hash| reached.contains(record) && meta.ledger().removed_at(record).is_none();
     let loads = meta.loads().filter(|(_, load)| is_kept(&load.record) && meta.withdrawn_at(load).is_none());
     let loads: Vec<(LoadId, &LoadState)> = loads.collect();
+    notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
+    notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
     let histories =
         withdrawal.spans.keys().copied().chain(loads.iter().map(|(_, load)| load.history)).collect();
     let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
@@ -92,8 +94,8 @@ fn computed(meta: &Meta, id: LoadId, load: &LoadState) -> Option<ComputedLoad> {
     let versions = meta.catalog().views().filter(|view| view.history == load.history);
     let view = versions.max_by_key(|view| view.version)?;
     let title = format!("load:{}/l{}", view.project, id.0);
-    let again = match (view.derived(), load.filled_from) {
-        (Some(_), _) => format!(" && lineate refresh {}/{view}", view.project),
+    let again = match (load.refreshed_for, load.filled_from.filter(|_| !load.fills_values())) {
+        (Some(at), _) => format!(" && lineate refresh {}/{view} --at {at}", view.project),
         (None, Some(from)) => match meta.catalog().view_by_id(from.view) {
             Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
             None => String::new(),
@@ -113,5 +115,37 @@ fn removed_rows(app: &App, view: &ViewDefinition) -> Option<Notice> {
     let message = format!(
         "the retention of {view} has removed its rows from before {before}, so these do not win again; load them again if you need them"
     );
-    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
+    Some(notice(NoticeKind::Removed, message))
+}
+
+/// Says that a fill may have left out rows of an earlier version for those that are withdrawn.
+fn unfilled_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
+    let is_earlier = |other: &ViewDefinition| {
+        (&other.project, &other.name) == (&view.project, &view.name)
+            && other.version < view.version
+            && other.history != view.history
+    };
+    let can_be_filled = view.identity.is_none() && view.derived().is_none();
+    (can_be_filled && meta.catalog().views().any(is_earlier)).then(|| {
+        let message = format!(
+            "if you have filled {view}, run `lineate fill {}/{view}` again afterwards: it leaves out rows whose keys and times are there",
+            view.project
+        );
+        notice(NoticeKind::Replaced, message)
+    })
+}
+
+/// Says that a fill of values may have copied withdrawn rows within their view.
+fn copied_rows(meta: &Meta, id: LoadId, load: &LoadState) -> Option<Notice> {
+    let view = meta.catalog().view_by_id(load.view).filter(|_| load.fills_values())?;
+    let message = format!(
+        "load:l{} has filled values into copies of rows of {view}, so the view can still answer with the withdrawn values; withdraw \
+         that load, too, and then run `lineate fill {}/{view} --values` with its files again",
+        id.0, view.project
+    );
+    Some(notice(NoticeKind::Replaced, message))
+}
+
+fn notice(kind: NoticeKind, message: String) -> Notice {
+    Notice { kind, file: String::new(), column: String::new(), message, rows: 0 }
 }

@@ -10,7 +10,7 @@ use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
-    command::{FilledFrom, Load, SourceDraft},
+    command::{FilledFrom, Load, RefreshPosition, SourceDraft},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{RunSummary, RunToSeal},
@@ -46,6 +46,16 @@ pub struct LoadState {
     /// The rows that it has copied. With files, these are rows of its own view, and the files have some of their values.
     #[n(8)]
     pub filled_from: Option<FilledFrom>,
+    /// The time for which it has refreshed a derived view. Since level 3.
+    #[n(9)]
+    pub refreshed_for: Option<TimestampUs>,
+}
+
+impl LoadState {
+    /// Whether it has set values from files in copies of its view's own rows. It does not have the rows of these files.
+    pub fn fills_values(&self) -> bool {
+        self.filled_from.is_some() && !self.files.is_empty()
+    }
 }
 
 /// A load that was checked, and is recorded next.
@@ -70,19 +80,19 @@ pub(crate) struct Loaded {
 
 impl Meta {
     /// Records some loads, all or none: of files, unless another load brought one of them before, or of the rows of an earlier version,
-    /// or of the result of a query that has read its inputs up to `queried_up_to`.
+    /// or of the result of a refresh.
     pub(crate) fn load_files(
         &mut self,
         at: Position,
         agent: Hash,
         loads: Vec<Load>,
-        queried_up_to: Option<TimestampUs>,
+        refresh: Option<RefreshPosition>,
         batch: &mut KvBatch,
     ) -> Result<Vec<Loaded>> {
         let next = self.loads.keys().next_back().map_or(1, |last| last.0 + 1);
         // Check everything before appending anything.
         let checked =
-            (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load, queried_up_to));
+            (next..).zip(loads).map(|(id, load)| self.check_load(at, agent, LoadId(id), load, refresh));
         let checked: Vec<CheckedLoad> = checked.collect::<Result<_>>()?;
         checked.into_iter().map(|load| self.record_load(at, load, batch)).collect()
     }
@@ -93,8 +103,9 @@ impl Meta {
         agent: Hash,
         id: LoadId,
         load: Load,
-        queried_up_to: Option<TimestampUs>,
+        refresh: Option<RefreshPosition>,
     ) -> Result<CheckedLoad> {
+        let queried_up_to = refresh.map(|refresh| refresh.up_to);
         let (project, view_record) = self.project_and_record(load.view)?;
         let history = self
             .catalog
@@ -106,6 +117,12 @@ impl Meta {
         let is_there = |source: &SourceDraft| self.load_of_file(history, &source.physical).is_some();
         if !load.again && load.sources.iter().any(is_there) {
             return Err(Refusal::FileAlreadyLoaded.into());
+        }
+        if load.filled_from.is_some_and(|from| self.has_lost_rows(from.view, from.up_to)) {
+            return Err(Error::Conflict(
+                "nothing was filled, because rows were withdrawn while they were copied; fill the view again"
+                    .into(),
+            ));
         }
         let rows = load.segments.iter().map(|segment| segment.rows).sum();
         let in_files: u64 = load.sources.iter().map(|source| source.rows).sum();
@@ -155,6 +172,7 @@ impl Meta {
             segments: load.segments.len() as u64,
             segment_bytes: load.segments.iter().map(|info| info.segment_bytes + info.key_index_bytes).sum(),
             filled_from: load.filled_from,
+            refreshed_for: refresh.map(|refresh| refresh.at).filter(|_| self.level() >= Level::WITHDRAWALS),
         };
         let inputs = sources.into_iter().chain(inputs.collections).collect();
         Ok(CheckedLoad { id, inputs, record, state, copies })
@@ -186,6 +204,10 @@ impl Meta {
         let Some(up_to) = up_to else { return self.catalog.check_writable(view).map(|()| None) };
         if !load.sources.is_empty() || load.filled_from.is_some() {
             return Err(Error::Invalid("a refresh has no other rows than the result of its query".into()));
+        }
+        // The rows of the view itself decide which keys get tombstones. The refresh is computed again.
+        if view.inputs().into_iter().chain([view.id]).any(|read| self.has_lost_rows(read, up_to)) {
+            return Err(Refusal::PositionChanged.into());
         }
         let inputs = view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input));
         self.inputs_at(&view.project, &inputs.map(|input| input.history).collect(), up_to).map(Some)

@@ -70,6 +70,13 @@ impl Meta {
         self.withdrawals.of_histories.get(&load.history)?.at(load.commit_time)
     }
 
+    /// Whether rows of a view were withdrawn after a commit time. Whatever was computed from its rows up to then may have them.
+    pub(in crate::meta) fn has_lost_rows(&self, view: ViewId, after: TimestampUs) -> bool {
+        let Some(view) = self.catalog.view_by_id(view) else { return false };
+        let mut later = self.withdrawals.all.iter().rev().take_while(|withdrawal| withdrawal.at > after);
+        later.any(|withdrawal| withdrawal.spans.contains_key(&view.recorded_history()))
+    }
+
     /// Returns a load, and those that its command wrote into other versions of the view.
     ///
     /// # Errors
@@ -214,7 +221,15 @@ impl Meta {
         }
         let record = withdrawal.record.expect("invariant: a checked withdrawal has a record");
         batch.put(layout::withdrawal(withdrawal.at), codec::encode(&withdrawal));
+        let load = match withdrawal.rows {
+            WithdrawnRows::Load(id) => self.loads.get(&id),
+            WithdrawnRows::Pushed { .. } => None,
+        };
+        let refresh = load.and_then(|load| Some((load.history, load.refreshed_for?)));
         self.withdrawals.add(withdrawal);
+        if let Some((history, at)) = refresh {
+            self.forget_withdrawn_refresh(history, at, batch);
+        }
         Ok(Reply::Recorded { record })
     }
 
