@@ -318,13 +318,12 @@ def test_a_replacement_reaches_a_version_that_was_filled(trial, shared, tmp_path
     assert value(trial, 1) == 1.0
     replace = ["--replace", f"load:l{report['load_id']}", "--yes"]
     assert "v@v2 would lose the rows" in program.refused("ingest", "v@v1", file, "--column", "x=b", *replace)
-    assert "fill" in program.json("withdraw", f"l{report['load_id']}", "--plan")["notices"][0]["message"]
+    assert "fill" in program.json("withdraw", f"load:l{report['load_id']}", "--plan")["notices"][0]["message"]
 
 
 def test_a_withdrawn_refresh_is_computed_again_for_its_time(trial, shared, tmp_path):
     program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
-    derived = {"name": "d", "entity": "item", "sql": "SELECT id, max(x) AS x FROM v GROUP BY id"}
-    derived["features"] = [{"name": "x", "type": "float64"}]
+    derived = {"name": "d", "entity": "item", "sql": "SELECT id, min(x) AS x FROM v__history GROUP BY id"}
     definitions = {
         "project": trial._client.project,
         "views": [derived],
