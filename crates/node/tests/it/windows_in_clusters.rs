@@ -212,7 +212,7 @@ async fn events_are_refused_with_the_nodes_to_upgrade_until_these_are_upgraded()
             other => other.map(|_| "it was applied".to_owned()),
         })
         .await;
-    assert!(refused.contains("need level 2") && refused.contains("upgrade node 3 to release"), "{refused}");
+    assert!(refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"), "{refused}");
     for node in &cluster.nodes {
         node.cluster().include_acknowledged().await.expect("catches up");
         assert_eq!(node.meta().read().level(), Level::FIRST);

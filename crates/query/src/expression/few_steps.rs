@@ -45,7 +45,8 @@ impl ScalarUDFImpl for FewSteps {
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
-        let rows = arguments.number_rows;
+        // Constants are compared even if there are no rows.
+        let rows = arguments.number_rows.max(1);
         let columns = arguments.args.iter().map(|argument| Column::of(argument, rows));
         let columns = columns.collect::<EngineResult<Vec<Column>>>()?;
         let steps = |row: usize| columns.iter().map(|column| column.size(row)).product::<u128>();

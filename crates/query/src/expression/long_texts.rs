@@ -310,6 +310,7 @@ mod tests {
             let refusal = values.expect_err(expression).to_string();
             assert!(refusal.contains(why), "{expression}: {refusal}");
         }
+        assert!(compile("levenshtein(repeat('x', 2000), repeat('y', 2000))", &columns).is_err());
     }
 
     #[test]

@@ -207,8 +207,7 @@ fn histories(app: &App, name: &str) -> Result<Vec<ViewDefinition>> {
 }
 
 async fn load_named(app: &App, text: &str) -> Result<LoadId> {
-    let is_number = text.strip_prefix('l').is_some_and(|number| number.parse::<u64>().is_ok());
-    let (app, text) = (app.clone(), if is_number { format!("load:{text}") } else { text.to_owned() });
+    let (app, text) = (app.clone(), text.to_owned());
     blocking(move || {
         let wanted = lineage::checked_node(&app, &text)?;
         let meta = app.node().meta().read();
