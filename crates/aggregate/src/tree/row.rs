@@ -7,7 +7,7 @@
 //! | 2.. | the ordinal in 32 bits, three flags, and a bit for each input that has a value |
 //! | then | the id, if it has columns |
 //! | then | the values |
-//! | last | the created time, if the view has one; meaningless without its flag |
+//! | last | the created time, if the view has one; without its flag, it is the commit time |
 //!
 //! Most rows count from the latest of their times on, and are never replaced, so their [`Span`] is not stored. The others are
 //! *irregular*: in place of the ordinal, they have the position of an entry in the [`Overflow`]. So is a row with a created time that
@@ -161,7 +161,7 @@ impl<'a> Row<'a> {
     pub(super) fn rank(self) -> Rank {
         Rank {
             event_time: TimestampUs(self.time()),
-            created_time: self.created_time().map(TimestampUs),
+            created_time: Some(TimestampUs(self.created_time().unwrap_or(self.word(COMMIT_TIME) as i64))),
             commit_time: TimestampUs(self.word(COMMIT_TIME) as i64),
             ordinal: self.irregular().map_or((self.word(FLAGS) & ORDINAL) as i64, |entry| entry.ordinal),
         }
@@ -229,7 +229,8 @@ impl RowMut<'_> {
 
     pub(super) fn set_times(&mut self, layout: &Layout, rank: Rank, span: Span) {
         let (time, commit_time) = (rank.event_time.0, rank.commit_time.0);
-        let created_time = rank.created_time.map(|created| created.0);
+        let created_time =
+            rank.created_time.map(|created| created.0).filter(|created| *created != commit_time);
         *self.word(EVENT_TIME) = time as u64;
         if layout.has_created_time {
             *self.word(layout.width - 1) = created_time.unwrap_or(0) as u64;

@@ -177,6 +177,26 @@ fn an_event_takes_at_most_64_bytes() {
 }
 
 #[test]
+fn events_without_created_times_take_less_memory() {
+    let windows = Windows::new(&[aggregate(Sum, "amount", 1)]).unwrap();
+    let amounts: [ArrayRef; 1] = [Arc::new(Float64Array::from(vec![1.0]))];
+    let [with, without] = [Shape::new, Shape::without_created_times].map(|shape| {
+        let (shape, mut tree) = (shape(&windows, None), EventTree::default());
+        let batch = EventBatch::new(&shape, 1, &amounts, &[]).unwrap();
+        for time in 0..1000 {
+            let rank = Rank { created_time: None, ..plain_event(time).rank };
+            assert!(tree.offer(
+                &shape,
+                &batch,
+                EventRow { row: 0, rank, visible_at: rank.commit_time, deleted: false }
+            ));
+        }
+        tree.bytes()
+    });
+    assert!(without + 7 * 1000 <= with, "{without} bytes, and {with} with created times");
+}
+
+#[test]
 fn a_batch_refuses_columns_that_do_not_fit_its_shape() {
     let shape = Shape::new(&Windows::new(&[aggregate(Sum, "amount", 1)]).unwrap(), None);
     let amounts: [ArrayRef; 1] = [Arc::new(Float64Array::from(vec![1.0]))];
