@@ -321,6 +321,16 @@ def test_a_replacement_reaches_a_version_that_was_filled(trial, shared, tmp_path
     assert "fill" in program.json("withdraw", f"load:l{report['load_id']}", "--plan")["notices"][0]["message"]
 
 
+def test_a_replacement_reaches_all_versions_that_are_read(trial, shared, tmp_path):
+    program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
+    trial.ingest("v", [plain(2, x=2.0, y=0.0)])
+    define(trial, "v", x="float64")
+    wrong = program.json("ingest", "v", write(program, "wrong.ndjson", plain(1, x=-1.0, y=0.0)))["load_id"]
+    fixed = write(program, "fixed.ndjson", plain(1, x=1.0, y=0.0))
+    program.json("ingest", "v", fixed, "--replace", f"load:l{wrong}", "--yes")
+    assert [trial.get(f"v@v{version}", {"id": 1}).to_arrow()["v__x"].to_pylist() for version in (1, 2)] == [[1.0]] * 2
+
+
 def test_a_withdrawn_refresh_is_computed_again_for_its_time(trial, shared, tmp_path):
     program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
     derived = {"name": "d", "entity": "item", "sql": "SELECT id, min(x) AS x FROM v__history GROUP BY id"}

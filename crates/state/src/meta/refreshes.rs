@@ -64,15 +64,17 @@ impl Meta {
         batch.put(layout::refresh(history, position.at), codec::encode(&(history, position.at)));
     }
 
-    /// Lets a time be refreshed anew, unless a refresh for it is left that is not withdrawn.
+    /// Lets a time be refreshed anew, unless a refresh for it may be left. Those of level 2 do not say their time.
     pub(super) fn forget_withdrawn_refresh(
         &mut self,
         history: HistoryId,
         at: TimestampUs,
         batch: &mut KvBatch,
     ) {
-        let mut loads =
-            self.loads.values().filter(|load| load.history == history && load.refreshed_for == Some(at));
+        let mut loads = self
+            .loads
+            .values()
+            .filter(|load| load.history == history && load.refreshed_for.is_none_or(|time| time == at));
         if loads.all(|load| self.withdrawn_at(load).is_some())
             && let Some(refreshes) = self.refreshes.get_mut(&history)
         {

@@ -45,13 +45,17 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
 /// # Errors
 /// It is no load of this view, or the caller lacks the role in its project.
 pub(super) async fn replaced(app: &App, node: &str, view: &str, reason: String) -> Result<WithdrawRequest> {
+    let version = parse::reference("view", view)?.name.version;
     let (load, view) = (load_named(app, node).await?, catalog::view_named(app, view)?);
     let meta = app.node().meta().read();
     let of_load =
         meta.load(load).and_then(|load| meta.catalog().every_view().find(|view| view.id == load.view));
     match of_load.filter(|other| (&other.project, &other.name) == (&view.project, &view.name)) {
         Some(_) => {
-            check_receivers(&meta, load, &view)?;
+            // Without a version, all that still get rows get the replacement.
+            if version.is_some() {
+                check_receivers(&meta, load, &view)?;
+            }
             Ok(WithdrawRequest { rows: WithdrawnRows::Load(load), reason })
         }
         None => Err(Error::Invalid(format!(
