@@ -437,7 +437,7 @@ fn withdraw(
     Ok(reply)
 }
 
-/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. A refresh has read its inputs up to `refresh`.
+/// Adds the rows of some bulk loads, all or none. Returns the reply for the first. `refresh` is set if they refresh a derived view.
 fn load_all(
     parts: &mut impl Parts,
     at: Position,

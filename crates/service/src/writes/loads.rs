@@ -26,13 +26,9 @@ use crate::{
 pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> {
     let IngestRequest { view, files, again, position, run, columns, strict, replace, reason } = request;
     let requester = parse::requester(app.principal(), position)?;
-    let reference = parse::reference("view", &view)?;
-    trace::about("view", &view);
-    let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
-    let named = view;
-    let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(&run)?);
     let reading = Reading { columns, is_strict: strict };
-    let request = LoadRequest { project, view, files, again, run, reading };
+    let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
+    let named = view;
     let worker = app.clone();
     work::run(
         app,

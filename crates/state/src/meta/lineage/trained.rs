@@ -87,10 +87,8 @@ impl Meta {
         draft: CreateDataset,
         batch: &mut KvBatch,
     ) -> Result<Reply> {
-        if draft.spine.split.is_some() && self.level() < Level::WITHDRAWALS {
-            return Err(Error::Conflict(
-                "a split needs level 3 of the store; upgrade all nodes first".into(),
-            ));
+        if draft.spine.split.is_some() {
+            self.check_level(Level::WITHDRAWALS, "a split")?;
         }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let service = self.catalog.live_service(&draft.project, &wanted)?.clone();
