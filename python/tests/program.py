@@ -2,6 +2,7 @@
 
 import contextlib
 import fcntl
+import importlib.util
 import json
 import os
 import re
@@ -9,6 +10,7 @@ import secrets
 import signal
 import socket
 import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,6 +30,21 @@ def binary() -> Path:
     program = Path(os.environ.get("LINEATE_BIN", default))
     assert program.exists(), f"there is no {program}; run `cargo build -p lineate`, or name one in LINEATE_BIN"
     return program.resolve()
+
+
+def module_of(script: Path):
+    """A script that the program wrote, as a module of its own. Other tests have scripts of the same name.
+
+    The modules beside it are the same for all of them, and are imported once.
+    """
+    spec = importlib.util.spec_from_file_location(f"{script.stem}_{secrets.token_hex(8)}", script)
+    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
+    sys.path.insert(0, str(script.parent))
+    try:
+        spec.loader.exec_module(module)
+    finally:
+        sys.path.pop(0)
+    return module
 
 
 def environment(**more: str) -> dict[str, str]:

@@ -1,7 +1,6 @@
 """Certificates that no value of a training set comes from after its label: what `lineate dataset certify` writes, checked by its own script."""
 
 import contextlib
-import importlib
 import io
 import random
 import subprocess
@@ -12,7 +11,7 @@ import cbor2
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from program import DEADLINE_S, Lineate
+from program import DEADLINE_S, Lineate, module_of
 
 DEFINITIONS = """
 project: shop
@@ -89,11 +88,7 @@ def test_every_value_was_known_at_its_time(store, mode):
 @pytest.fixture(scope="module")
 def leaks(store):
     """The script as a module."""
-    sys.path.insert(0, str(store.directory / "known"))
-    try:
-        return importlib.import_module("leaks")
-    finally:
-        sys.path.pop(0)
+    return module_of(store.directory / "known/leaks.py")
 
 
 def future_values(labels: pa.Table, rows: pa.Table) -> list[tuple[int, int]]:

@@ -4,7 +4,6 @@ import dataclasses
 import datetime
 import decimal
 import functools
-import importlib
 import math
 import random
 import subprocess
@@ -18,7 +17,7 @@ import pyarrow.parquet as pq
 import pytest
 from bank import HOUR, KEYS, MODES, TIME
 from oracle.compare import compare
-from program import DEADLINE_S
+from program import DEADLINE_S, module_of
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -38,16 +37,9 @@ def certificate(bank):
 
 
 @pytest.fixture
-def script(monkeypatch):
+def script():
     """Returns the script of a certificate as a module, which saves the start of a process."""
-
-    def script(directory):
-        monkeypatch.syspath_prepend(directory)
-        leaks = importlib.import_module("leaks")
-        monkeypatch.setattr(leaks, "HERE", directory)
-        return leaks
-
-    return script
+    return lambda directory: module_of(directory / "leaks.py")
 
 
 def test_the_script_of_a_certificate_needs_nothing_but_its_directory(certificate):
