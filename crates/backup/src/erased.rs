@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lineate_node::SecondKey;
 use lineate_types::{Hash, TimestampUs};
 
 /// What was ever erased from a store.
@@ -11,6 +12,8 @@ pub struct Erased {
     pub texts: BTreeSet<Hash>,
     /// The tags of the entity keys whose rows were erased, with the times of their last erasures.
     pub keys: BTreeMap<Hash, TimestampUs>,
+    /// The second keys by which events were found, if any rows were erased.
+    pub second_keys: Vec<SecondKey>,
 }
 
 impl Erased {
@@ -20,6 +23,11 @@ impl Erased {
         for (tag, time) in &other.keys {
             let known = self.keys.entry(*tag).or_insert(*time);
             *known = (*time).max(*known);
+        }
+        for key in &other.second_keys {
+            if !self.second_keys.contains(key) {
+                self.second_keys.push(key.clone());
+            }
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{Erased, Error, Result, Signature};
 
 const MAGIC: &str = "lineate backup";
 /// The latest supported version. A manifest is written in the earliest one that has all its lines, which earlier releases may read, too.
-const VERSION: u32 = 4;
+const VERSION: u32 = 5;
 
 /// What a backup consists of.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,7 +85,8 @@ impl Manifest {
 
     pub(crate) fn encode(&self) -> String {
         let version = match &self.signature {
-            _ if self.previous.is_some() => VERSION,
+            _ if !self.erased.second_keys.is_empty() => VERSION,
+            _ if self.previous.is_some() => 4,
             Some(_) => 3,
             None if self.missing.is_empty() => 1,
             None => 2,
@@ -120,6 +121,7 @@ impl Manifest {
         self.missing.iter().for_each(|file| line("missing", file));
         self.erased.texts.iter().for_each(|text| line("erased", text));
         self.erased.keys.iter().for_each(|(tag, time)| line("erased_key", &format!("{tag} {}", time.0)));
+        self.erased.second_keys.iter().for_each(|key| line("second_key", key));
         text
     }
 
@@ -188,6 +190,7 @@ impl Manifest {
                     let (tag, time) = value.split_once(' ')?;
                     manifest.erased.keys.insert(tag.parse().ok()?, TimestampUs(time.parse().ok()?));
                 }
+                "second_key" => manifest.erased.second_keys.push(value.parse().ok()?),
                 "signature" => {
                     let (verifier, bytes) = value.split_once(' ')?;
                     manifest.signature =
@@ -243,7 +246,11 @@ pub(crate) mod tests {
             log: vec![BlobInfo { hash: hash(3), bytes: 4 }],
             files: BTreeMap::from([(hash(1), 5), (hash(2), 0)]),
             missing: BTreeSet::new(),
-            erased: Erased { texts: [hash(4)].into(), keys: [(hash(5), TimestampUs(6))].into() },
+            erased: Erased {
+                texts: [hash(4)].into(),
+                keys: [(hash(5), TimestampUs(6))].into(),
+                second_keys: Vec::new(),
+            },
             signature: None,
         }
     }
@@ -320,6 +327,17 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn second_keys_are_listed_in_the_lines_that_are_signed() {
+        let (mut listing, key) = (manifest(), "3 shop/merchant merchant_id:int64,country:string");
+        listing.erased.second_keys.push(key.parse().expect("is a second key"));
+        let text = listing.encode();
+        assert!(text.starts_with("lineate backup\nformat 5\n"), "{text}");
+        assert!(text.contains(&format!(" 6\nsecond_key {key}\nhash ")), "{text}");
+        assert_ne!(listing.signed_hash(), manifest().signed_hash());
+        assert_eq!(Manifest::decode("it", &text).expect("reads"), listing);
+    }
+
+    #[test]
     fn a_changed_or_cut_manifest_is_damaged() {
         let good = manifest().encode();
         for at in 0..good.len() {
@@ -330,7 +348,7 @@ pub(crate) mod tests {
             assert!(Manifest::decode("it", &good[..at]).is_err(), "cut to {at} bytes");
         }
         assert!(Manifest::decode("it", &format!("{good}file")).is_err());
-        let later = Manifest::decode("it", &good.replace("format 1", "format 5")).expect_err("is unknown");
-        assert!(later.to_string().contains("version 5"), "{later}");
+        let later = Manifest::decode("it", &good.replace("format 1", "format 6")).expect_err("is unknown");
+        assert!(later.to_string().contains("version 6"), "{later}");
     }
 }

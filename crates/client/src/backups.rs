@@ -55,12 +55,21 @@ impl Client {
     /// # Errors
     /// The caller may not operate the whole store, or no server is available.
     pub async fn erased(&self) -> Result<Erased> {
+        Ok(self.erased_with_second_keys().await?.0)
+    }
+
+    /// Like [`Client::erased`], and also returns the second keys by which events were found, as the manifest of a backup lists them.
+    ///
+    /// # Errors
+    /// Those of [`Client::erased`].
+    pub async fn erased_with_second_keys(&self) -> Result<(Erased, Vec<String>)> {
         let list = || async {
             service!(self, backups_client::BackupsClient).list_erased(ListErasedRequest {}).await
         };
         let mut parts = self.retry().stream(list).await?;
-        let mut erased = Erased::default();
-        while let Some(ErasedParts { texts, keys, erased_at_us }) = parts.next().await? {
+        let (mut erased, mut all_second_keys) = (Erased::default(), Vec::new());
+        while let Some(ErasedParts { texts, keys, erased_at_us, second_keys }) = parts.next().await? {
+            all_second_keys.extend(second_keys);
             erased.texts.extend(hashes(&texts)?);
             let keys = hashes(&keys)?;
             if keys.len() != erased_at_us.len() {
@@ -68,7 +77,7 @@ impl Client {
             }
             erased.keys.extend(keys.into_iter().zip(erased_at_us.into_iter().map(TimestampUs)));
         }
-        Ok(erased)
+        Ok((erased, all_second_keys))
     }
 }
 

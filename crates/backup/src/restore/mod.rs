@@ -282,6 +282,7 @@ async fn open_once(staging: &Path, erased: Erased) -> Result<(usize, usize)> {
 }
 
 async fn erase_again(node: &Node, erased: Erased) -> Result<(usize, usize)> {
+    node.erasures().row_eraser().inherit_second_keys(erased.second_keys);
     let keys = erase_rows_again(node, erased.keys).await?;
     Ok((node.erasures().erase_again(erased.texts).await?, keys))
 }

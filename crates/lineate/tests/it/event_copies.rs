@@ -80,3 +80,49 @@ fn a_copy_that_is_being_filled_is_backed_up_and_gets_no_erased_events() {
     assert_eq!(counts(&place, "store"), [[0, 0], [3_000, 2_000]]);
     assert_eq!(place.json("verify")["verified"], true);
 }
+
+#[test]
+fn a_restore_to_before_a_second_key_erases_what_was_erased_by_it() {
+    let place = Place::new();
+    let rows = (0..12).map(|row| format!("{},2024-01-01T00:00:00Z,{}\n", CARDS[row % 3], MERCHANTS[row % 4]));
+    place.write("payments.csv", &format!("card_id,at,merchant_id\n{}", rows.collect::<String>()));
+    place.write("labels.csv", &format!("card_id,event_timestamp\n{},2024-02-01T00:00:00Z\n", CARDS[0]));
+    let last = "{project: bank, services: [{name: last, features: [payments.merchant_id]}]}";
+    for (name, text) in [
+        ("events.yaml", EVENTS),
+        ("last.yaml", last),
+        ("aggregates.yaml", AGGREGATES),
+        ("service.yaml", SERVICE),
+    ] {
+        place.write(name, text);
+    }
+    // The label is joined to this event, so the training set has the merchant, too.
+    place.write(
+        "last.csv",
+        &format!("card_id,at,merchant_id\n{},2024-01-02T00:00:00Z,{}\n", CARDS[0], MERCHANTS[0]),
+    );
+    for line in [
+        "apply events.yaml last.yaml",
+        "ingest payments payments.csv last.csv",
+        "dataset create seen --service last --spine labels.csv",
+        "backup early",
+        "apply aggregates.yaml",
+    ] {
+        place.json(line);
+    }
+    let erased = place.json(&format!("erase --entity merchant={} --order case --yes", MERCHANTS[0]));
+    assert_eq!(erased["rows"], 4);
+    // The definition is gone again when the next backup is made.
+    place.json("remove view:by_merchant --yes");
+    place.json("backup late");
+
+    for (store, source) in [("by-store", "store"), ("by-backups", "late")] {
+        let restored = run(&place, store, &format!("restore early --erasures-from {source}"));
+        assert_eq!(restored["erased_keys_again"], 1, "{store}");
+        let kept = [MERCHANTS[0], MERCHANTS[1]].map(|key| is_kept(&place.path().join(store), key));
+        assert_eq!(kept, [false, true], "{store}");
+        assert_eq!(run(&place, store, "verify")["verified"], true, "{store}");
+        run(&place, store, "apply aggregates.yaml service.yaml");
+        assert_eq!(counts(&place, store), [[3, 0], [3, 3]], "{store}");
+    }
+}

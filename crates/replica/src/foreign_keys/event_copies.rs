@@ -9,15 +9,20 @@ use lineate_segment::schema::arrow_field;
 use lineate_state::catalog::Catalog;
 use lineate_types::{KeyColumn, ViewDefinition};
 
-use super::ForeignKey;
+use super::{ForeignKey, SecondKey};
 
-/// Returns the keys of an original and of all its copies, except the view's own.
-pub(super) fn foreign_keys(catalog: &Catalog, view: &ViewDefinition) -> Vec<ForeignKey> {
+/// Returns the keys of an original and of all its copies, except the view's own. Those among `inherited` count, too.
+pub(super) fn foreign_keys(
+    catalog: &Catalog,
+    view: &ViewDefinition,
+    inherited: &[SecondKey],
+) -> Vec<ForeignKey> {
     let events = view.copy().map_or(view.history, |copy| copy.of);
     let original = catalog.every_view().find(|original| original.history == events);
     let copies = catalog.every_copy().filter(|copy| copy.recorded_history() == events);
     let (own, mut keys) = (key_of(view), Vec::new());
-    for key in original.into_iter().chain(copies).map(key_of) {
+    let inherited = inherited.iter().filter_map(|key| key.in_view(view));
+    for key in original.into_iter().chain(copies).map(key_of).chain(inherited) {
         if key != own && !keys.contains(&key) {
             keys.push(key);
         }

@@ -1,10 +1,12 @@
 //! Foreign keys: features of a view that hold the key of an entity. A row with an erased key in them is erased, too.
 //!
 //! The name of a column is never evidence. Foreign keys follow from the catalog alone, so all nodes find the same ones, and nothing
-//! about them is stored. Only logs of predictions have some, and events that are aggregated by other entities.
+//! about them is stored, except that a restore is told of later ones ([`SecondKey`]). Only logs of predictions have some, and events that are
+//! aggregated by other entities.
 
 mod event_copies;
 mod prediction_logs;
+mod second_keys;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +22,8 @@ use lineate_segment::schema::{EntityKeys, arrow_type};
 use lineate_state::catalog::Catalog;
 use lineate_types::{HistoryId, KeyType, Name, ViewDefinition};
 use parking_lot::Mutex;
+
+pub use self::second_keys::SecondKey;
 
 /// Columns that hold the key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -138,22 +142,30 @@ pub(crate) struct ForeignKeyCache(Arc<Mutex<CachedKeys>>);
 struct CachedKeys {
     catalog_version: u64,
     histories: BTreeMap<HistoryId, Arc<[ForeignKey]>>,
+    /// The second keys of the store from which this one is being restored.
+    inherited: Vec<SecondKey>,
 }
 
 impl ForeignKeyCache {
+    /// Adds second keys that the catalog may not have.
+    pub(crate) fn inherit(&self, keys: Vec<SecondKey>) {
+        *self.0.lock() = CachedKeys { inherited: keys, ..CachedKeys::default() };
+    }
+
     /// Returns the foreign keys of a view's history.
     pub(crate) fn get(&self, catalog: &Catalog, view: &ViewDefinition) -> Arc<[ForeignKey]> {
         let mut cached = self.0.lock();
-        if cached.catalog_version != catalog.version() {
-            *cached = CachedKeys { catalog_version: catalog.version(), histories: BTreeMap::new() };
+        let CachedKeys { catalog_version, histories, inherited } = &mut *cached;
+        if *catalog_version != catalog.version() {
+            *catalog_version = catalog.version();
+            histories.clear();
         }
         let find = || {
             // A copy of a log has the rows of the log.
             let log = view.copy().map_or(view.history, |copy| copy.of);
-            [prediction_logs::foreign_keys(catalog, log), event_copies::foreign_keys(catalog, view)]
-                .concat()
-                .into()
+            let of_events = event_copies::foreign_keys(catalog, view, inherited);
+            [prediction_logs::foreign_keys(catalog, log), of_events].concat().into()
         };
-        cached.histories.entry(view.history).or_insert_with(find).clone()
+        histories.entry(view.history).or_insert_with(find).clone()
     }
 }

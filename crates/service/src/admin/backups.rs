@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use lineate_evidence::note::Verifier;
-use lineate_node::{Error as NodeError, StoreCopy, peers::BackupStep};
+use lineate_node::{Error as NodeError, SecondKey, StoreCopy, peers::BackupStep};
 use lineate_proto::v1::{
     CopiedPart, CopyReply, CopyRequest, CopyStart, ErasedParts, copy_reply::Reply, copy_request::Wanted,
 };
@@ -21,6 +21,8 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The number of erased texts or keys in one message.
 const ERASED_AT_ONCE: usize = 32 * 1024;
+/// The number of second keys in one message.
+const SECOND_KEYS_AT_ONCE: usize = 256;
 
 /// Sends the parts of a consistent copy that the client asks for.
 ///
@@ -164,5 +166,14 @@ pub fn erased(app: &App) -> Vec<ErasedParts> {
         erased_at_us: keys.iter().map(|(_, time)| time.0).collect(),
         ..ErasedParts::default()
     });
-    of_texts.chain(of_keys).collect()
+    // After the keys, so that it has every definition by which they were erased.
+    let second_keys = match keys.is_empty() {
+        true => Vec::new(),
+        false => SecondKey::all_in(app.node().meta().read().catalog()),
+    };
+    let of_second_keys = second_keys.chunks(SECOND_KEYS_AT_ONCE).map(|keys| ErasedParts {
+        second_keys: keys.iter().map(SecondKey::to_string).collect(),
+        ..ErasedParts::default()
+    });
+    of_texts.chain(of_keys).chain(of_second_keys).collect()
 }

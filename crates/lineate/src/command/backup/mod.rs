@@ -217,8 +217,9 @@ async fn copy(
 
 /// What was ever erased from a store.
 pub(super) async fn erased(client: &Client) -> Result<Erased, Error> {
-    let lineate_client::Erased { texts, keys } = client.erased().await?;
-    Ok(Erased { texts, keys })
+    let (lineate_client::Erased { texts, keys }, second_keys) = client.erased_with_second_keys().await?;
+    let second_keys = second_keys.iter().map(|key| key.parse().map_err(lineate_client::Error::Answer));
+    Ok(Erased { texts, keys, second_keys: second_keys.collect::<Result<_, _>>()? })
 }
 
 fn start(start: &CopyStart) -> Result<Start, Error> {

@@ -19,7 +19,7 @@ use std::{
 };
 
 use lineate_ledger::Commitment;
-use lineate_replica::{Cancellation, ForeignKey, Replica, system};
+use lineate_replica::{Cancellation, ForeignKey, Replica, SecondKey, system};
 use lineate_segment::{
     Rank,
     merge::merge_runs,
@@ -160,6 +160,12 @@ impl RowEraser {
     /// The foreign keys of a view's history.
     pub fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
         self.replica.foreign_keys(view)
+    }
+
+    /// For a restore, before [`Self::begin_again`]: rows are also found by the second keys of the store that was backed up, although
+    /// the restored state may be older than they are.
+    pub fn inherit_second_keys(&self, keys: Vec<SecondKey>) {
+        self.replica.inherit_second_keys(keys);
     }
 
     /// Finds the rows of a view's history that have some keys in their foreign keys.

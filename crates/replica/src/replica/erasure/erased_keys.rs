@@ -19,7 +19,11 @@ use lineate_segment::{
 use lineate_state::rows::{ErasedKey, KeyTags, RowErasures};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 
-use crate::{Result, foreign_keys::ForeignKey, replica::Replica};
+use crate::{
+    Result,
+    foreign_keys::{ForeignKey, SecondKey},
+    replica::Replica,
+};
 
 /// The erasures of rows at some time.
 #[derive(Clone)]
@@ -43,6 +47,11 @@ impl Replica {
     /// The foreign keys of a view's history. Locks the definitions.
     pub fn foreign_keys(&self, view: &ViewDefinition) -> Arc<[ForeignKey]> {
         self.foreign_key_cache.get(self.meta().catalog(), view)
+    }
+
+    /// Until this process ends, also finds rows by the second keys of the store from which this one is being restored.
+    pub fn inherit_second_keys(&self, keys: Vec<SecondKey>) {
+        self.foreign_key_cache.inherit(keys);
     }
 
     /// The erasures that are known now, for a command of the leader.
