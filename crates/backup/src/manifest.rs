@@ -328,7 +328,8 @@ pub(crate) mod tests {
 
     #[test]
     fn second_keys_are_listed_in_the_lines_that_are_signed() {
-        let (mut listing, key) = (manifest(), "3 shop/merchant merchant_id:int64,country:string");
+        let (mut listing, key) =
+            (manifest(), "3 shop/payments shop/merchant merchant_id:int64,country:string");
         listing.erased.second_keys.push(key.parse().expect("is a second key"));
         let text = listing.encode();
         assert!(text.starts_with("lineate backup\nformat 5\n"), "{text}");

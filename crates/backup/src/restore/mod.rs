@@ -20,7 +20,7 @@ use std::{
 use lineate_consensus::{LogBeginning, set_only_voter};
 use lineate_ledger::record::PreviousLog;
 use lineate_node::{
-    Error as NodeError, Node, SystemClock, SystemDisk,
+    Error as NodeError, Node, SecondKey, SystemClock, SystemDisk,
     api::{OnProgress, Options, Progress},
     stored_state::TREE,
 };
@@ -90,6 +90,8 @@ pub struct Restored {
     pub erased_texts: usize,
     /// The number of entity keys whose rows were erased again.
     pub erased_keys: usize,
+    /// The second keys by which rows may have been erased again, but which were defined after the restored time.
+    pub undefined_keys: BTreeSet<String>,
 }
 
 /// Restores a store. Backups that are not trusted count as damaged.
@@ -101,7 +103,7 @@ pub async fn restore(request: Restore, trust: Arc<dyn Trust>, on_progress: OnPro
     let (target, node) = (request.target.clone(), request.node);
     let making = tokio::task::spawn_blocking(move || make_store(&request, trust.as_ref(), &on_progress));
     let (staging, mut restored, erased) = making.await.map_err(NodeError::from)??;
-    (restored.erased_texts, restored.erased_keys) = open_once(&staging, erased).await?;
+    open_once(&staging, erased, &mut restored).await?;
     if let Some(node) = node {
         make_member(&staging, node)?;
     }
@@ -182,6 +184,7 @@ fn make_store(
         missing,
         erased_texts: 0,
         erased_keys: 0,
+        undefined_keys: BTreeSet::new(),
     };
     Ok((staging, restored, erased))
 }
@@ -262,8 +265,8 @@ fn copy_file(file: &Hash, from: &DirBlobs, to: &DirBlobs) -> Result<u64> {
     Ok(staged.persist()?.bytes)
 }
 
-/// Opens the new store, erases what was erased later, and closes it. Returns the number of texts, and of entity keys.
-async fn open_once(staging: &Path, erased: Erased) -> Result<(usize, usize)> {
+/// Opens the new store, erases what was erased later, and closes it. Adds to `restored` what was erased.
+async fn open_once(staging: &Path, erased: Erased, restored: &mut Restored) -> Result<()> {
     let options = Options {
         data_dir: staging.to_owned(),
         create: true,
@@ -276,15 +279,20 @@ async fn open_once(staging: &Path, erased: Erased) -> Result<(usize, usize)> {
         signing_key: None,
     };
     let node = Node::open(options).await?;
-    let erased = erase_again(&node, erased).await;
+    let erased = erase_again(&node, erased, restored).await;
     node.shutdown().await?;
     erased
 }
 
-async fn erase_again(node: &Node, erased: Erased) -> Result<(usize, usize)> {
+async fn erase_again(node: &Node, erased: Erased, restored: &mut Restored) -> Result<()> {
+    let undefined = SecondKey::undefined_in(node.meta().read().catalog(), &erased.second_keys);
     node.erasures().row_eraser().inherit_second_keys(erased.second_keys);
-    let keys = erase_rows_again(node, erased.keys).await?;
-    Ok((node.erasures().erase_again(erased.texts).await?, keys))
+    restored.erased_keys = erase_rows_again(node, erased.keys).await?;
+    restored.erased_texts = node.erasures().erase_again(erased.texts).await?;
+    if restored.erased_keys > 0 {
+        restored.undefined_keys = undefined;
+    }
+    Ok(())
 }
 
 /// Makes the new store the only node of a cluster, to which others can be added.

@@ -96,6 +96,13 @@ pub(crate) async fn run(
     let request =
         Restore { backups, backup, at, target: into, erased, is_erased_complete, node, allow_missing };
     let restored = restore(request, Arc::new(verifiers.clone()), on_progress).await?;
+    for key in &restored.undefined_keys {
+        let text = format!(
+            "rows were also erased by the key of {key}, which the restored store does not define; apply its aggregates again \
+             before you load earlier files, or they bring these rows back"
+        );
+        failure::warn(&text, output.format());
+    }
     let caveat = verifiers.caveat(restored.verifier.is_some());
     let outcome = if restored.missing.is_empty() { Outcome::Done } else { Outcome::NotVerified };
     output.report(&Made { target, node, restored, caveat })?;
@@ -192,6 +199,7 @@ impl Report for Made {
             missing,
             erased_texts,
             erased_keys,
+            undefined_keys,
         } = &self.restored;
         json!({
             "directory": self.target.display().to_string(),
@@ -206,6 +214,7 @@ impl Report for Made {
             "missing": missing.iter().map(Hash::to_string).collect::<Vec<_>>(),
             "erased_again": erased_texts,
             "erased_keys_again": erased_keys,
+            "undefined_keys": undefined_keys,
         })
     }
 }

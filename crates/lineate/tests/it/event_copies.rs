@@ -1,6 +1,6 @@
 //! A copy of events through backups, erasures and removals. An embedded store stops with its command, which interrupts the copying.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     erase::is_kept,
@@ -119,10 +119,42 @@ fn a_restore_to_before_a_second_key_erases_what_was_erased_by_it() {
     for (store, source) in [("by-store", "store"), ("by-backups", "late")] {
         let restored = run(&place, store, &format!("restore early --erasures-from {source}"));
         assert_eq!(restored["erased_keys_again"], 1, "{store}");
+        assert_eq!(restored["undefined_keys"], json!(["merchant in bank/payments"]), "{store}");
         let kept = [MERCHANTS[0], MERCHANTS[1]].map(|key| is_kept(&place.path().join(store), key));
         assert_eq!(kept, [false, true], "{store}");
         assert_eq!(run(&place, store, "verify")["verified"], true, "{store}");
         run(&place, store, "apply aggregates.yaml service.yaml");
         assert_eq!(counts(&place, store), [[3, 0], [3, 3]], "{store}");
+    }
+    let again = run(&place, "again", "restore early --erasures-from by-store");
+    assert_eq!(again["erased_keys_again"], 1);
+    assert!(!is_kept(&place.path().join("again"), MERCHANTS[0]));
+}
+
+#[test]
+fn a_second_key_also_erases_from_versions_with_another_history() {
+    let place = Place::new();
+    let rows = MERCHANTS.map(|merchant| format!("{},2024-01-01T00:00:00Z,{merchant},1\n", CARDS[1]));
+    place.write("payments.csv", &format!("card_id,at,merchant_id,fee\n{}", rows.concat()));
+    place.write("first.yaml", &EVENTS.replace("features: [", "features: [{name: fee, type: int64}, "));
+    place.write("second.yaml", &EVENTS.replace("features: [", "features: [{name: fee, type: string}, "));
+    place.write("aggregates.yaml", AGGREGATES);
+    for line in [
+        "apply first.yaml",
+        "ingest payments payments.csv",
+        "backup early",
+        "apply second.yaml --yes",
+        "ingest payments payments.csv",
+        "apply aggregates.yaml",
+    ] {
+        place.json(line);
+    }
+    let erased = place.json(&format!("erase --entity merchant={} --order case --yes", MERCHANTS[0]));
+    assert_eq!(erased["rows"], 2);
+    run(&place, "restored", "restore early --erasures-from store");
+    for store in ["store", "restored"] {
+        let kept = [MERCHANTS[0], MERCHANTS[1]].map(|key| is_kept(&place.path().join(store), key));
+        assert_eq!(kept, [false, true], "{store}");
+        assert_eq!(run(&place, store, "verify")["verified"], true, "{store}");
     }
 }

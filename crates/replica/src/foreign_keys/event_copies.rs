@@ -1,7 +1,8 @@
 //! Finds the entity keys in events that are aggregated by other entities, and in their copies.
 //!
 //! An event is erased with any of these keys, from the original and from all copies alike. A copy that was removed still counts: its
-//! definition showed that the columns hold such keys, and the events still have them.
+//! definition showed that the columns hold such keys, and the events still have them. So do the same columns in versions of the view
+//! that have another history.
 
 use std::sync::Arc;
 
@@ -11,18 +12,18 @@ use lineate_types::{KeyColumn, ViewDefinition};
 
 use super::{ForeignKey, SecondKey};
 
-/// Returns the keys of an original and of all its copies, except the view's own. Those among `inherited` count, too.
+/// Returns the keys of an original and of all its copies, except the view's own, and those of the `second_keys` that its events have.
 pub(super) fn foreign_keys(
     catalog: &Catalog,
     view: &ViewDefinition,
-    inherited: &[SecondKey],
+    second_keys: &[SecondKey],
 ) -> Vec<ForeignKey> {
     let events = view.copy().map_or(view.history, |copy| copy.of);
-    let original = catalog.every_view().find(|original| original.history == events);
+    let versions = || catalog.every_view().filter(|original| original.history == events);
     let copies = catalog.every_copy().filter(|copy| copy.recorded_history() == events);
     let (own, mut keys) = (key_of(view), Vec::new());
-    let inherited = inherited.iter().filter_map(|key| key.in_view(view));
-    for key in original.into_iter().chain(copies).map(key_of).chain(inherited) {
+    let others = versions().flat_map(|version| second_keys.iter().filter_map(|key| key.in_version(version)));
+    for key in versions().take(1).chain(copies).map(key_of).chain(others) {
         if key != own && !keys.contains(&key) {
             keys.push(key);
         }

@@ -144,6 +144,8 @@ struct CachedKeys {
     histories: BTreeMap<HistoryId, Arc<[ForeignKey]>>,
     /// The second keys of the store from which this one is being restored.
     inherited: Vec<SecondKey>,
+    /// These, and those of the catalog. `None` until they are needed.
+    second_keys: Option<Vec<SecondKey>>,
 }
 
 impl ForeignKeyCache {
@@ -155,15 +157,18 @@ impl ForeignKeyCache {
     /// Returns the foreign keys of a view's history.
     pub(crate) fn get(&self, catalog: &Catalog, view: &ViewDefinition) -> Arc<[ForeignKey]> {
         let mut cached = self.0.lock();
-        let CachedKeys { catalog_version, histories, inherited } = &mut *cached;
+        let CachedKeys { catalog_version, histories, inherited, second_keys } = &mut *cached;
         if *catalog_version != catalog.version() {
             *catalog_version = catalog.version();
             histories.clear();
+            *second_keys = None;
         }
+        let second_keys =
+            second_keys.get_or_insert_with(|| [SecondKey::all_in(catalog), inherited.clone()].concat());
         let find = || {
             // A copy of a log has the rows of the log.
             let log = view.copy().map_or(view.history, |copy| copy.of);
-            let of_events = event_copies::foreign_keys(catalog, view, inherited);
+            let of_events = event_copies::foreign_keys(catalog, view, second_keys);
             [prediction_logs::foreign_keys(catalog, log), of_events].concat().into()
         };
         histories.entry(view.history).or_insert_with(find).clone()
