@@ -23,8 +23,10 @@ impl Level {
     pub const COMPUTED_FEATURES: Self = Self(2);
     /// The level with withdrawals, retired services, splits, filled values and the inputs of queries.
     pub const WITHDRAWALS: Self = Self(3);
+    /// The level with `uint64` and `duration`, views without keys, the file options of views, and how the files of a load were read.
+    pub const FILES: Self = Self(4);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::WITHDRAWALS;
+    pub const SUPPORTED: Self = Self::FILES;
 }
 
 impl fmt::Display for Level {

@@ -17,6 +17,7 @@ mod data_type;
 mod definition;
 mod derived;
 mod error;
+mod file_options;
 mod hash;
 mod hash_prefix;
 mod id;
@@ -48,6 +49,7 @@ pub use definition::{
 };
 pub use derived::{Derived, DerivedInput, Schedule};
 pub use error::{ErrorCode, ErrorKind, ErrorReason, HasKind};
+pub use file_options::{DateOrder, DecimalMark, FileOptionError, FileOptions};
 pub use hash::{Hash, Hasher, ParseHashError};
 pub use hash_prefix::HashPrefix;
 pub use id::{Bucket, BucketRange, BucketRanges, GroupId, HistoryId, ViewId};
