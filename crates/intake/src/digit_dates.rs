@@ -52,11 +52,17 @@ impl DigitDate {
         (is_date && is_time).then_some(Self { number, form })
     }
 
+    /// Says which option reads such numbers as times.
+    pub(crate) fn option(self) -> String {
+        format!("say `--time-format {}`", self.form.format)
+    }
+
     /// Says how to turn a column of such numbers into times.
     pub(crate) fn advice(self, column: &str) -> String {
         format!(
-            "write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df[\"{column}\"].astype(\"Int64\").astype(\"string\"), \
+            "{}, or write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df[\"{column}\"].astype(\"Int64\").astype(\"string\"), \
              format=\"{}\", utc=True)`",
+            self.option(),
             self.form.format
         )
     }

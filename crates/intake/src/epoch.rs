@@ -11,7 +11,10 @@ use std::{
 
 use lineate_types::TimestampUs;
 
-use crate::{conversion_error::excerpt, digit_dates::DigitDates};
+use crate::{
+    conversion_error::excerpt,
+    digit_dates::{DigitDate, DigitDates},
+};
 
 /// 1973-03-03, in seconds.
 const LEAST_SECONDS: i128 = 100_000_000;
@@ -71,6 +74,8 @@ pub(crate) struct EpochColumn {
     /// The unit of the first number that is not zero, and its time.
     first: Option<(EpochUnit, TimestampUs)>,
     dates: DigitDates,
+    /// Whether a number was finer than a microsecond.
+    is_rounded: bool,
 }
 
 impl EpochColumn {
@@ -79,20 +84,22 @@ impl EpochColumn {
         self.time_us(i128::from(number) * MILLION, || number.to_string())
     }
 
-    /// The microseconds since 1970 of a number, given in millionths. The first number sets the unit of the column. Zero is the same in
+    /// The microseconds since 1970 of a number, given in millionths, rounded down. The first number sets the unit of the column. Zero is the same in
     /// every unit.
     ///
     /// # Errors
-    /// Its unit is not certain, or not that of the column, or it is finer than a microsecond.
+    /// Its unit is not certain, or not that of the column.
     pub(crate) fn time_us(&mut self, millionths: i128, shown: impl Fn() -> String) -> Result<i64, String> {
         if millionths == 0 {
             return Ok(0);
         }
         let found = EpochUnit::of(millionths).ok_or_else(|| {
+            let or_format = whole(millionths).and_then(DigitDate::of).map(|date| format!(", or {}", date.option()));
             format!(
                 "{} is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like \
-                 2013-06-01T12:00:00Z",
-                excerpt(&shown())
+                 2013-06-01T12:00:00Z{}",
+                excerpt(&shown()),
+                or_format.unwrap_or_default()
             )
         })?;
         if let Some((unit, _)) = self.first.filter(|(unit, _)| *unit != found) {
@@ -103,11 +110,17 @@ impl EpochColumn {
         }
         // Millionths of a unit, divided by the units per second, are microseconds.
         let (time, rest) = (millionths / found.per_second(), millionths % found.per_second());
-        let time = i64::try_from(time).ok().filter(|_| rest == 0);
-        let time = time.ok_or_else(|| format!("{} is finer than a microsecond", excerpt(&shown())))?;
+        let time =
+            i64::try_from(time).map_err(|_| format!("{} does not fit timestamp", excerpt(&shown())))?;
+        self.is_rounded |= rest != 0;
         self.first.get_or_insert((found, TimestampUs(time)));
         self.dates.see(whole(millionths));
         Ok(time)
+    }
+
+    /// Whether a number was finer than a microsecond.
+    pub(crate) fn is_rounded(self) -> bool {
+        self.is_rounded
     }
 
     /// The unit and the first time, if there was a number.
@@ -131,6 +144,31 @@ impl EpochColumn {
             date.advice(column),
             time.0
         ))
+    }
+}
+
+/// Reads the numbers of one column as dates: midnights in UTC since 1970.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct EpochDates(Option<EpochUnit>);
+
+impl EpochDates {
+    /// The microseconds since 1970; `None` unless the number is certainly a midnight, in the unit of the others. pandas writes dates in
+    /// milliseconds, and also those before 1973, such as of births.
+    pub(crate) fn midnight_us(&mut self, number: i64) -> Option<i64> {
+        let in_us = |unit: EpochUnit| {
+            let (number, per_second) = (i128::from(number), unit.per_second());
+            let is_midnight = number % (86_400 * per_second) == 0 && number.abs() < END_SECONDS * per_second;
+            is_midnight.then(|| i64::try_from(number * MILLION / per_second).ok()).flatten()
+        };
+        let unit = match (self.0, EpochUnit::of(i128::from(number) * MILLION)) {
+            _ if number == 0 => return Some(0),
+            (Some(known), _) => known,
+            (None, Some(EpochUnit::Seconds)) if in_us(EpochUnit::Milliseconds).is_some() => return None,
+            (None, found) => found.unwrap_or(EpochUnit::Milliseconds),
+        };
+        let midnight = in_us(unit)?;
+        self.0 = Some(unit);
+        Some(midnight)
     }
 }
 
@@ -183,9 +221,6 @@ mod tests {
         assert!(
             mixed.contains("in milliseconds since 1970, and earlier times of the column in seconds"),
             "{mixed}"
-        );
-        assert!(
-            read(&[1_370_088_000_000_000_001]).expect_err("too fine").contains("finer than a microsecond")
         );
     }
 }

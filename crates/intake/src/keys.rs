@@ -13,7 +13,7 @@ use crate::{
     Error, Notice, Notices, Result,
     arrow_columns::{ConversionOptions, convert, unpack},
     conversion_error::{ConversionError, RowNumbers, hint},
-    pandas_types,
+    dialect, pandas_types,
     text::{Builder, NAN_IS_KEPT},
 };
 
@@ -88,6 +88,7 @@ fn converted<'n>(
             reports_naive_times: false,
             may_round: true,
             column: name.as_str(),
+            dialect: &dialect::EXACT,
             notices,
         };
         let values = pandas_types::check_converted(field, name.as_str(), notices)

@@ -1,13 +1,15 @@
 //! Converts foreign data to canonical rows without loss, or rejects it.
 //!
 //! [`Intake`] converts the rows of a view, [`SpineIntake`] the labels of a training set, and [`convert_keys`] the keys
-//! of a lookup. All of them accept Arrow batches. The first two also read files: Parquet, Arrow IPC, NDJSON and CSV.
+//! of a lookup. All of them accept Arrow batches. The first two also read files: Parquet, Arrow IPC, JSON and CSV.
 //! The format is detected from the content.
 //!
 //! - `files`: detects the format of a file, and reads its batches;
 //! - [`infer`]: a view for data that has none yet;
 //! - `names`: which column of a file is which column of the view;
 //! - `text`: parses NDJSON and CSV directly into canonical columns;
+//! - `dialect`, `spelled`, `survey`: what the user has stated, what a spelling can mean, and which other rows decide that;
+//! - `partitions`: columns in the names of directories;
 //! - `arrow_columns`: casts Arrow columns of any type to canonical ones;
 //! - `epoch`, `digit_dates`: numbers that stand for times, and those that only seem to;
 //! - [`FileSchema`]: the types with which labels are stored, and rows are written to files;
@@ -15,8 +17,8 @@
 //! - [`values`]: formats canonical values as JSON and text.
 //!
 //! Invariants:
-//! - every value is converted exactly, or the whole batch is rejected; nothing is rounded, truncated or filled in;
-//! - nothing is left out, renamed or converted to another kind of type without a [`Notice`];
+//! - every value is converted exactly, or the whole batch is rejected; what is ambiguous is never guessed;
+//! - nothing is left out, filled in, rounded, renamed or converted to another kind of type without a [`Notice`];
 //! - an error names the column, what was expected and what was found; for a value also the row or line,
 //!   counted from 1, and for a file its name;
 //! - malicious input causes an error, never a panic. Memory is limited in proportion to the size of the input.
@@ -26,6 +28,7 @@
 
 mod arrow_columns;
 mod conversion_error;
+mod dialect;
 mod digit_dates;
 mod empty;
 mod epoch;
@@ -37,19 +40,23 @@ mod leaf_types;
 mod names;
 mod notices;
 mod pandas_types;
+mod partitions;
 mod rows;
+mod spelled;
 mod spine;
+mod survey;
 mod text;
 mod unpacked;
 pub mod values;
 
+pub use dialect::check_file_options;
 pub use file_schema::FileSchema;
-pub use files::{FileFormat, ForeignFile, IntakeBatches};
+pub use files::{FileFormat, ForeignFile, IntakeBatches, is_json_lines};
 pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::Reading;
 pub use notices::{Notice, NoticeKind, Notices};
 pub use rows::Intake;
-pub use spine::{SpineIntake, columns_among};
+pub use spine::{SpineIntake, columns_among, columns_among_with};
 pub use text::{TYPED_LINE, typed_bytes};
 pub use unpacked::unpacked_bytes;

@@ -116,10 +116,14 @@ pub(crate) fn similar<'m, 'o>(
 fn by_folded<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, Vec<&'a str>> {
     let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for name in names {
-        let kept = name.chars().filter(|character| character.is_alphanumeric());
-        groups.entry(kept.flat_map(char::to_lowercase).collect()).or_default().push(name);
+        groups.entry(folded(name)).or_default().push(name);
     }
     groups
+}
+
+/// A name without case and punctuation.
+pub(crate) fn folded(name: &str) -> String {
+    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
 impl Intake {
@@ -137,25 +141,33 @@ impl Intake {
         self.check_reading()?;
         let mut names = Names::of(present);
         let mut found = Vec::with_capacity(self.columns().len());
-        for column in self.columns() {
-            found.push(self.named(column, &mut names, is_complete)?);
+        for (position, column) in self.columns().iter().enumerate() {
+            let named = self.named(column, &mut names, is_complete && column.in_path.is_none());
+            found.push(match named {
+                Err(Error::UnknownColumn { .. }) if self.may_lack(position)? => None,
+                named => named?,
+            });
         }
         let deleted = names.take(DELETED_COLUMN)?;
         if !self.reading().is_strict {
             self.find_similar(&mut found, &mut names);
         }
-        let mut missing = self.columns().iter().zip(&found).enumerate();
-        let missing =
-            missing.find(|(_, (column, found))| is_complete && found.is_none() && !column.is_derived);
+        let columns = self.columns().iter().zip(&found).enumerate();
         let mut hint = String::new();
-        if let Some((position, (column, _))) = missing {
+        for (position, (column, _)) in
+            columns.filter(|(_, (column, found))| is_complete && found.is_none() && !column.is_derived)
+        {
+            let may_be_deletions = deleted.is_some() && position >= self.schema().features().start;
+            let is_open = may_be_deletions && !self.deletions_need_features();
+            if !is_open && self.may_lack(position)? {
+                continue;
+            }
             hint = self.mapping_hint(&column.name, names.left().collect());
-            if deleted.is_none() || position < self.schema().features().start {
-                return Err(self.missing(column, hint));
+            if is_open {
+                break;
             }
-            if self.deletions_need_features() {
-                return Err(self.missing(column, format!("{WHOLE_DELETIONS}{hint}")));
-            }
+            return Err(self
+                .missing(column, if may_be_deletions { format!("{WHOLE_DELETIONS}{hint}") } else { hint }));
         }
         for name in names.left() {
             self.leave_out(name, index.contains(name))?;
@@ -187,7 +199,7 @@ impl Intake {
         }
     }
 
-    /// Checks that only deletions lack features. `deleted` is the canonical column with the tombstone marks.
+    /// Checks that only deletions lack features that the whole load lacks. `deleted` is the canonical column with the tombstone marks.
     ///
     /// # Errors
     /// A column is missing, and a row is not a deletion.
@@ -197,17 +209,17 @@ impl Intake {
         deleted: &ArrayRef,
         rows: RowNumbers<'_>,
     ) -> Result<()> {
-        let mut columns = self.columns().iter().zip(&found.columns);
-        let missing = columns.find(|(column, position)| position.is_none() && !column.is_derived);
-        let Some((column, _)) = missing else { return Ok(()) };
-        match deleted.as_boolean().values().iter().position(|is_deleted| !is_deleted) {
-            None => Ok(()),
-            Some(row) => {
+        let Some(row) = deleted.as_boolean().values().iter().position(|is_deleted| !is_deleted) else {
+            return Ok(());
+        };
+        for (at, (column, position)) in self.columns().iter().zip(&found.columns).enumerate() {
+            if position.is_none() && !column.is_derived && !self.may_lack(at)? {
                 let place = rows.place(row);
                 let hint = format!("; only deletions need no features, and {place} is not one{}", found.hint);
-                Err(self.missing(column, hint))
+                return Err(self.missing(column, hint));
             }
         }
+        Ok(())
     }
 
     /// Leaves out a column that is not in the view, with a notice.
@@ -244,6 +256,7 @@ impl Intake {
     /// # Errors
     /// One of them is not in the view.
     pub(crate) fn check_reading(&self) -> Result<()> {
+        self.dialect().check()?;
         let columns = || self.columns().iter().map(|column| column.name.as_str()).chain([DELETED_COLUMN]);
         match self.reading().columns.keys().find(|name| !columns().any(|column| column == name.as_str())) {
             None => Ok(()),

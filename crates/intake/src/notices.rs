@@ -3,7 +3,7 @@
 //! There is one for everything that is left out, converted or found under another name. No value changes without one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt, iter,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -13,7 +13,12 @@ use lineate_types::{TimestampUs, limits};
 use crate::{
     Error, Result,
     epoch::{EpochColumn, EpochUnit},
+    text::Settled,
 };
+
+/// The most facts about how a file was read, and the most characters of a topic or a value.
+const FACTS: usize = 64;
+const FACT_CHARACTERS: usize = 200;
 
 /// What happened to a part of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +82,10 @@ struct Noticed {
     left_out: u64,
     /// The columns whose numbers are read as times.
     epochs: BTreeMap<String, EpochColumn>,
+    /// What is settled for the columns of times.
+    settled: BTreeMap<String, Settled>,
+    /// How the data was read, for the lineage.
+    facts: BTreeSet<(String, String)>,
     /// The time that the notice about such a column shows. All files of a load and all batches of a stream share it, so that they have the
     /// same notice, which is shown once.
     examples: Arc<Mutex<BTreeMap<(String, EpochUnit), TimestampUs>>>,
@@ -124,6 +133,38 @@ impl Notices {
         }
         noticed.count += 1;
         noticed.notices.entry((column.to_owned(), kind)).or_default().push(message);
+    }
+
+    /// Records how the data was read.
+    pub(crate) fn record(&self, topic: &str, value: impl fmt::Display) {
+        let short = |text: &str| text.chars().take(FACT_CHARACTERS).collect::<String>();
+        let (fact, mut noticed) = ((short(topic), short(&value.to_string())), self.noticed());
+        let has_room = noticed.facts.len() < FACTS || noticed.facts.contains(&fact);
+        noticed.facts.insert(if has_room { fact } else { ("further".to_owned(), "not recorded".to_owned()) });
+    }
+
+    /// What was recorded: each topic once, with all its values.
+    pub(crate) fn facts(&self) -> Vec<(String, String)> {
+        let mut facts: Vec<(String, String)> = Vec::new();
+        for (topic, value) in &self.noticed().facts {
+            match facts.last_mut().filter(|(last, _)| last == topic) {
+                Some((_, values)) => values.extend([", ", value]),
+                None => facts.push((topic.clone(), value.clone())),
+            }
+        }
+        facts
+    }
+
+    /// What the earlier rows of a column of times have settled.
+    pub(crate) fn settled(&self, column: &str) -> Settled {
+        self.noticed().settled.get(column).copied().unwrap_or_default()
+    }
+
+    /// Keeps it for the rows that follow.
+    pub(crate) fn keep_settled(&self, column: &str, settled: Settled) {
+        if settled != Settled::default() {
+            self.noticed().settled.insert(column.to_owned(), settled);
+        }
     }
 
     /// Notes that the values of a column were converted.

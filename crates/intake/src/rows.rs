@@ -23,9 +23,11 @@ use crate::{
     Error, Notices, Reading, Result,
     arrow_columns::{ConversionOptions, convert},
     conversion_error::{ConversionError, RowNumbers},
+    dialect::{Dialect, Tolerance},
     empty::empty_batch,
     names::{FoundColumns, explain_missing, index_columns},
-    pandas_types,
+    pandas_types, partitions,
+    survey::Load,
 };
 
 /// Reads foreign rows into one view version, and keeps the notices about them. A clone is cheap, and shares the notices.
@@ -43,6 +45,9 @@ pub struct Intake {
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
+    dialect: Arc<Dialect>,
+    /// The files that are loaded together.
+    load: Option<Arc<Load>>,
     notices: Notices,
 }
 
@@ -53,10 +58,12 @@ pub(crate) struct Column {
     pub nullable: bool,
     /// The name of the column in the data, if the view specifies one.
     pub source: Option<String>,
-    /// Whether rows can lack it, because it follows from another column or from the commit time.
+    /// Whether rows can lack it, because it follows from another column, the commit time or the path of the file.
     pub is_derived: bool,
     /// The first name of a feature that was renamed.
     pub first_name: Option<String>,
+    /// Its value in the path of the file, as a column of one row.
+    pub in_path: Option<ArrayRef>,
 }
 
 impl Intake {
@@ -70,6 +77,7 @@ impl Intake {
             source: view.source_of(name).map(str::to_owned),
             is_derived: view.created_time.as_ref() == Some(name) && known_after.is_some(),
             first_name: None,
+            in_path: None,
         };
         let keys = view.keys.iter().map(|key| column(&key.name, key.key_type.data_type(), false));
         let event_time = column(&view.event_time, DataType::Timestamp, false);
@@ -88,6 +96,8 @@ impl Intake {
             known_after,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
+            dialect: Arc::default(),
+            load: None,
             notices: Notices::default(),
         }
     }
@@ -95,7 +105,21 @@ impl Intake {
     /// Returns the same intake with other rules for finding columns.
     #[must_use]
     pub fn with_reading(self, reading: Reading) -> Self {
-        Self { reading: Arc::new(reading), ..self }
+        let tolerance = if reading.is_strict { Tolerance::Strict } else { Tolerance::Lenient };
+        let dialect = Dialect { tolerance, ..self.dialect.as_ref().clone() };
+        Self { reading: Arc::new(reading), ..self.with_dialect(dialect) }
+    }
+
+    pub(crate) fn with_dialect(self, dialect: Dialect) -> Self {
+        Self { dialect: Arc::new(dialect), ..self }
+    }
+
+    pub(crate) fn with_load(self, load: Arc<Load>) -> Self {
+        Self { load: Some(load), ..self }
+    }
+
+    pub(crate) fn with_columns(self, columns: Vec<Column>) -> Self {
+        Self { columns: columns.into(), ..self }
     }
 
     /// Returns the same intake, which only rounds numbers of Arrow columns to the nearest float if `may_round` is true. It is false if the
@@ -244,6 +268,16 @@ impl Intake {
         &self.reading
     }
 
+    /// How text is read.
+    pub(crate) fn dialect(&self) -> &Arc<Dialect> {
+        &self.dialect
+    }
+
+    /// The files that are loaded together, if the caller has named them.
+    pub(crate) fn load(&self) -> Option<Arc<Load>> {
+        self.load.clone()
+    }
+
     /// How the values of a column are read.
     pub(crate) fn options<'a>(&'a self, column: &'a str) -> ConversionOptions<'a> {
         ConversionOptions {
@@ -251,6 +285,7 @@ impl Intake {
             reports_naive_times: false,
             may_round: self.may_round,
             column,
+            dialect: &self.dialect,
             notices: &self.notices,
         }
     }
@@ -289,7 +324,10 @@ impl Intake {
         length: usize,
         rows: RowNumbers<'_>,
     ) -> Result<RecordBatch> {
-        for (column, array) in self.columns.iter().zip(&columns) {
+        for (column, array) in self.columns.iter().zip(&mut columns) {
+            if let Some(value) = &column.in_path {
+                *array = partitions::completed(array, value)?;
+            }
             if column.nullable || array.null_count() == 0 {
                 continue;
             }

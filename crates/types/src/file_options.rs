@@ -165,7 +165,11 @@ impl FromStr for DateOrder {
         match text.to_ascii_lowercase().as_str() {
             "dmy" => Ok(Self::DayFirst),
             "mdy" => Ok(Self::MonthFirst),
-            _ => Err(FileOptionError::unlike("date order", text, "`dmy` for 31/01/2024, or `mdy` for 01/31/2024")),
+            _ => Err(FileOptionError::unlike(
+                "date order",
+                text,
+                "`dmy` for 31/01/2024, or `mdy` for 01/31/2024",
+            )),
         }
     }
 }

@@ -48,6 +48,8 @@ pub const INTAKE_MESSAGE_BYTES: usize = 1024 * 1024 * 1024;
 /// How many times larger than its file the rows of a foreign file may be in memory, if they take more than
 /// [`INTAKE_LEAST_BYTES`]. Rows of thousands of features, almost all of them zero, come close to it.
 pub const INTAKE_EXPANSION: usize = 4_096;
+/// How many times larger than its compressed part the text of a file may be, if it has more than [`INTAKE_LEAST_BYTES`].
+pub const INTAKE_TEXT_EXPANSION: usize = 512;
 /// Bytes in memory that the rows of any foreign file may take.
 pub const INTAKE_LEAST_BYTES: usize = 256 * 1024 * 1024;
 /// Bytes of one line or record of a foreign text file: a row whose text is longer than its values.

@@ -19,7 +19,7 @@ use super::ConversionError;
 ///
 /// # Errors
 /// A value does not. The message contains the first such value and the expected type.
-pub(super) fn cast_exactly(
+pub(crate) fn cast_exactly(
     array: &ArrayRef,
     to: &ArrowType,
     wanted: impl Display,

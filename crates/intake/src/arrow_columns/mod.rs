@@ -13,6 +13,8 @@ mod text_and_bytes;
 mod times;
 mod wrapped;
 
+use std::sync::Arc;
+
 use arrow::{
     array::{Array, ArrayRef, new_null_array},
     datatypes::DataType as ArrowType,
@@ -20,10 +22,12 @@ use arrow::{
 use lineate_segment::schema::arrow_type;
 use lineate_types::DataType;
 
+pub(crate) use casts::cast_exactly;
 pub(crate) use layouts::unpack;
 
 use crate::{
     conversion_error::{ConversionError, type_name},
+    dialect::{Change, Dialect, Tolerance},
     notices::{Conversion, Notices},
 };
 
@@ -38,6 +42,8 @@ pub(crate) struct ConversionOptions<'a> {
     pub(crate) may_round: bool,
     /// The column, for notices.
     pub(crate) column: &'a str,
+    /// How text and times without a zone are read.
+    pub(crate) dialect: &'a Arc<Dialect>,
     /// Where conversions are noted.
     pub(crate) notices: &'a Notices,
 }
@@ -46,6 +52,11 @@ impl ConversionOptions<'_> {
     /// Notes a conversion.
     fn converted(self, conversion: Conversion, wanted: &DataType) {
         self.notices.converted(self.column, conversion, wanted);
+    }
+
+    /// Notes a change that a row needs.
+    fn change(self, change: Change, row: usize) -> Result<(), ConversionError> {
+        self.dialect.change(self.notices, self.column, change).map_err(|why| ConversionError::value(row, why))
     }
 
     /// Notes that times without a zone were read as UTC.
@@ -63,6 +74,28 @@ pub(crate) fn convert(
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
     let array = &unpack(array)?;
+    let is_lenient = options.dialect.tolerance == Tolerance::Lenient;
+    match of_values(array, wanted, options) {
+        // pandas gives a column without values the type of floats.
+        Err(ConversionError::Type { .. })
+            if is_lenient
+                && options.dialect.survey.is_some()
+                && array.logical_null_count() == array.len() =>
+        {
+            if !array.is_empty() {
+                options.change(Change::NoValues, 0)?;
+            }
+            Ok(new_null_array(&arrow_type(wanted), array.len()))
+        }
+        converted => converted,
+    }
+}
+
+fn of_values(
+    array: &ArrayRef,
+    wanted: &DataType,
+    options: ConversionOptions<'_>,
+) -> Result<ArrayRef, ConversionError> {
     if let Some(converted) = wrapped::converted(array, wanted, options) {
         return converted;
     }

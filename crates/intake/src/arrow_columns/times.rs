@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, Date32Builder, TimestampMicrosecondBuilder},
+    array::{Array, ArrayRef, AsArray, TimestampMicrosecondBuilder},
     compute::cast,
-    datatypes::{DataType as ArrowType, Int64Type, TimeUnit, TimestampMicrosecondType},
+    datatypes::{
+        DataType as ArrowType, Int64Type, TimeUnit, TimestampMicrosecondType, TimestampNanosecondType,
+    },
 };
+use chrono::DateTime;
 use lineate_types::DataType;
 
 use super::{
@@ -15,8 +18,10 @@ use super::{
     text_and_bytes, type_name,
 };
 use crate::{
+    dialect::{self, Change, Tolerance},
     notices::Conversion,
-    text::value::{self, Zones},
+    spelled::times::Zone,
+    text::Builder,
 };
 
 const MICROSECONDS: ArrowType = ArrowType::Timestamp(TimeUnit::Microsecond, None);
@@ -27,18 +32,23 @@ pub(super) fn timestamps(
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
     let wanted = &DataType::Timestamp;
+    let is_naive =
+        matches!(array.data_type(), ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64);
+    if let Some(zone) = options.dialect.zone.filter(|_| is_naive) {
+        return in_zone(&in_utc(array, options)?, zone, options);
+    }
     match array.data_type() {
         ArrowType::Timestamp(_, None) if !options.naive_times_are_utc => Err(ConversionError::wrong_type(
             "timestamps with a time zone",
             "timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they \
-             are UTC, set `naive_times: utc` in the view",
+             are UTC, set `naive_times: utc` in the view; for another zone, say `--time-zone`",
         )),
         ArrowType::Timestamp(unit, zone) => {
             if zone.is_none() {
                 options.read_naive_times();
             }
             // Arrow changes the value of times that get a zone, so cast between times without one.
-            in_utc(&cast(array, &ArrowType::Timestamp(*unit, None))?)
+            in_utc(&cast(array, &ArrowType::Timestamp(*unit, None))?, options)
         }
         ArrowType::Date32 | ArrowType::Date64 if !options.naive_times_are_utc => {
             Err(ConversionError::wrong_type(
@@ -48,21 +58,14 @@ pub(super) fn timestamps(
         }
         ArrowType::Date32 | ArrowType::Date64 => {
             options.converted(Conversion::Dates, wanted);
-            in_utc(array)
+            in_utc(array, options)
         }
         found if found.is_string() => {
             options.converted(Conversion::Text, wanted);
-            let texts = text_and_bytes::canonical(array, &ArrowType::Utf8)?;
-            let mut times = TimestampMicrosecondBuilder::with_capacity(array.len()).with_timezone("UTC");
-            let mut zones = Zones::default();
-            for (row, text) in texts.as_string::<i32>().iter().enumerate() {
-                let time = text.map(|text| zones.timestamp_or_day(text, options.naive_times_are_utc));
-                times.append_option(time.transpose().map_err(|why| ConversionError::value(row, why))?);
-            }
-            if zones.are_missing() {
-                options.read_naive_times();
-            }
-            Ok(Arc::new(times.finish()))
+            of_texts(array, wanted, options)
+        }
+        found if found.is_integer() && !options.dialect.stated.time_formats.is_empty() => {
+            of_texts(array, wanted, options)
         }
         found if found.is_integer() => epoch_times(&cast_exactly(array, &ArrowType::Int64, wanted)?, options),
         found if found.is_floating() => {
@@ -73,18 +76,72 @@ pub(super) fn timestamps(
 }
 
 /// Times without a zone, or dates, as times in UTC.
-fn in_utc(instants: &ArrayRef) -> Result<ArrayRef, ConversionError> {
+fn in_utc(instants: &ArrayRef, options: ConversionOptions<'_>) -> Result<ArrayRef, ConversionError> {
+    if let Some(nanos) = instants.as_primitive_opt::<TimestampNanosecondType>()
+        && options.dialect.tolerance != Tolerance::Exact
+    {
+        if let Some(row) = nanos.iter().position(|time| time.is_some_and(|time| time % 1_000 != 0)) {
+            options.change(Change::RoundedDown, row)?;
+        }
+        return Ok(Arc::new(
+            nanos.unary::<_, TimestampMicrosecondType>(|time| time.div_euclid(1_000)).with_timezone("UTC"),
+        ));
+    }
     let times = cast_exactly(instants, &MICROSECONDS, "timestamp (whole microseconds in 64 bits)")?;
     Ok(Arc::new(times.as_primitive::<TimestampMicrosecondType>().clone().with_timezone("UTC")))
 }
 
+/// The times at which the clocks of a zone show what those of UTC show at these.
+fn in_zone(
+    times: &ArrayRef,
+    zone: Zone,
+    options: ConversionOptions<'_>,
+) -> Result<ArrayRef, ConversionError> {
+    let mut instants = TimestampMicrosecondBuilder::with_capacity(times.len()).with_timezone("UTC");
+    for (row, time) in times.as_primitive::<TimestampMicrosecondType>().iter().enumerate() {
+        let instant = |time: i64| {
+            let local = DateTime::from_timestamp_micros(time)
+                .ok_or_else(|| format!("{time}us is beyond the calendar"))?;
+            dialect::instant(local.naive_utc(), zone)
+        };
+        instants
+            .append_option(time.map(instant).transpose().map_err(|why| ConversionError::value(row, why))?);
+    }
+    options.change(Change::Zoned, 0)?;
+    Ok(Arc::new(instants.finish()))
+}
+
+/// Reads texts, or the digits of whole numbers, like the fields of a CSV file.
+fn of_texts(
+    array: &ArrayRef,
+    wanted: &DataType,
+    options: ConversionOptions<'_>,
+) -> Result<ArrayRef, ConversionError> {
+    let texts = match array.data_type().is_string() {
+        true => text_and_bytes::canonical(array, &ArrowType::Utf8)?,
+        false => cast(array, &ArrowType::Utf8)?,
+    };
+    let mut builder = Builder::new(wanted, options);
+    for (row, text) in texts.as_string::<i32>().iter().enumerate() {
+        let pushed = match text {
+            Some("") => builder.push_spelled("", format!("expected {wanted}, found an empty text").into()),
+            text => builder.push_field(text.unwrap_or_default(), true),
+        };
+        pushed.map_err(|error| ConversionError::value(row, error.why))?;
+    }
+    builder.finish().map_err(|cause| ConversionError::value(0, cause.to_string()))
+}
+
 /// Converts whole numbers since 1970. Their magnitude tells the unit.
 fn epoch_times(numbers: &ArrayRef, options: ConversionOptions<'_>) -> Result<ArrayRef, ConversionError> {
-    let mut column = options.notices.epoch_column(options.column);
+    let (mut column, mut is_rounded) = (options.notices.epoch_column(options.column), false);
     let mut times = TimestampMicrosecondBuilder::with_capacity(numbers.len()).with_timezone("UTC");
     for (row, number) in numbers.as_primitive::<Int64Type>().iter().enumerate() {
         let time = number.map(|number| column.of_integer(number)).transpose();
         times.append_option(time.map_err(|why| ConversionError::value(row, why))?);
+        if column.is_rounded() && !std::mem::replace(&mut is_rounded, true) {
+            options.change(Change::RoundedDown, row)?;
+        }
     }
     options.notices.keep_epoch_column(options.column, column);
     Ok(Arc::new(times.finish()))
@@ -104,14 +161,9 @@ pub(super) fn dates(array: &ArrayRef, options: ConversionOptions<'_>) -> Result<
         }
         found if found.is_string() => {
             options.converted(Conversion::Text, wanted);
-            let texts = text_and_bytes::canonical(array, &ArrowType::Utf8)?;
-            let mut dates = Date32Builder::with_capacity(array.len());
-            for (row, text) in texts.as_string::<i32>().iter().enumerate() {
-                let date = text.map(value::date).transpose();
-                dates.append_option(date.map_err(|why| ConversionError::value(row, why))?);
-            }
-            Ok(Arc::new(dates.finish()))
+            of_texts(array, wanted, options)
         }
+        found if found.is_integer() && options.dialect.survey.is_some() => of_texts(array, wanted, options),
         found => Err(ConversionError::wrong_type(wanted, type_name(found))),
     }
 }

@@ -1,6 +1,9 @@
 //! The canonical batches of a file.
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use lineate_types::limits;
@@ -23,7 +26,18 @@ pub struct IntakeBatches {
     total_rows: Option<u64>,
     /// The notices about the rows. Without them, a file must have rows.
     notices: Option<Notices>,
+    /// What has the facts for the lineage.
+    facts: Option<Notices>,
+    /// If there are several files.
+    parts: Option<Parts>,
     done: bool,
+}
+
+/// The files of one table.
+struct Parts {
+    bytes: u64,
+    /// The bytes that were read of all of them, and the rows of each.
+    progress: Arc<Mutex<(u64, Vec<u64>)>>,
 }
 
 impl IntakeBatches {
@@ -41,8 +55,62 @@ impl IntakeBatches {
             remedy: "split it into several files",
             total_rows: None,
             notices: None,
+            facts: None,
+            parts: None,
             done: false,
         }
+    }
+
+    /// The batches of several files with so many bytes, one file after the other. `conform` gives a batch the common schema. Errors that are
+    /// about all of them name the first one.
+    pub(crate) fn of_parts(
+        first: &ForeignFile,
+        bytes: u64,
+        schema: SchemaRef,
+        mut parts: impl Iterator<Item = Result<Option<Self>>> + Send + 'static,
+        conform: impl Fn(RecordBatch, u64) -> Result<RecordBatch> + Send + 'static,
+    ) -> Self {
+        let progress: Arc<Mutex<(u64, Vec<u64>)>> = Arc::default();
+        let (shared, mut current, mut bytes_before) = (progress.clone(), None::<Self>, 0);
+        let batches = std::iter::from_fn(move || {
+            let progress = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+            loop {
+                if let Some(part) = &mut current {
+                    let first_row = part.rows;
+                    if let Some(batch) = part.next() {
+                        let (bytes, rows) = &mut *progress();
+                        *bytes = bytes_before + part.bytes_read();
+                        rows.last_mut().into_iter().for_each(|rows| *rows = part.rows);
+                        return Some(part.file.naming(|| conform(batch?, first_row)));
+                    }
+                    bytes_before += part.file.bytes();
+                }
+                current = match parts.next()? {
+                    Ok(part) => part.map(|part| part.with_notices(Notices::default())),
+                    Err(cause) => return Some(Err(cause)),
+                };
+                progress().1.push(0);
+            }
+        });
+        Self { parts: Some(Parts { bytes, progress }), ..Self::new(first, schema, batches) }
+    }
+
+    /// Sets what has the facts for the lineage.
+    pub(crate) fn with_facts(self, notices: &Notices) -> Self {
+        Self { facts: Some(notices.clone()), ..self }
+    }
+
+    /// Returns how the rows so far were read, for the lineage: topics such as `compression`, each with its value, in sorted order. There are
+    /// none for a plain file without options. They have no values of rows.
+    pub fn read_as(&self) -> Vec<(String, String)> {
+        self.facts.as_ref().map_or(Vec::new(), Notices::facts)
+    }
+
+    /// Returns the number of rows so far of each file that was begun.
+    pub fn rows_of_files(&self) -> Vec<u64> {
+        let of_parts =
+            |parts: &Parts| parts.progress.lock().unwrap_or_else(PoisonError::into_inner).1.clone();
+        self.parts.as_ref().map_or_else(|| vec![self.rows], of_parts)
     }
 
     /// Sets the declared number of rows, which is used for the progress only.
@@ -57,7 +125,7 @@ impl IntakeBatches {
 
     /// Collects notices about the rows. An empty file then causes a notice instead of an error.
     pub(crate) fn with_notices(self, notices: Notices) -> Self {
-        Self { notices: Some(notices), ..self }
+        Self { facts: Some(notices.clone()), notices: Some(notices), ..self }
     }
 
     /// Returns the notices about the rows so far. They are complete after the last batch.
@@ -77,6 +145,9 @@ impl IntakeBatches {
 
     /// Returns the progress in bytes of the file. It never decreases and never exceeds the size of the file.
     pub fn bytes_read(&self) -> u64 {
+        if let Some(parts) = &self.parts {
+            return parts.progress.lock().unwrap_or_else(PoisonError::into_inner).0;
+        }
         let bytes = self.file.bytes();
         match self.total_rows {
             Some(total) if total > 0 => {
@@ -90,7 +161,8 @@ impl IntakeBatches {
     /// Rejects a file whose rows use much more memory than the file has bytes. Such a file repeats long values and
     /// could take hours to load.
     fn check_expansion(&self) -> Result<()> {
-        let (bytes, limit) = (self.file.bytes(), limits::intake_bytes(self.file.bytes()));
+        let bytes = self.parts.as_ref().map_or(self.file.bytes(), |parts| parts.bytes);
+        let limit = limits::intake_bytes(bytes);
         if self.row_bytes <= limit {
             return Ok(());
         }

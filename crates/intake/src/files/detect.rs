@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::ForeignFile;
+use super::{ForeignFile, Packing};
 use crate::{Error, Result};
 
 /// A supported file format.
@@ -14,7 +14,7 @@ pub enum FileFormat {
     ArrowFile,
     /// The Arrow IPC streaming format.
     ArrowStream,
-    /// One JSON object per line.
+    /// One JSON object per line, or an array of objects.
     Ndjson,
     /// RFC 4180 with a header line.
     Csv,
@@ -47,47 +47,107 @@ impl fmt::Display for FileFormat {
 /// The number of bytes to inspect.
 const HEAD: usize = 4_096;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const WORKBOOK: &str = "an Excel workbook or another spreadsheet; save each sheet as CSV";
 /// Unsupported formats by their first bytes, with a suggestion.
-const REFUSED: [(&[u8], &str); 8] = [
+const REFUSED: [(&[u8], &str); 20] = [
     (b"PARE", "a parquet file with an encrypted footer; decrypt it first"),
-    (b"\x1f\x8b", "compressed with gzip; decompress it first"),
-    (b"\x28\xb5\x2f\xfd", "compressed with zstandard; decompress it first"),
+    (b"\x1f\x8b", "compressed twice; decompress it first"),
+    (b"\x28\xb5\x2f\xfd", "compressed twice; decompress it first"),
+    (b"BZh", "compressed with bzip2; decompress it first, or use gzip or zstd"),
+    (b"\xfd7zXZ", "compressed with xz; decompress it first, or use gzip or zstd"),
+    (b"\x04\x22\x4d\x18", "compressed with lz4; decompress it first, or use gzip or zstd"),
+    (b"7z\xbc\xaf", "a 7z archive; unpack it first"),
     (b"PK\x03\x04", "a zip archive; unpack it first"),
+    (b"\xd0\xcf\x11\xe0", WORKBOOK),
     (b"ORC", "an orc file; write it as parquet"),
     (b"Obj\x01", "an avro file; write it as parquet"),
     (b"FEA1", "a feather file of version 1; write version 2"),
-    (b"\xff\xfe", "text in UTF-16; write it as UTF-8"),
+    (b"SQLite format 3", "an SQLite database; export a table as CSV"),
+    (b"\x89HDF", "an HDF5 file; write it as parquet"),
+    (b"\x80\x04\x95", "a pickle of Python; write it as parquet"),
+    (b"\x80\x05\x95", "a pickle of Python; write it as parquet"),
+    (b"X\n\0\0", "an RDS file of R; write it as parquet or CSV"),
+    (b"RDX", "a workspace of R; write a table as parquet or CSV"),
+    (b"\xff\xfe\0\0", "text in UTF-32; write it as UTF-8"),
+    (b"\0\0\xfe\xff", "text in UTF-32; write it as UTF-8"),
 ];
+/// Parts of the names of the first files in the archive of a workbook.
+const WORKBOOK_PARTS: [&[u8]; 4] =
+    [b"[Content_Types].xml", b"xl/", b"docProps/", b"opendocument.spreadsheet"];
+
+/// Whether a file or a stream with these first bytes is NDJSON in UTF-8, and not compressed.
+pub fn is_json_lines(head: &[u8]) -> bool {
+    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
+    text.first().is_none_or(|first| *first == b'{') && !spans_lines(text) && text.get(1) != Some(&0)
+}
+
+/// Whether JSON is an array, or has objects that take several lines.
+pub(crate) fn spans_lines(head: &[u8]) -> bool {
+    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
+    [&b"["[..], b"{\n", b"{\r"].iter().any(|start| text.starts_with(start))
+}
 
 pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
-    let length = HEAD.min(usize::try_from(file.bytes()).unwrap_or(HEAD));
-    let head = file.read_at(0, length)?;
-    let head = head.as_ref();
-    if head.starts_with(b"PAR1") {
-        return Ok(FileFormat::Parquet);
+    let packing = Packing::of(file)?;
+    let head = packing.head(file, HEAD)?;
+    let typed = match head.as_slice() {
+        head if head.starts_with(b"PAR1") => FileFormat::Parquet,
+        head if head.starts_with(b"ARROW1") => FileFormat::ArrowFile,
+        [0xff, 0xff, 0xff, 0xff, ..] => FileFormat::ArrowStream,
+        head => return format_of_text(head),
+    };
+    match packing.compression {
+        None => Ok(typed),
+        Some(compression) => Err(Error::Format(format!(
+            "the file is {} inside {}; decompress it first, since the format has compression of its own",
+            typed.family(),
+            compression.name()
+        ))),
     }
-    if head.starts_with(b"ARROW1") {
-        return Ok(FileFormat::ArrowFile);
-    }
-    if head.starts_with(&[0xff; 4]) {
-        return Ok(FileFormat::ArrowStream);
-    }
-    if let Some((_, what)) = REFUSED.iter().find(|(magic, _)| head.starts_with(magic)) {
+}
+
+fn format_of_text(head: &[u8]) -> Result<FileFormat> {
+    if let Some(what) = refused(head) {
         return Err(Error::Format(format!("the file is {what}")));
     }
-    if head.contains(&0) {
-        return Err(Error::Format(
-            "unknown file format; expected parquet, arrow, ndjson or csv in UTF-8".into(),
-        ));
+    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
+    match text {
+        // Without any text, there are no objects.
+        [] | [b'{', ..] => Ok(FileFormat::Ndjson),
+        [b'[', rest @ ..] => match rest.trim_ascii_start().first() {
+            None | Some(b'{' | b']') => Ok(FileFormat::Ndjson),
+            Some(b'[' | b'"') => Err(Error::Format(
+                "the file is a json array of other things than objects; write one object a row, in pandas with `orient=\"records\"`".into(),
+            )),
+            // Some databases write names in brackets.
+            Some(_) => Ok(FileFormat::Csv),
+        },
+        _ => Ok(FileFormat::Csv),
     }
-    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
-    match text.iter().find(|byte| !byte.is_ascii_whitespace()) {
-        Some(b'{') => Ok(FileFormat::Ndjson),
-        Some(b'[') => {
-            Err(Error::Format("the file is a json array; write one json object a line instead".into()))
+}
+
+/// What a file is, if it is not text. A header can begin like a magic number: `PARENT_ID` and `ORCID` do.
+fn refused(head: &[u8]) -> Option<&'static str> {
+    let has = |part: &&[u8]| memchr::memmem::find(head, part).is_some();
+    let is_binary = |bytes: &[u8]| {
+        bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
+            || str::from_utf8(bytes).is_err_and(|cause| cause.error_len().is_some())
+    };
+    let known = REFUSED.iter().find(|(magic, _)| head.starts_with(magic));
+    let first_line = head.split(|byte| matches!(byte, b'\n' | b'\r')).find(|line| !line.is_empty());
+    match known.filter(|(magic, _)| is_binary(head) || head.len() == magic.len()) {
+        Some(_) if head.starts_with(b"PK") && WORKBOOK_PARTS.iter().any(has) => Some(WORKBOOK),
+        Some((_, what)) => Some(what),
+        None if head.get(257..262) == Some(b"ustar") && head.contains(&0) => {
+            Some("a tar archive; unpack it first")
         }
-        Some(_) => Ok(FileFormat::Csv),
-        // No objects.
-        None => Ok(FileFormat::Ndjson),
+        // The length of a message, and the start of its table.
+        None if matches!(head, [_, _, _, 0, 0x0c..=0x18, 0, 0, 0, ..]) => {
+            Some("an arrow stream in the format before version 0.15; write it again with a later library")
+        }
+        None if first_line.is_some_and(|line| line.contains(&0)) => {
+            Some("of an unknown file format; expected parquet, arrow, json or csv")
+        }
+        None => None,
     }
 }

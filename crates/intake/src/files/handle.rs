@@ -124,6 +124,11 @@ impl ForeignFile {
         FileReader { file: self.clone(), offset }
     }
 
+    /// The same file for a look at it that does not count as progress.
+    pub(crate) fn without_progress(&self) -> Self {
+        Self { read: Arc::default(), ..self.clone() }
+    }
+
     /// Returns the progress of the last sequential read, in bytes from the start.
     pub(crate) fn bytes_read(&self) -> u64 {
         self.read.load(Ordering::Relaxed)

@@ -3,7 +3,7 @@
 //! Memory is limited to a few batches, whatever the size of the file. Files are read by offset, so an open file can be
 //! read several times.
 //!
-//! Deliberately absent: archives and compressed text, directories and globs (see the client).
+//! Deliberately absent: archives, directories and globs (see the client).
 
 mod arrow_file;
 mod arrow_stream;
@@ -13,18 +13,22 @@ mod detect;
 mod handle;
 mod parquet;
 mod parquet_types;
+mod unpacking;
+mod view_file;
 
 pub use batches::IntakeBatches;
-pub use detect::FileFormat;
+pub use detect::{FileFormat, is_json_lines};
 pub use handle::ForeignFile;
 
 pub(super) use batches::ConvertedBatches;
+pub(super) use detect::spans_lines;
+pub(super) use unpacking::{Packing, Stream, unreadable};
 
 use std::collections::BTreeSet;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 
-use crate::{Intake, Reading, Result, text};
+use crate::{Intake, Result, text::Cells};
 use parquet_types::Losses;
 
 /// The batches of a file whose format has types.
@@ -56,18 +60,13 @@ impl Intake {
     /// The file is damaged or of an unknown format, or the caller has named a column that is not in the view.
     pub fn columns_in(&self, file: &ForeignFile) -> Result<BTreeSet<String>> {
         file.naming(|| {
-            let format = file.format()?;
-            let names = match open_typed(file, format)? {
-                Some(typed) => typed.schema.fields().iter().map(|field| field.name().clone()).collect(),
-                None => text::column_names(file, format)?,
-            };
+            let names = Cells::first_names(file, self.dialect())?;
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            // Without being strict, which would refuse the index of a data frame. Reading the rows checks that.
-            let lenient = Reading { is_strict: false, ..self.reading().clone() };
-            let found = self.anew().with_reading(lenient).find_columns(&names, &BTreeSet::new(), false)?;
+            let found = self.for_looking().find_columns(&names, &BTreeSet::new(), false)?;
             let columns = self.columns().iter().zip(found.columns);
             let present = columns.filter(|(_, position)| position.is_some()).map(|(column, _)| &column.name);
-            Ok(present.chain(self.reading().columns.keys()).cloned().collect())
+            let of_path = self.partitions_used(file)?.into_iter().map(|(column, _)| column);
+            Ok(present.chain(self.reading().columns.keys()).cloned().chain(of_path).collect())
         })
     }
 
@@ -80,7 +79,7 @@ impl Intake {
     /// return the errors of [`Intake::convert`], with the name of the file.
     pub fn open(&self, file: &ForeignFile) -> Result<IntakeBatches> {
         file.naming(|| {
-            let intake = self.anew();
+            let intake = self.for_file(file)?;
             let notices = intake.notices().clone();
             let format = file.format()?;
             let schema = self.schema().arrow().clone();

@@ -64,13 +64,12 @@ fn check_ends(file: &ForeignFile) -> Result<()> {
 fn check_codecs(metadata: &ParquetMetaData) -> Result<()> {
     let columns = metadata.row_groups().iter().flat_map(|group| group.columns());
     let odd = |codec: Compression| match codec {
-        Compression::BROTLI(_) => Some("brotli"),
         Compression::LZO => Some("lzo"),
         _ => None,
     };
     match columns.map(|column| column.compression()).find_map(odd) {
         Some(codec) => Err(Error::Format(format!(
-            "the parquet file is compressed with {codec}; write it with snappy, zstd, gzip or lz4"
+            "the parquet file is compressed with {codec}; write it with snappy, zstd, gzip, brotli or lz4"
         ))),
         None => Ok(()),
     }

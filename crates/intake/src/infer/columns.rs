@@ -1,6 +1,6 @@
 //! The columns of files: their types, and whether they have values.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray},
@@ -10,21 +10,27 @@ use arrow::{
 use lineate_segment::schema::DELETED_COLUMN;
 use lineate_types::{DataType, Field, Name, limits};
 
-use super::progress::{Pass, estimated_rows};
+use super::{
+    progress::{Pass, estimated_rows},
+    texts::{self, Spellings, Text},
+};
 use crate::{
-    Error, FileFormat, ForeignFile, Result,
+    Error, ForeignFile, Result,
     arrow_columns::unpack,
     conversion_error::RowNumbers,
+    dialect::Dialect,
     digit_dates::DigitDates,
     epoch::EpochUnit,
     files::{TypedBatches, open_typed},
-    names::is_row_index,
+    names::{folded, is_row_index, similar},
     pandas_types::{PERIOD_ADVICE, is_period},
-    text::{Context, Doubt, TextGuess, each_csv_row, each_object},
+    partitions::Partition,
+    survey::Survey,
+    text::Cell,
 };
 
 /// The maximum length of a text that may be a key, in bytes.
-const KEY_TEXT_BYTES: usize = 256;
+pub(super) const KEY_TEXT_BYTES: usize = 256;
 /// The precision of a decimal feature. Files declare only the digits of their own values, and later files may need more.
 const DECIMAL_DIGITS: u8 = 38;
 /// One in this many rows may lack a value by mistake.
@@ -55,6 +61,10 @@ pub(super) struct Column {
     pub(super) is_foreign_date: bool,
     /// What makes it text although most of its values are numbers.
     pub(super) not_a_number: Option<String>,
+    /// Why it is text although it looks like times or numbers, and what settles it.
+    pub(super) doubt: Option<String>,
+    /// The first line of a text file in which it has no value.
+    pub(super) first_gap: Option<String>,
 }
 
 /// The type of a column.
@@ -67,7 +77,7 @@ pub(super) enum Found {
 }
 
 impl Column {
-    fn new(name: &str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             found: Found::NoValues,
@@ -81,6 +91,8 @@ impl Column {
             is_period: false,
             is_foreign_date: false,
             not_a_number: None,
+            doubt: None,
+            first_gap: None,
         }
     }
 
@@ -106,6 +118,8 @@ impl Column {
         self.is_period |= other.is_period;
         self.is_foreign_date |= other.is_foreign_date;
         self.not_a_number = self.not_a_number.take().or(other.not_a_number);
+        self.doubt = self.doubt.take().or(other.doubt);
+        self.first_gap = self.first_gap.take().or(other.first_gap);
         Ok(())
     }
 
@@ -136,37 +150,110 @@ fn both(one: &DataType, two: &DataType) -> Option<DataType> {
     }
 }
 
-/// Adds the columns of the first rows of a file.
-///
-/// # Errors
-/// The file cannot be read, or has other columns than those before.
-pub(super) fn look_at(
-    file: &ForeignFile,
-    most_rows: usize,
-    columns: &mut Vec<Column>,
-    pass: &mut Pass<'_>,
-) -> Result<()> {
-    let format = file.format()?;
-    let found = match open_typed(file, format)? {
-        Some(typing) => of_typed(file, typing, most_rows, pass)?,
-        None => of_text(file, format, most_rows, pass)?,
-    };
-    // A file without rows has no columns, and one with deletions needs no features.
-    let is_complete = !found.is_empty() && found.iter().all(|column| column.name != DELETED_COLUMN);
-    if !columns.is_empty() && is_complete {
-        check_same(columns, &found)?;
+/// The columns of the files so far.
+pub(super) struct Columns<'a> {
+    dialect: &'a Dialect,
+    survey: &'a Survey,
+    /// The partitions that count as columns.
+    partitions: &'a [String],
+    /// What files with types have in each column, and the texts of the others.
+    columns: Vec<Column>,
+    texts: Vec<Text>,
+    /// The rows so far, without those of files with deletions, which need no features.
+    rows: u64,
+    spellings: Spellings,
+}
+
+impl<'a> Columns<'a> {
+    pub(super) fn new(dialect: &'a Dialect, survey: &'a Survey, partitions: &'a [String]) -> Self {
+        let (columns, texts) = (Vec::new(), Vec::new());
+        Self { dialect, survey, partitions, columns, texts, rows: 0, spellings: Spellings::default() }
     }
-    for column in found {
-        match columns.iter_mut().find(|known| known.name == column.name) {
-            Some(known) => known.add(column)?,
-            None => columns.push(column),
+
+    /// Adds the first rows of a file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is of another table than those before.
+    pub(super) fn look_at(
+        &mut self,
+        file: &ForeignFile,
+        most_rows: usize,
+        pass: &mut Pass<'_>,
+    ) -> Result<()> {
+        let Self { dialect, survey, columns, texts, spellings, .. } = self;
+        let known: Vec<String> = columns.iter().map(|column| column.name.clone()).collect();
+        let (mut names, rows) = match open_typed(file, file.format()?)? {
+            Some(typing) => {
+                let found = of_typed(file, typing, most_rows, (dialect, survey, spellings), pass)?;
+                let names: Vec<String> = found.iter().map(|column| column.name.clone()).collect();
+                let rows = found.first().map_or(0, |column| column.values + column.nulls);
+                for (at, column) in positions(&names, columns, texts, dialect).into_iter().zip(found) {
+                    columns.get_mut(at).map(|known| known.add(column)).transpose()?;
+                }
+                (names, rows)
+            }
+            None => {
+                let text_of =
+                    |names: &[String], texts: &mut Vec<Text>| positions(names, columns, texts, dialect);
+                texts::read((file, dialect), most_rows, (texts, spellings), text_of, pass)?
+            }
+        };
+        let mut partitions = Partition::beside(file, &names);
+        partitions.retain(|partition| rows > 0 && self.partitions.contains(&partition.name));
+        for Partition { name, value } in partitions {
+            let at = positions(std::slice::from_ref(&name), columns, texts, dialect);
+            if let Some(text) = at.first().and_then(|at| texts.get_mut(*at)) {
+                text.see_repeated(value.as_deref().unwrap_or_default(), rows, dialect);
+            }
+            names.push(name);
         }
+        if rows > 0 && names.iter().all(|name| name != DELETED_COLUMN) {
+            check_same(&known, &names)?;
+            self.rows += rows;
+        }
+        check_count(self.columns.len())
     }
-    check_count(columns.len())
+
+    /// The columns after the last file, and how they are spelled.
+    ///
+    /// # Errors
+    /// A column has types that do not fit together, or its numbers are ambiguous.
+    pub(super) fn finish(mut self) -> Result<(Vec<Column>, Spellings)> {
+        for (column, text) in self.columns.iter_mut().zip(self.texts) {
+            column.add(text.into_column(&column.name, self.dialect, self.survey, &mut self.spellings)?)?;
+            column.nulls = self.rows.saturating_sub(column.values);
+        }
+        Ok((self.columns, self.spellings))
+    }
+}
+
+/// Finds or adds the columns of a file. Their names can be in another case than in earlier files.
+fn positions(
+    names: &[String],
+    columns: &mut Vec<Column>,
+    texts: &mut Vec<Text>,
+    dialect: &Dialect,
+) -> Vec<usize> {
+    let mut known: BTreeMap<String, usize> =
+        columns.iter().map(|column| column.name.clone()).zip(0..).collect();
+    let new = names.iter().map(String::as_str).filter(|name| !known.contains_key(*name));
+    let present: BTreeSet<&String> = names.iter().collect();
+    let renamed = similar(new, known.keys().filter(|name| !present.contains(name)).map(String::as_str));
+    let renamed: Vec<(String, usize)> =
+        renamed.into_iter().filter_map(|(new, old)| Some((new.to_owned(), *known.get(old)?))).collect();
+    known.extend(renamed);
+    let position = |name: &String| {
+        *known.entry(name.clone()).or_insert_with(|| {
+            columns.push(Column::new(name));
+            texts.push(Text::new(dialect));
+            columns.len() - 1
+        })
+    };
+    names.iter().map(position).collect()
 }
 
 /// Refuses data that is too wide for a view, before its values are read.
-fn check_count(columns: usize) -> Result<()> {
+pub(super) fn check_count(columns: usize) -> Result<()> {
     if columns > limits::FEATURES_PER_VIEW + OTHER_COLUMNS { Err(too_many_features()) } else { Ok(()) }
 }
 
@@ -179,17 +266,18 @@ pub(super) fn too_many_features() -> Error {
     ))
 }
 
-/// Checks that a file has the columns of the files before, except for the index of a data frame.
-fn check_same(known: &[Column], found: &[Column]) -> Result<()> {
-    let lacks = |columns: &[Column], wanted: &Column| {
-        !wanted.is_index && columns.iter().all(|column| column.name != wanted.name)
+/// Checks that a file is of the same table as those before: one of them has all columns of the other, or they share most.
+fn check_same(known: &[String], found: &[String]) -> Result<()> {
+    let forms = |names: &[String]| -> BTreeMap<String, String> {
+        names.iter().filter(|name| !is_row_index(name)).map(|name| (folded(name), name.clone())).collect()
     };
-    let missing = known.iter().find(|column| lacks(found, column)).map(|column| (column, "no", "have"));
-    let more = || found.iter().find(|column| lacks(known, column)).map(|column| (column, "a", "lack"));
-    match missing.or_else(more) {
+    let (known, found) = (forms(known), forms(found));
+    let shared = known.keys().filter(|form| found.contains_key(*form)).count();
+    let missing = known.iter().find(|(form, _)| !found.contains_key(*form));
+    match missing.filter(|_| shared < found.len() && 3 * shared <= known.len() + found.len()) {
         None => Ok(()),
-        Some((Column { name, .. }, has, others)) => Err(Error::Invalid(format!(
-            "it has {has} column `{name}`, which the files before {others}; name only files of one view, with the same columns"
+        Some((_, name)) => Err(Error::Invalid(format!(
+            "it has no column `{name}`, which the files before have; name only files of one view, which share most of their columns"
         ))),
     }
 }
@@ -198,19 +286,21 @@ fn of_typed(
     file: &ForeignFile,
     typing: TypedBatches,
     most_rows: usize,
+    (dialect, survey, spellings): (&Dialect, &Survey, &mut Spellings),
     pass: &mut Pass<'_>,
 ) -> Result<Vec<Column>> {
     let TypedBatches { schema, batches, total_rows, .. } = typing;
     check_count(schema.fields().len())?;
     let mut columns: Vec<Column> = schema.fields().iter().map(|field| Column::new(field.name())).collect();
-    let mut texts: Vec<TextGuess> = vec![TextGuess::default(); columns.len()];
+    let mut texts = vec![Text::new(dialect); columns.len()];
     for (column, field) in columns.iter_mut().zip(schema.fields()) {
         column.is_index = is_row_index(field.name());
         column.is_period = is_period(field);
-        column.has_naive_times = matches!(
-            field.data_type(),
-            ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64
-        );
+        column.has_naive_times = dialect.zone.is_none()
+            && matches!(
+                field.data_type(),
+                ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64
+            );
         column.found = match type_of(field) {
             _ if column.is_period => Found::LeftOut(format!("it {PERIOD_ADVICE}")),
             Some(data_type) => Found::Type(data_type),
@@ -223,7 +313,7 @@ fn of_typed(
     for batch in batches {
         let batch = batch?;
         for ((column, text), array) in columns.iter_mut().zip(&mut texts).zip(batch.columns()) {
-            look_at_array(column, text, array)
+            look_at_array(column, text, array, dialect)
                 .map_err(|error| error.of_column(&column.name, RowNumbers::From(rows)))?;
         }
         rows += batch.num_rows() as u64;
@@ -238,13 +328,22 @@ fn of_typed(
             _ if column.values == 0 => column.found = Found::NoValues,
             // Text of times is read as times; text of numbers stays text.
             Found::Type(DataType::String) => {
-                if let Some(data_type @ (DataType::Timestamp | DataType::Date)) = text.data_type() {
-                    column.found = Found::Type(data_type);
-                    column.has_naive_times = text.has_naive_times();
+                let read = text.into_column(&column.name, dialect, survey, spellings)?;
+                *column = match read.is_type(&DataType::Timestamp) || read.is_type(&DataType::Date) {
+                    true => {
+                        Column { nulls: column.nulls + column.values - read.values, is_epoch: false, ..read }
+                    }
+                    false => {
+                        let Column { digit_dates, is_foreign_date, not_a_number, doubt, .. } = read;
+                        Column { digit_dates, is_foreign_date, not_a_number, doubt, ..column.clone() }
+                    }
+                };
+            }
+            Found::Type(DataType::Int64) if !dialect.stated.time_formats.is_empty() => {
+                let read = text.into_column(&column.name, dialect, survey, spellings)?;
+                if read.is_type(&DataType::Timestamp) || read.is_type(&DataType::Date) {
+                    *column = Column { nulls: column.nulls, ..read };
                 }
-                column.digit_dates = text.digit_dates();
-                column.is_foreign_date = text.is_foreign_date();
-                column.not_a_number = text.not_a_number().map(str::to_owned);
             }
             _ => {}
         }
@@ -254,8 +353,9 @@ fn of_typed(
 
 fn look_at_array(
     column: &mut Column,
-    text: &mut TextGuess,
+    text: &mut Text,
     array: &ArrayRef,
+    dialect: &Dialect,
 ) -> std::result::Result<(), crate::conversion_error::ConversionError> {
     let array = unpack(array)?;
     let nulls = array.logical_null_count() as u64;
@@ -265,13 +365,16 @@ fn look_at_array(
         let strings = cast(&array, &ArrowType::LargeUtf8)?;
         for string in strings.as_string::<i64>().iter().flatten() {
             column.is_short &= string.len() <= KEY_TEXT_BYTES;
-            text.see(string);
+            text.see(Cell::Field { text: string, is_quoted: true }, dialect);
         }
     } else if array.data_type().is_integer() {
         let numbers = cast(&array, &ArrowType::Int64)?;
         for number in numbers.as_primitive::<Int64Type>().iter().flatten() {
             column.is_epoch = column.is_epoch && EpochUnit::of(i128::from(number) * 1_000_000).is_some();
             column.digit_dates.see(Some(number));
+            if !dialect.stated.time_formats.is_empty() {
+                text.see(Cell::Field { text: &number.to_string(), is_quoted: false }, dialect);
+            }
         }
     } else if let Some(numbers) = array.as_primitive_opt::<Float64Type>() {
         for number in numbers.iter().flatten() {
@@ -321,78 +424,6 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         }
         _ => return None,
     })
-}
-
-fn of_text(
-    file: &ForeignFile,
-    format: FileFormat,
-    most_rows: usize,
-    pass: &mut Pass<'_>,
-) -> Result<Vec<Column>> {
-    let mut positions: BTreeMap<String, usize> = BTreeMap::new();
-    let mut columns: Vec<(Column, TextGuess)> = Vec::new();
-    let (mut rows, count) = (0_u64, Cell::new(0));
-    let mut see = |name: &str, see: &mut dyn FnMut(&mut TextGuess) -> Option<usize>| {
-        let at = match positions.get(name) {
-            Some(at) => *at,
-            // The row is refused when it ends.
-            None if check_count(columns.len()).is_err() => return,
-            None => {
-                count.set(columns.len() + 1);
-                positions.insert(name.to_owned(), columns.len());
-                columns.push((Column::new(name), TextGuess::default()));
-                columns.len() - 1
-            }
-        };
-        let Some((column, guess)) = columns.get_mut(at) else { return };
-        match see(guess) {
-            Some(length) => {
-                column.values += 1;
-                column.is_short &= length <= KEY_TEXT_BYTES;
-            }
-            None => column.nulls += 1,
-        }
-    };
-    let separator = match format {
-        FileFormat::Csv => Some(each_csv_row(file, check_count, |header, record| {
-            for (name, (text, quoted)) in header.iter().zip(record.fields()) {
-                see(name, &mut |guess| (!text.is_empty() || quoted).then(|| guess.see(text)));
-            }
-            rows += 1;
-            pass.add_row(file);
-            rows < most_rows as u64
-        })?),
-        _ => {
-            each_object(
-                file,
-                |name, raw| {
-                    see(name, &mut |guess| (raw.get() != "null").then(|| guess.see_json(raw)));
-                },
-                || {
-                    pass.add_row(file);
-                    check_count(count.get())
-                },
-                most_rows,
-            )?;
-            None
-        }
-    };
-    let column = |(mut column, guess): (Column, TextGuess)| {
-        column.found = guess.data_type().map_or(Found::NoValues, Found::Type);
-        let context = separator.filter(|_| column.is_type(&DataType::Float64));
-        let context = context.map(|separator| Context { separator, is_integer: false });
-        if let Some(Doubt::Refusal(why)) = context.and_then(|context| guess.points().doubt(context)) {
-            return Err(Error::ColumnType { column: column.name, why });
-        }
-        column.digit_dates = guess.digit_dates();
-        column.has_naive_times = guess.has_naive_times();
-        column.is_epoch = guess.is_epoch();
-        column.is_foreign_date = guess.is_foreign_date();
-        column.not_a_number = guess.not_a_number().map(str::to_owned);
-        column.is_index = is_row_index(&column.name);
-        Ok(column)
-    };
-    columns.into_iter().map(column).collect()
 }
 
 #[cfg(test)]

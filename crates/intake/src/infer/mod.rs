@@ -10,13 +10,20 @@ mod names;
 mod progress;
 mod roles;
 mod rows;
+mod texts;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_types::{DataType, DurationUs, Name, Period, limits};
+use lineate_types::{DataType, DurationUs, FileOptions, Name, Period, limits};
 
-use crate::{Error, ForeignFile, Result, digit_dates::DigitDates};
-use columns::{Column, Found};
+use crate::{
+    Error, ForeignFile, Result,
+    dialect::Dialect,
+    digit_dates::DigitDates,
+    partitions::Partition,
+    survey::{Load, Matched, Survey},
+};
+use columns::{Column, Columns, Found};
 pub use names::stem;
 pub use progress::InferProgress;
 use progress::Pass;
@@ -56,6 +63,16 @@ pub struct Inferred {
     pub is_partial: bool,
     /// Different keys among the rows.
     pub entities: u64,
+}
+
+/// What was found out about the files beside the view.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Findings {
+    /// The options that were stated, and those that the files have shown.
+    pub options: FileOptions,
+    /// What the user should know, beside [`InferredColumn::not_a_number`].
+    pub warnings: Vec<String>,
 }
 
 /// One column of the data.
@@ -102,13 +119,60 @@ pub struct InferredTtl {
 /// # Errors
 /// A file cannot be read, the files have different columns, or no column can be a key or the event time.
 pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferProgress)) -> Result<Inferred> {
-    let mut columns: Vec<Column> = Vec::new();
+    infer_with(files, known, &FileOptions::default(), on_progress).map(|(inferred, _)| inferred)
+}
+
+/// Like [`infer`], for files that are read with options.
+///
+/// The names of directories such as `city=Berlin/` are columns if they differ among the files, or if the view needs them.
+///
+/// # Errors
+/// Also if the options are invalid.
+pub fn infer_with(
+    files: &[ForeignFile],
+    known: &Known,
+    options: &FileOptions,
+    on_progress: &dyn Fn(InferProgress),
+) -> Result<(Inferred, Findings)> {
+    let dialect = Dialect::default().stating(options.clone());
+    dialect.check()?;
+    let all: BTreeSet<String> =
+        files.iter().flat_map(Partition::all_of).map(|partition| partition.name).collect();
+    let (all, varying) = (Vec::from_iter(all), Partition::varying(files));
+    let (inferred, mut findings) =
+        infer_partitioned(files, known, &dialect, &varying, on_progress).or_else(|error| {
+            let with_all =
+                (all != varying).then(|| infer_partitioned(files, known, &dialect, &all, on_progress));
+            with_all.and_then(Result::ok).ok_or(error)
+        })?;
+    let is_column =
+        |name: &&String| inferred.columns.iter().any(|column| column.source.eq_ignore_ascii_case(name));
+    findings.warnings.extend(all.iter().filter(|name| !is_column(name)).map(|name| {
+        format!("the path has `{name}=` with the same value for all files, so it is left out; if the view has a feature `{name}`, loads take it from there")
+    }));
+    Ok((inferred, findings))
+}
+
+fn infer_partitioned(
+    files: &[ForeignFile],
+    known: &Known,
+    dialect: &Dialect,
+    partitions: &[String],
+    on_progress: &dyn Fn(InferProgress),
+) -> Result<(Inferred, Findings)> {
+    let matcher = |names: &[String]| {
+        names.iter().map(|name| Some(Matched { column: name.clone(), is_text: false })).collect()
+    };
+    let survey = Survey::new(None, Load::of(files), dialect, Arc::new(matcher));
+    let mut columns = Columns::new(dialect, &survey, partitions);
     let most_rows = (ROWS / files.len().max(1)).max(ROWS_PER_FILE);
     let mut types = Pass::new("finding types", files.len(), most_rows, on_progress);
     for file in files {
-        file.naming(|| columns::look_at(file, most_rows, &mut columns, &mut types))?;
+        file.naming(|| columns.look_at(file, most_rows, &mut types))?;
         types.end_file();
     }
+    let (mut columns, spellings) = columns.finish()?;
+    let options = dialect.stated.clone().or(&spellings.options());
     if columns.iter().all(|column| column.values == 0) {
         return Err(Error::Invalid("there are no rows to find a definition for".into()));
     }
@@ -129,7 +193,7 @@ pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferPro
     let names = names::of_columns(columns.iter().map(|column| column.name.as_str()));
     let candidates = roles::candidates(&columns, known)?;
     let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
-    let counted = rows::count(files, &columns, &names, &candidates, most_rows, &mut keys)?;
+    let counted = rows::count((files, &options), &columns, &names, &candidates, most_rows, &mut keys)?;
     let chosen = roles::choose(&columns, &candidates, &counted, known)?;
     let gaps = counted.gaps(&chosen.keys);
     let ttl = rows::time_to_live(&gaps);
@@ -167,7 +231,13 @@ pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferPro
     };
     let mut times = columns.iter().zip(&inferred).filter(|(_, inferred)| is_time(inferred));
     let is_naive = columns.get(chosen.event_time).is_some_and(|column| column.has_naive_times);
-    Ok(Inferred {
+    let is_text = |(_, inferred): &(&Column, &InferredColumn)| matches!(&inferred.role, Role::Key(of) | Role::Feature(of) if *of == DataType::String);
+    let doubts = columns.iter().zip(&inferred).filter(is_text).filter_map(|(column, _)| {
+        let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
+        Some(format!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name)))
+    });
+    let findings = Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect() };
+    let inferred = Inferred {
         has_naive_times: times.any(|(column, _)| column.has_naive_times),
         may_be_local: is_naive && counted.have_time_of_day(),
         columns: inferred,
@@ -176,7 +246,8 @@ pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferPro
         rows: counted.rows() as u64,
         is_partial: counted.is_partial,
         entities,
-    })
+    };
+    Ok((inferred, findings))
 }
 
 /// Returns the type of a key column, given the type of its values. Floats become integers.

@@ -93,7 +93,10 @@ fn event_time(columns: &[Column]) -> Result<usize> {
             return Err(digits_for_time(column, date));
         }
     }
-    let Some((at, _)) = complete else { return Err(no_time(columns)) };
+    let Some((at, _)) = complete else {
+        let with_gaps = best(|column| column.values >= column.nulls);
+        return Err(with_gaps.map_or_else(|| no_time(columns), |(_, column)| time_with_gaps(column)));
+    };
     for column in better() {
         let is_named = names::is_event_time(&column.name) && !gives_way(column);
         match &column.found {
@@ -229,7 +232,9 @@ fn no_time(columns: &[Column]) -> Error {
              pd.to_datetime({parts})`, or name another column with --time"
         ));
     }
-    if let Some(column) = columns.iter().find(looks_like_one) {
+    if let Some(column) =
+        columns.iter().find(looks_like_one).or_else(|| columns.iter().find(|column| column.is_foreign_date))
+    {
         return text_for_time(column);
     }
     Error::Invalid(match columns.iter().find(is_year).filter(|_| !has_month) {
@@ -278,9 +283,14 @@ fn day_without_time(day: &Column, rest: &Column) -> Error {
 
 fn text_for_time(column: &Column) -> Error {
     let Column { name, .. } = column;
+    if let Some(doubt) = &column.doubt {
+        return Error::Invalid(format!(
+            "no column says when its row happened: `{name}` is text, because {doubt}; or name another column with --time"
+        ));
+    }
     Error::Invalid(format!(
         "no column says when its row happened: the text of `{name}` is not like 2024-01-31 or 2024-01-31T12:00:00; \
-         convert it, in pandas `df[\"{name}\"] = pd.to_datetime(df[\"{name}\"])`, or name another column with --time"
+         state its `--time-format`, or convert it, in pandas `df[\"{name}\"] = pd.to_datetime(df[\"{name}\"])`, or name another column with --time"
     ))
 }
 
@@ -303,8 +313,9 @@ fn values_for_time(column: &Column) -> Error {
 fn time_with_gaps(column: &Column) -> Error {
     let Column { name, nulls, .. } = column;
     let rows = if *nulls == 1 { "1 row has".to_owned() } else { format!("{nulls} rows have") };
+    let first = column.first_gap.as_ref().map_or(String::new(), |place| format!(", first in {place}"));
     Error::Invalid(format!(
-        "`{name}` seems to say when a row happened, but {rows} no value in it; remove or complete them, or name another \
+        "`{name}` seems to say when a row happened, but {rows} no value in it{first}; remove or complete them, or name another \
          column with --time"
     ))
 }

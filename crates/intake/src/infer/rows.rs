@@ -11,8 +11,8 @@ use arrow::{
 };
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{
-    DataType, DurationUs, EntityKey, Feature, HistoryId, KeyType, Name, Period, PeriodFinder, TimestampUs,
-    ViewDefinition, ViewId,
+    DataType, DurationUs, EntityKey, Feature, FileOptions, HistoryId, KeyType, Name, Period, PeriodFinder,
+    TimestampUs, ViewDefinition, ViewId,
 };
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
     progress::{Pass, estimated_rows},
     roles::Candidates,
 };
-use crate::{Error, ForeignFile, Intake, Result};
+use crate::{Error, ForeignFile, Intake, Result, survey::Load};
 
 const MINUTE: i64 = 60_000_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -67,7 +67,7 @@ pub(super) struct Counted {
 
 /// Reads the first rows of each file.
 pub(super) fn count(
-    files: &[ForeignFile],
+    (files, options): (&[ForeignFile], &FileOptions),
     columns: &[Column],
     names: &[Name],
     candidates: &Candidates,
@@ -76,6 +76,8 @@ pub(super) fn count(
 ) -> Result<Counted> {
     let key_types = candidates.keys.iter().map(|at| key_type_of(columns, *at)).collect::<Result<Vec<_>>>()?;
     let intake = Intake::new(&view(columns, names, candidates, &key_types)?);
+    let intake =
+        intake.with_file_options(options.clone()).with_load(Load::of(files)).allowing_absent_fields(true);
     let mut counted = Counted { is_created_later: true, ..Counted::default() };
     for file in files {
         let before = counted.rows();

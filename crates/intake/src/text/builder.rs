@@ -194,7 +194,10 @@ impl Builder {
                 self.options.end_times();
                 ArrayBuilder::finish(values)
             }
-            Column::Date(values) => ArrayBuilder::finish(values),
+            Column::Date(values) => {
+                self.options.end_times();
+                ArrayBuilder::finish(values)
+            }
             Column::Uuid(values) => ArrayBuilder::finish(values),
             Column::Decimal { values, .. } => ArrayBuilder::finish(values),
             Column::List { element_type, elements, lengths } => {

@@ -9,7 +9,7 @@ use super::{
 use crate::conversion_error::excerpt;
 
 impl Builder {
-    /// Appends a field. An empty field is null, unless it is quoted and the column has text or bytes.
+    /// Appends a field in its plain spelling, or a time in any. An empty field is null, unless it is quoted and the column has text or bytes.
     pub(crate) fn push_cell(&mut self, text: &str, quoted: bool) -> Result<(), ValueError> {
         let may_be_empty = quoted && matches!(self.column, Column::String(_) | Column::Bytes(_));
         if text.is_empty() && !may_be_empty {
@@ -30,7 +30,7 @@ impl Builder {
             }
             Column::Bytes(values) => values.append_value(value::bytes(text)?),
             Column::Timestamp(values) => values.append_value(options.timestamp(text)?),
-            Column::Date(values) => values.append_value(value::date(text)?),
+            Column::Date(values) => values.append_value(options.date(text)?),
             Column::Uuid(values) => {
                 values.append_value(value::uuid(text)?).map_err(|cause| cause.to_string())?;
             }

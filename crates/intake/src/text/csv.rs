@@ -1,38 +1,84 @@
 //! Reads the rows of a view from CSV.
 
-use std::{collections::BTreeSet, io::Read};
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use lineate_segment::schema::{DELETED_COLUMN, arrow_type};
 use lineate_types::{DataType, limits};
 
-use super::{Builder, Context, Doubt, Points, Records, builder::Column, records::Record};
-use crate::{Error, Intake, Result, conversion_error::RowNumbers, names::FoundColumns};
+use super::{
+    Builder, Context, Doubt, Layout, Lines, Points, are_names,
+    records::{Record, Records},
+};
+use crate::{
+    Error, ForeignFile, Intake, Notices, Result,
+    conversion_error::{RowNumbers, excerpt},
+    dialect::{Change, Dialect},
+    files::Packing,
+    names::FoundColumns,
+};
 
 /// Parsed columns in file order; none for one that is left out.
 type Columns = Vec<Option<ArrayRef>>;
 
-/// Parses records into columns of known types, by position.
-pub(crate) struct CsvTable {
+/// The header of a CSV file, and the records that are rows.
+pub(crate) struct CsvRecords {
     records: Records,
+    layout: Layout,
     header: Vec<String>,
-    /// In file order; none for a column that is left out.
-    columns: Vec<Option<Builder>>,
-    /// In file order; none for a column that has no numbers.
-    points: Vec<Option<Points>>,
-    lines: Vec<u64>,
+    header_line: u64,
+    keeps_all_rows: bool,
+    dialect: Dialect,
+    notices: Notices,
+    /// The changes that were noted.
+    changes: Vec<Change>,
 }
 
-impl CsvTable {
-    /// Reads the header.
+impl CsvRecords {
+    /// Finds the layout, and reads the header.
     ///
     /// # Errors
-    /// The file is empty, or the header is not valid CSV.
-    pub(crate) fn open(text: Box<dyn Read + Send>) -> Result<Self> {
-        let mut records = Records::new(text);
-        let header = records.next()?.ok_or_else(|| Error::Format("the file is empty".into()))?;
-        let header: Vec<String> = header.fields().map(|(name, _)| name.to_owned()).collect();
-        Ok(Self { records, header, columns: Vec::new(), points: Vec::new(), lines: Vec::new() })
+    /// The file is empty, the header is not valid CSV, or a strict reading does not allow the layout.
+    pub(crate) fn open(file: &ForeignFile, dialect: &Dialect, notices: &Notices) -> Result<Self> {
+        let packing = Packing::of(file)?;
+        let layout = Layout::find(Lines::new(packing.open(&file.without_progress())?), &dialect.stated)?;
+        let mut records = Records::new(Lines::new(packing.open(file)?), layout);
+        if !records.advance()? {
+            let below =
+                dialect.stated.skip_rows.map(|lines| format!(" below the {lines} lines that are skipped"));
+            return Err(Error::Format(format!("the file is empty{}", below.unwrap_or_default())));
+        }
+        let header = records.current()?;
+        let (header_line, header) = (header.line, header.fields().map(|(name, _)| name.to_owned()).collect());
+        let (dialect, notices) = (dialect.clone(), notices.clone());
+        packing.record(&notices);
+        if layout.separator != b',' {
+            notices.record("separator", layout.separator.escape_ascii());
+        }
+        dialect.stated.skip_rows.iter().for_each(|lines| notices.record("skipped lines", lines));
+        let mut opened = Self {
+            records,
+            layout,
+            header,
+            header_line,
+            keeps_all_rows: false,
+            dialect,
+            notices,
+            changes: Vec::new(),
+        };
+        let changes = [
+            layout.has_title.then_some(Change::Title(layout.above)),
+            layout.is_padded[0].then_some(Change::Spaces),
+        ];
+        for change in changes.into_iter().chain([opened.records.change().1]).flatten() {
+            opened.note(change, header_line)?;
+        }
+        Ok(opened)
+    }
+
+    /// Takes empty rows and repeated headers as rows, too. In a list of entities, keys can be null or any text, and each row gets an answer.
+    pub(crate) fn keep_all_rows(&mut self) {
+        self.keeps_all_rows = true;
     }
 
     /// Returns the names of the columns in file order.
@@ -40,25 +86,119 @@ impl CsvTable {
         &self.header
     }
 
-    /// Sets the types of the columns, in file order; none leaves a column out.
-    pub(crate) fn set_columns(&mut self, columns: Vec<Option<Builder>>) {
-        let points =
-            |column: &Option<Builder>| column.as_ref().and_then(is_integer).map(|_| Points::default());
-        self.points = columns.iter().map(points).collect();
-        self.columns = columns;
+    pub(crate) fn layout(&self) -> Layout {
+        self.layout
     }
 
-    /// Returns what separates the fields.
-    pub(crate) fn separator(&self) -> u8 {
-        self.records.separator()
-    }
-
-    /// Returns the next record.
+    /// Returns the next row.
     ///
     /// # Errors
     /// The record is not valid CSV, or does not have as many fields as the header.
-    pub(crate) fn next_record(&mut self) -> Result<Option<Record<'_>>> {
-        next_record(&mut self.records, self.header.len())
+    pub(crate) fn next(&mut self) -> Result<Option<Record<'_>>> {
+        loop {
+            if !self.records.advance()? {
+                return Ok(None);
+            }
+            let ((line, needed), skipped) = (self.records.change(), self.skipped());
+            for change in [needed, skipped].into_iter().flatten() {
+                self.note(change, line)?;
+            }
+            if skipped.is_none() {
+                break;
+            }
+        }
+        let record = self.records.current()?;
+        if record.len() == self.header.len() {
+            return Ok(Some(record));
+        }
+        let (line, fields, names) = (record.line, record.len(), self.header.len());
+        let advice = match self.advice() {
+            _ if names > 1 && fields == 1 => {
+                record.fields().map(|(text, _)| format!("; the line is {}", excerpt(text))).collect()
+            }
+            advice if line == self.header_line + 1 || names == 1 => advice,
+            _ => String::new(),
+        };
+        Err(Error::Format(format!("line {line} has {fields} fields; the header has {names}{advice}")))
+    }
+
+    /// Why the current record is no row.
+    fn skipped(&self) -> Option<Change> {
+        let is_name = |(field, name): (&[u8], &String)| {
+            field.strip_prefix("\u{feff}".as_bytes()).unwrap_or(field) == name.as_bytes()
+        };
+        let fields = || self.records.bytes();
+        match () {
+            () if self.keeps_all_rows => None,
+            () if fields().all(|field| field.trim_ascii().is_empty()) => Some(Change::EmptyRows),
+            () => (fields().zip(&self.header).all(is_name) && fields().len() == self.header.len())
+                .then_some(Change::RepeatedHeaders),
+        }
+    }
+
+    fn note(&mut self, change: Change, line: u64) -> Result<()> {
+        if !self.changes.contains(&change) {
+            self.dialect
+                .change(&self.notices, "", change)
+                .map_err(|why| Error::Format(format!("line {line}: {why}")))?;
+            self.changes.push(change);
+        }
+        Ok(())
+    }
+
+    /// Says what was taken for the header, for an error that a wrong one would cause.
+    fn advice(&self) -> String {
+        let names: Vec<&str> = self.header.iter().map(String::as_str).collect();
+        let shown = excerpt(&names.join(&char::from(self.layout.separator).to_string()));
+        let remedy = match names.len() {
+            1 => {
+                "if the header is further down, say `--skip-rows`, and if something else separates its fields, `--separator`"
+            }
+            _ if are_names(&names) => "if the header is further down, say `--skip-rows`",
+            _ => "it has values, so add a line with the names of the columns above it",
+        };
+        format!("; the header is line {}, {shown}: {remedy}", self.header_line)
+    }
+}
+
+/// Parses records into columns of known types, by position.
+pub(crate) struct CsvTable {
+    pub(super) records: CsvRecords,
+    /// In file order; none for a column that is left out.
+    columns: Vec<Option<Builder>>,
+    /// In file order; none for a column that has no numbers.
+    points: Vec<Option<Points>>,
+    header: Vec<String>,
+    lines: Vec<u64>,
+}
+
+impl CsvTable {
+    /// Reads the header.
+    ///
+    /// # Errors
+    /// Those of [`CsvRecords::open`].
+    pub(crate) fn open(file: &ForeignFile, dialect: &Arc<Dialect>, notices: &Notices) -> Result<Self> {
+        let records = CsvRecords::open(file, dialect, notices)?;
+        Ok(Self {
+            header: records.header.clone(),
+            records,
+            columns: Vec::new(),
+            points: Vec::new(),
+            lines: Vec::new(),
+        })
+    }
+
+    /// Sets the types of the columns, in file order; none leaves a column out.
+    pub(crate) fn set_columns(&mut self, mut columns: Vec<Option<Builder>>) {
+        let points = |column: &Option<Builder>| {
+            column.as_ref().and_then(Builder::is_integer).map(|_| Points::default())
+        };
+        self.points = columns.iter().map(points).collect();
+        columns
+            .iter_mut()
+            .flatten()
+            .for_each(|column| column.options.separator = Some(self.records.layout.separator));
+        self.columns = columns;
     }
 
     /// The next rows: the columns in file order, without those that are left out, and the line of each row; none at the
@@ -70,7 +210,7 @@ impl CsvTable {
         self.lines.clear();
         let mut bytes = 0;
         while self.lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
-            let Some(record) = next_record(&mut self.records, self.header.len())? else { break };
+            let Some(record) = self.records.next()? else { break };
             for (((name, column), points), (text, quoted)) in
                 self.header.iter().zip(&mut self.columns).zip(&mut self.points).zip(record.fields())
             {
@@ -79,7 +219,7 @@ impl CsvTable {
                 if let Some(points) = points {
                     points.see(text);
                 }
-                column.push_cell(text, quoted).map_err(|error| Error::Value {
+                column.push_field(text, quoted).map_err(|error| Error::Value {
                     place: format!("line {}", record.line),
                     column: format!("{name}{}", error.path),
                     why: error.why,
@@ -99,34 +239,17 @@ impl CsvTable {
     fn check_points(&self) -> Result<()> {
         for ((name, column), points) in self.header.iter().zip(&self.columns).zip(&self.points) {
             let (Some(column), Some(points)) = (column, points) else { continue };
-            let is_integer = is_integer(column) == Some(true);
-            match points.doubt(Context { separator: self.separator(), is_integer }) {
+            let context = Context {
+                separator: self.records.layout.separator,
+                is_integer: column.is_integer() == Some(true),
+            };
+            match points.doubt(context).filter(|_| column.options.may_misread_points()) {
                 Some(Doubt::Refusal(why)) => return Err(Error::ColumnType { column: name.clone(), why }),
                 Some(Doubt::Notice(message)) => column.options.note(&message),
                 None => {}
             }
         }
         Ok(())
-    }
-}
-
-/// Whether a column has whole numbers. `None` if it has no numbers.
-fn is_integer(builder: &Builder) -> Option<bool> {
-    match builder.column {
-        Column::Int32(_) | Column::Int64(_) | Column::Decimal { scale: 0, .. } => Some(true),
-        Column::Float32(_) | Column::Float64(_) | Column::Decimal { .. } => Some(false),
-        _ => None,
-    }
-}
-
-fn next_record(records: &mut Records, fields: usize) -> Result<Option<Record<'_>>> {
-    match records.next()? {
-        Some(record) if record.len() != fields => Err(Error::Format(format!(
-            "line {} has {} fields; the header has {fields}",
-            record.line,
-            record.len()
-        ))),
-        record => Ok(record),
     }
 }
 
@@ -138,10 +261,20 @@ pub(super) struct CsvRows {
 }
 
 impl CsvRows {
-    pub(super) fn open(intake: Intake, text: Box<dyn Read + Send>) -> Result<Self> {
-        let mut table = CsvTable::open(text)?;
-        let names: Vec<&str> = table.header().iter().map(String::as_str).collect();
-        let found = intake.find_columns(&names, &BTreeSet::new(), true)?;
+    pub(super) fn open(intake: Intake, file: &ForeignFile) -> Result<Self> {
+        let mut table = CsvTable::open(file, intake.dialect(), intake.notices())?;
+        let names: Vec<&str> = table.header.iter().map(String::as_str).collect();
+        let has_none = || {
+            intake
+                .find_columns(&names, &BTreeSet::new(), false)
+                .is_ok_and(|found| found.columns.iter().all(Option::is_none))
+        };
+        let found = intake.find_columns(&names, &BTreeSet::new(), true).map_err(|error| match error {
+            Error::MissingColumn { column, expected, owner, code, .. } if has_none() => {
+                Error::MissingColumn { column, expected, owner, code, hint: table.records.advice() }
+            }
+            other => other,
+        })?;
         let mut builders: Vec<Option<Builder>> = names.iter().map(|_| None).collect();
         let columns = intake.columns().iter().map(|column| (column.name.as_str(), &column.data_type));
         let columns = columns.zip(found.columns.iter().copied());

@@ -10,7 +10,10 @@ use super::{
     typed::Json,
     value,
 };
-use crate::conversion_error::{excerpt, hint};
+use crate::{
+    conversion_error::{excerpt, hint},
+    dialect::{Change, Tolerance},
+};
 
 /// The notice about an object or an array inside a string, which is how a file of `lineate export` has them.
 const QUOTED_DOCUMENT: &str = "a string that spells a JSON document stays a string; write the document without quotes, or use CSV or Parquet";
@@ -31,6 +34,11 @@ impl Builder {
         if json != Json::Plain && self.push_typed(text, json)? {
             return Ok(());
         }
+        self.push_of_kind(text, json).or_else(|plain| self.push_other_json(text, json, plain))
+    }
+
+    /// Appends a value that is of the kind that JSON has for the type of the column.
+    fn push_of_kind(&mut self, text: &str, json: Json) -> Result<(), ValueError> {
         let Self { column, options } = self;
         match column {
             Column::Bool(values) => match text {
@@ -61,7 +69,12 @@ impl Builder {
                 };
                 values.append_value(options.timestamp(&time)?);
             }
-            Column::Date(values) => values.append_value(value::date(&string(text, "date as a string")?)?),
+            Column::Date(values) => {
+                let digits = number(text, "").ok().filter(|_| options.dialect.tolerance != Tolerance::Exact);
+                let date = digits
+                    .map_or_else(|| string(text, "date as a string"), |digits| Ok(Cow::Borrowed(digits)))?;
+                values.append_value(options.date(&date)?);
+            }
             Column::Uuid(values) => {
                 let uuid = value::uuid(&string(text, "uuid as a string")?)?;
                 values.append_value(uuid).map_err(|cause| cause.to_string())?;
@@ -96,7 +109,7 @@ impl Builder {
             }
             Column::Map { keys, values, lengths, .. } => {
                 let mut entries: Vec<(String, Raw<'_>)> = Vec::new();
-                match json != Json::Plain && text.starts_with('[') {
+                match json.is_typed() && text.starts_with('[') {
                     // Pairs, as PyArrow returns a map.
                     true => entries = serde_json::from_str(text).map_err(|_| unlike("a map", text))?,
                     false => {
@@ -134,7 +147,13 @@ impl Builder {
                 }
                 for ((field, column), raw) in fields.iter().zip(columns).zip(found) {
                     // As in a data frame whose dictionaries have different keys.
-                    if raw.is_none() && json != Json::Plain {
+                    if raw.is_none() && json.is_typed() {
+                        column.push_null();
+                        continue;
+                    }
+                    // Spark leaves out nulls at any depth. A misspelled field is unknown, and so refused.
+                    if raw.is_none() && (options.dialect.allows_absent || options.dialect.survey.is_some()) {
+                        options.change(Change::Absent, text)?;
                         column.push_null();
                         continue;
                     }

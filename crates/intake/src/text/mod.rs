@@ -1,28 +1,43 @@
-//! Parses NDJSON and CSV directly into canonical columns.
+//! Parses JSON and CSV directly into canonical columns.
 //!
 //! Numbers are parsed directly into their type, and never converted to a float in between. So large int64 values and
 //! decimals with 38 digits stay exact. In JSON, null is `null`. In CSV, null is an empty field. But a quoted empty
 //! field is an empty value if the column has text or bytes.
+//!
+//! - `lines`, `layout`, `records`, `csv`; `objects`, `ndjson`: from text to rows;
+//! - `builder`, `cell`, `json`, `typed`, `value`: values in their plain spelling;
+//! - `field`, `time_fields`, `settling`, `thousands`: values in other spellings;
+//! - `cells`, `infer`, `guess`, `spine`: the types of columns that no view declares.
 
 mod builder;
 mod cell;
+mod cells;
 mod csv;
+mod field;
 mod guess;
 mod infer;
 mod json;
+mod layout;
 mod lines;
 mod ndjson;
+mod objects;
 mod options;
 mod records;
+mod settling;
 mod spine;
 mod thousands;
+mod time_fields;
 mod typed;
 pub(crate) mod value;
 
 pub(super) use builder::Builder;
-pub(super) use guess::{TextGuess, each_csv_row, each_object};
+pub(super) use cells::{Cell, Cells};
+pub(super) use guess::TextGuess;
+pub(super) use layout::{Layout, are_names};
 use lines::Lines;
-use records::Records;
+pub(super) use objects::Place;
+pub(super) use settling::Settled;
+pub(super) use spine::TextTypes;
 pub(super) use thousands::{Context, Doubt, Points};
 pub(super) use typed::{Json, NAN_IS_KEPT};
 pub use typed::{TYPED_LINE, typed_bytes};
@@ -32,23 +47,7 @@ use bytes::Bytes;
 use lineate_segment::schema::CanonicalRows;
 
 use crate::{FileFormat, ForeignFile, Intake, Result};
-
-/// Returns the names of the columns of a text file: its header, or the fields of its first object.
-pub(super) fn column_names(file: &ForeignFile, format: FileFormat) -> Result<Vec<String>> {
-    if format == FileFormat::Csv {
-        return Ok(csv::CsvTable::open(Box::new(file.reader(0)))?.header().to_vec());
-    }
-    let (mut lines, mut names) = (Lines::new(Box::new(file.reader(0))), Vec::new());
-    while let Some((line, number)) = lines.next()? {
-        let text = lines::utf8(line, number)?.trim_ascii().trim_end_matches(typed::TAGS_MARK);
-        if !text.is_empty() {
-            let visited = ndjson::visit_object(text, |name, _| names.push(name.to_owned()));
-            visited.map_err(|cause| ndjson::not_an_object(number, text, &cause))?;
-            break;
-        }
-    }
-    Ok(names)
-}
+use objects::Objects;
 
 impl Intake {
     /// Returns the rows of a text file as canonical batches.
@@ -58,8 +57,8 @@ impl Intake {
         format: FileFormat,
     ) -> Result<Box<dyn Iterator<Item = Result<RecordBatch>> + Send>> {
         Ok(match format {
-            FileFormat::Csv => Box::new(csv::CsvRows::open(self.clone(), Box::new(file.reader(0)))?),
-            _ => Box::new(ndjson::NdjsonRows::open(self.clone(), Lines::new(Box::new(file.reader(0))))),
+            FileFormat::Csv => Box::new(csv::CsvRows::open(self.clone(), file)?),
+            _ => Box::new(ndjson::NdjsonRows::open(self.clone(), Objects::open(file, self.notices())?)),
         })
     }
 
@@ -86,7 +85,7 @@ impl Intake {
         text: impl std::io::Read + Send + 'static,
         first_line: u64,
     ) -> impl Iterator<Item = Result<RecordBatch>> + Send {
-        let lines = Lines::numbered(Box::new(text), first_line);
-        self.notices().checked(ndjson::NdjsonRows::open(self.clone(), lines))
+        let lines = Lines::of_stream(Box::new(text), first_line);
+        self.notices().checked(ndjson::NdjsonRows::open(self.clone(), Objects::of_lines(lines)))
     }
 }

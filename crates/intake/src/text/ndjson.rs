@@ -1,4 +1,4 @@
-//! Reads rows from NDJSON, with one JSON object per line. Blank lines are skipped. A line can be typed JSON.
+//! Reads rows from JSON objects. A line of NDJSON can be typed JSON.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -11,10 +11,14 @@ use lineate_types::{DataType, limits};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{Builder, Json, Lines, TYPED_LINE, lines::utf8, typed::TAGS_MARK};
+use super::{
+    Builder, Place,
+    objects::{Object, Objects},
+};
 use crate::{
     Error, Intake, Result,
     conversion_error::{RowNumbers, excerpt, hint},
+    dialect::Change,
     names::{WHOLE_DELETIONS, mapping_hint},
 };
 
@@ -54,89 +58,82 @@ struct Key<'a>(#[serde(borrow)] std::borrow::Cow<'a, str>);
 
 /// Parses objects into columns of known types, by name.
 pub(crate) struct NdjsonTable {
-    lines: Lines,
+    objects: Objects,
     names: Names,
     columns: Vec<Builder>,
     /// The position of the tombstone mark. Objects may omit it.
     deleted: Option<usize>,
-    /// The position of a created time that follows from the event time or the commit time. Objects may omit it.
-    derived: Option<usize>,
+    /// By column: whether objects are known to be allowed to omit it.
+    optional: Vec<bool>,
     /// The position from which tombstones may omit all columns: that of the first feature, unless they need features.
     features: usize,
     row_lines: Vec<u64>,
 }
 
 impl NdjsonTable {
-    /// Creates a table with these columns. Every object must have all of them.
-    pub(crate) fn new(lines: Lines, columns: Vec<(String, Builder)>, owner: &str) -> Self {
+    /// Creates a table with these columns. One that an object lacks is null, with a notice.
+    pub(crate) fn new(objects: Objects, columns: Vec<(String, Builder)>, owner: &str) -> Self {
         let (names, columns): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
         Self {
-            lines,
+            objects,
             features: names.len(),
+            optional: vec![false; names.len()],
             names: Names { columns: names, owner: owner.to_owned(), intake: None, known: VecDeque::new() },
             columns,
             deleted: None,
-            derived: None,
             row_lines: Vec::new(),
         }
     }
 
-    /// Returns the next rows as columns in the declared order, with the line number of each row. Returns `None` at the
+    /// Returns the next rows as columns in the declared order, with their number and their places. Returns `None` at the
     /// end.
     ///
     /// # Errors
     /// A line is not a JSON object. A field is unknown, missing or duplicated. A value does not match the type of its
     /// column.
-    pub(crate) fn next(&mut self) -> Result<Option<(Vec<ArrayRef>, &[u64])>> {
+    pub(crate) fn next(&mut self) -> Result<Option<(Vec<ArrayRef>, usize, RowNumbers<'_>)>> {
         self.row_lines.clear();
         let mut bytes = 0;
         while self.row_lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
-            let Some((line, number)) = self.lines.next()? else { break };
-            bytes += line.len();
-            let text = utf8(line, number)?;
-            let json = if text.starts_with(TYPED_LINE) { Json::TypedLine } else { Json::Plain };
-            let text = text.trim_ascii();
-            let text = text.strip_suffix(TAGS_MARK).filter(|_| json == Json::TypedLine).unwrap_or(text);
-            if text.is_empty() {
-                continue;
-            }
-            let raws = self.names.row(text, number)?;
+            let Some(object @ Object { text, place, json }) = self.objects.next()? else { break };
+            bytes += text.len() + 1;
+            let raws = self.names.row(object)?;
             let is_tombstone = self
                 .deleted
                 .and_then(|at| raws.get(at).copied().flatten())
                 .is_some_and(|raw| raw.get() == "true");
-            let optional = |at: usize| {
-                [self.deleted, self.derived].contains(&Some(at)) || is_tombstone && at >= self.features
-            };
-            for (at, ((name, column), raw)) in
-                self.names.columns.iter().zip(&mut self.columns).zip(raws).enumerate()
-            {
+            let columns = self.names.columns.iter().zip(&mut self.columns).zip(&mut self.optional);
+            for (at, (((name, column), is_optional), raw)) in columns.zip(raws).enumerate() {
                 match raw {
                     Some(raw) => column.push_value(raw, json).map_err(|error| Error::Value {
-                        place: format!("line {number}"),
+                        place: place.to_string(),
                         column: format!("{name}{}", error.path),
                         why: error.why,
                     })?,
-                    None if optional(at) => column.push_null(),
+                    None if *is_optional || is_tombstone && at >= self.features => column.push_null(),
+                    None if self.names.may_lack(at, column, object)? => {
+                        *is_optional = true;
+                        column.push_null();
+                    }
                     None => {
                         let is_of_event =
                             self.names.intake.as_ref().is_some_and(Intake::deletions_need_features);
                         let of_deletion = if is_tombstone && is_of_event { WHOLE_DELETIONS } else { "" };
                         return Err(Error::MissingField {
-                            place: format!("line {number}"),
+                            place: place.to_string(),
                             column: name.clone(),
-                            hint: format!("{of_deletion}{}", self.names.hint(name)),
+                            hint: format!("{of_deletion}{}", self.names.hint(at, name)),
                         });
                     }
                 }
             }
-            self.row_lines.push(number);
+            self.row_lines.push(place.number);
         }
         if self.row_lines.is_empty() {
             return Ok(None);
         }
         let columns = self.columns.iter_mut().map(Builder::finish).collect::<Result<Vec<_>>>()?;
-        Ok(Some((columns, &self.row_lines)))
+        Ok(Some((columns, self.row_lines.len(), self.objects.row_numbers(&self.row_lines))))
     }
 }
 
@@ -166,21 +163,21 @@ impl Names {
     ///
     /// # Errors
     /// The text is not an object. A field is unknown or duplicated.
-    fn row<'a>(&mut self, text: &'a str, line: u64) -> Result<Row<'a>> {
-        let columns = self.columns.len();
+    fn row<'a>(&mut self, object: Object<'a>) -> Result<Row<'a>> {
+        let (columns, Object { text, place, .. }) = (self.columns.len(), object);
         let read =
-            |fields: &Fields| fields.read(text, columns).map_err(|cause| not_an_object(line, text, &cause));
+            |fields: &Fields| fields.read(text, columns).map_err(|cause| not_an_object(object, &cause));
         // Most objects have the same fields as the one before.
         if let Some(row) = self.known.front().map(read).transpose()?.flatten() {
             return Ok(row);
         }
         let mut names: Vec<String> = Vec::new();
         visit_object(text, |name, _| names.push(name.to_owned()))
-            .map_err(|cause| not_an_object(line, text, &cause))?;
+            .map_err(|cause| not_an_object(object, &cause))?;
         let known = self.known.iter().position(|fields| fields.have(&names));
         let fields = match known.and_then(|place| self.known.remove(place)) {
             Some(fields) => fields,
-            None => self.find(names, line)?,
+            None => self.find(names, place)?,
         };
         let row = read(&fields)?;
         self.known.truncate(KNOWN_FIELDS - 1);
@@ -189,12 +186,12 @@ impl Names {
     }
 
     /// Finds the columns of an object's fields.
-    fn find(&self, names: Vec<String>, line: u64) -> Result<Fields> {
+    fn find(&self, names: Vec<String>, place: Place) -> Result<Fields> {
         let distinct: Vec<&str> =
             names.iter().map(String::as_str).collect::<BTreeSet<_>>().into_iter().collect();
         let columns = match &self.intake {
-            Some(intake) => columns_of_view(intake, &distinct, line)?,
-            None => self.columns_of_table(&distinct, line)?,
+            Some(intake) => columns_of_view(intake, &distinct, place)?,
+            None => self.columns_of_table(&distinct, place)?,
         };
         let column_of = |name: &str| {
             let place = distinct.binary_search(&name).ok()?;
@@ -205,18 +202,18 @@ impl Names {
         let twice =
             names.iter().zip(&found).find(|(_, column)| column.is_some_and(|column| !taken.insert(column)));
         if let Some((name, _)) = twice {
-            return Err(Error::Format(format!("line {line}: field {} occurs twice", excerpt(name))));
+            return Err(Error::Format(format!("{place}: field {} occurs twice", excerpt(name))));
         }
         Ok(Fields(names.into_iter().zip(found).collect()))
     }
 
     /// The column of each name, if all fields have the names of columns.
-    fn columns_of_table(&self, names: &[&str], line: u64) -> Result<Vec<Option<usize>>> {
+    fn columns_of_table(&self, names: &[&str], place: Place) -> Result<Vec<Option<usize>>> {
         let column = |name: &&str| {
             let column = self.columns.iter().position(|column| column == name);
             column.map(Some).ok_or_else(|| Error::UnknownColumn {
                 column: (*name).to_owned(),
-                owner: format!("{} (line {line})", self.owner),
+                owner: format!("{} ({place})", self.owner),
                 hint: hint(
                     name,
                     self.columns.iter().map(String::as_str).filter(|column| !names.contains(column)),
@@ -226,13 +223,33 @@ impl Names {
         names.iter().map(column).collect()
     }
 
+    /// Whether objects can lack a column. Notes that they do.
+    fn may_lack(&self, at: usize, column: &mut Builder, object: Object<'_>) -> Result<bool> {
+        let allowed = match &self.intake {
+            Some(intake) => intake.may_lack(at),
+            None => column.options.change(Change::Absent, object.text).map(|()| true).map_err(Error::Format),
+        };
+        allowed.map_err(|error| match error {
+            Error::ColumnType { column, why } => {
+                Error::Value { place: object.place.to_string(), column, why }
+            }
+            other => other,
+        })
+    }
+
     /// Suggests which field of the last object may belong to a missing column.
-    fn hint(&self, column: &str) -> String {
+    fn hint(&self, at: usize, column: &str) -> String {
         let fields = self.known.front().into_iter().flat_map(|fields| &fields.0);
         let left_out = fields.filter(|(_, column)| column.is_none());
         let left_out = left_out.map(|(name, _)| name.as_str()).collect();
         match &self.intake {
-            Some(intake) => intake.mapping_hint(column, left_out),
+            Some(intake) => {
+                let is_pushed = intake.dialect().survey.is_none()
+                    && intake.columns().get(at).is_some_and(|of| of.nullable);
+                let or_allow =
+                    if is_pushed { "; `--allow-absent` takes absent features as null" } else { "" };
+                format!("{}{or_allow}", intake.mapping_hint(column, left_out))
+            }
             None => mapping_hint(column, left_out),
         }
     }
@@ -266,11 +283,11 @@ impl Fields {
 }
 
 /// The column of the view for each name; none if it is left out.
-fn columns_of_view(intake: &Intake, names: &[&str], line: u64) -> Result<Vec<Option<usize>>> {
+fn columns_of_view(intake: &Intake, names: &[&str], place: Place) -> Result<Vec<Option<usize>>> {
     intake.check_reading()?;
     let found = intake.find_columns(names, &BTreeSet::new(), false).map_err(|error| match error {
         Error::UnknownColumn { column, owner, hint } => {
-            Error::UnknownColumn { column, owner: format!("{owner} (line {line})"), hint }
+            Error::UnknownColumn { column, owner: format!("{owner} ({place})"), hint }
         }
         other => other,
     })?;
@@ -284,7 +301,7 @@ fn columns_of_view(intake: &Intake, names: &[&str], line: u64) -> Result<Vec<Opt
 }
 
 /// Creates the error for a line that is not a JSON object.
-pub(super) fn not_an_object(line: u64, text: &str, cause: &serde_json::Error) -> Error {
+pub(super) fn not_an_object(Object { text, place, .. }: Object<'_>, cause: &serde_json::Error) -> Error {
     let found = match text.starts_with('{') {
         true => {
             // The parser only sees this line, so its own line number is meaningless.
@@ -293,7 +310,7 @@ pub(super) fn not_an_object(line: u64, text: &str, cause: &serde_json::Error) ->
         }
         false => format!("found {}", excerpt(text)),
     };
-    Error::Format(format!("line {line}: expected one JSON object: {found}"))
+    Error::Format(format!("{place}: expected one JSON object: {found}"))
 }
 
 /// The canonical batches of a view from NDJSON.
@@ -304,16 +321,16 @@ pub(super) struct NdjsonRows {
 }
 
 impl NdjsonRows {
-    pub(super) fn open(intake: Intake, lines: Lines) -> Self {
+    pub(super) fn open(intake: Intake, objects: Objects) -> Self {
         let columns = intake.columns().iter().map(|column| (column.name.as_str(), &column.data_type));
         let columns = columns.chain([(DELETED_COLUMN, &DataType::Bool)]);
         let columns = columns
             .map(|(name, data_type)| (name.to_owned(), Builder::new(data_type, intake.options(name))))
             .collect();
-        let mut table = NdjsonTable::new(lines, columns, intake.owner());
+        let mut table = NdjsonTable::new(objects, columns, intake.owner());
         table.names.intake = Some(intake.clone());
         table.deleted = Some(intake.schema().deleted());
-        table.derived = intake.columns().iter().position(|column| column.is_derived);
+        table.optional = intake.columns().iter().map(|column| column.is_derived).chain([true]).collect();
         if !intake.deletions_need_features() {
             table.features = intake.schema().features().start;
         }
@@ -321,11 +338,11 @@ impl NdjsonRows {
     }
 
     fn step(&mut self) -> Result<Option<RecordBatch>> {
-        let Some((mut columns, lines)) = self.table.next()? else { return Ok(None) };
+        let Some((mut columns, length, rows)) = self.table.next()? else { return Ok(None) };
         let deleted = columns.pop();
-        let deleted = self.intake.deleted(deleted.as_ref(), lines.len(), RowNumbers::Lines(lines))?;
+        let deleted = self.intake.deleted(deleted.as_ref(), length, rows)?;
         columns.push(deleted);
-        self.intake.finish(columns, lines.len(), RowNumbers::Lines(lines)).map(Some)
+        self.intake.finish(columns, length, rows).map(Some)
     }
 }
 

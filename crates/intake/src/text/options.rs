@@ -1,26 +1,41 @@
-//! Parses numbers and times, which are accepted in several forms. Unusual forms cause a notice.
+//! How the text of one column is read, and the notices about it.
 
 use std::{str::FromStr, sync::Arc};
 
-use super::value::{self, Parsed, Zones};
+use super::{
+    Settled,
+    value::{self, Parsed, Zones},
+};
 use crate::{
     arrow_columns::ConversionOptions,
-    epoch::{self, EpochColumn},
+    conversion_error::excerpt,
+    dialect::{Change, Dialect},
+    epoch::{EpochColumn, EpochDates},
     notices::{Conversion, NoticeKind, Notices},
+    spelled::words,
 };
 
 /// How the text of one column is read. It belongs to one builder, so that notices are rarely locked.
 #[derive(Debug, Clone)]
 pub(super) struct TextOptions {
-    naive_times_are_utc: bool,
-    reports_naive_times: bool,
-    column: Arc<str>,
+    pub(super) naive_times_are_utc: bool,
+    pub(super) reports_naive_times: bool,
+    pub(super) column: Arc<str>,
+    pub(super) dialect: Arc<Dialect>,
+    /// What separates the fields of the file, if it is CSV.
+    pub(super) separator: Option<u8>,
     notices: Notices,
     /// The conversion that was noted last.
     noted: Option<Conversion>,
-    /// The numbers that stand for times.
-    epoch: EpochColumn,
-    zones: Zones,
+    /// The changes that were noted. There are only a few different ones.
+    changes: Vec<Change>,
+    /// Whether a text was noted that may stand for null.
+    has_null_text: bool,
+    pub(super) settled: Settled,
+    /// The numbers that stand for times, and for dates.
+    pub(super) epoch: EpochColumn,
+    pub(super) epoch_dates: EpochDates,
+    pub(super) zones: Zones,
 }
 
 impl From<ConversionOptions<'_>> for TextOptions {
@@ -29,9 +44,15 @@ impl From<ConversionOptions<'_>> for TextOptions {
             naive_times_are_utc: options.naive_times_are_utc,
             reports_naive_times: options.reports_naive_times,
             column: options.column.into(),
+            dialect: options.dialect.clone(),
+            separator: None,
             notices: options.notices.clone(),
             noted: None,
+            changes: Vec::new(),
+            has_null_text: false,
+            settled: options.notices.settled(options.column),
             epoch: EpochColumn::default(),
+            epoch_dates: EpochDates::default(),
             zones: Zones::default(),
         }
     }
@@ -57,29 +78,23 @@ impl TextOptions {
         Ok(number)
     }
 
-    /// A time with an offset, microseconds as `123us`, or a number since 1970. If the view says that times without a zone
-    /// are UTC, also one without an offset, or a date.
-    pub(super) fn timestamp(&mut self, text: &str) -> Parsed<i64> {
-        if self.naive_times_are_utc
-            && let Some(day) = value::day(text)
+    /// Notes an unquoted text that is kept, although a program may have written it for null.
+    pub(super) fn see_text(&mut self, text: &str) {
+        if text.len() <= "NULL".len()
+            && !self.has_null_text
+            && let Some(null) = words::null_among_texts(text)
         {
-            self.converted(Conversion::Dates, "timestamp");
-            return day;
+            self.has_null_text = true;
+            self.note(&format!(
+                "`{null}` is kept as a text; if it stands for a missing value, say `--null-text '{null}'`"
+            ));
         }
-        if is_number(text) {
-            let millionths = value::decimal(text, 38, epoch::FRACTION_DIGITS)?;
-            return self.epoch.time_us(millionths, || text.to_owned());
-        }
-        let time = self.zones.timestamp(text, self.naive_times_are_utc)?;
-        if self.reports_naive_times && self.zones.are_missing() {
-            self.converted(Conversion::NaiveTimes, "UTC");
-        }
-        Ok(time)
     }
 
-    /// Ends a batch of times.
+    /// Ends a batch of times or dates.
     pub(super) fn end_times(&self) {
         self.notices.keep_epoch_column(&self.column, self.epoch);
+        self.notices.keep_settled(&self.column, self.settled);
     }
 
     /// Adds a notice about how the column was read.
@@ -87,16 +102,28 @@ impl TextOptions {
         self.notices.add(NoticeKind::Converted, &self.column, message);
     }
 
-    fn converted(&mut self, conversion: Conversion, wanted: &str) {
+    /// Notes a change that a text needs.
+    ///
+    /// # Errors
+    /// The reading is strict.
+    pub(super) fn change(&mut self, change: Change, text: &str) -> Parsed<()> {
+        if !self.changes.contains(&change) {
+            let noted = self.dialect.change(&self.notices, &self.column, change);
+            noted.map_err(|why| format!("found {}, and {why}", excerpt(text)))?;
+            self.changes.push(change);
+        }
+        Ok(())
+    }
+
+    /// Whether such a change was noted.
+    pub(super) fn has_changed(&self, is_such: impl Fn(Change) -> bool) -> bool {
+        self.changes.iter().copied().any(is_such)
+    }
+
+    pub(super) fn converted(&mut self, conversion: Conversion, wanted: &str) {
         if self.noted != Some(conversion) {
             self.notices.converted(&self.column, conversion, wanted);
             self.noted = Some(conversion);
         }
     }
-}
-
-/// Whether a text is a number instead of a formatted time. `31.12.2024` is not.
-fn is_number(text: &str) -> bool {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    digits.starts_with(|first: char| first.is_ascii_digit()) && digits.parse::<f64>().is_ok()
 }

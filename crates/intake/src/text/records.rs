@@ -1,38 +1,49 @@
-//! Reads the records of a CSV text, according to RFC 4180. A misplaced quote is an error.
+//! Reads the records of a CSV text, according to RFC 4180.
 //!
-//! Extensions to the RFC: lines may end in LF alone, lines of blanks between records are skipped, a byte order mark
-//! may come first, and fields may be separated by semicolons, tabs or bars. The first line tells which.
-
-use std::io::Read;
+//! Beyond the RFC: lines can have any end, blank ones are skipped, the [`Layout`] says what separates and pads fields, a quote can stand
+//! inside an unquoted field, and a backslash can escape quotes, as Spark writes them.
 
 use super::{
+    Layout,
     lines::{Lines, utf8},
     value,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, dialect::Change};
 
 /// Reads records one by one.
 #[derive(Debug)]
 pub(crate) struct Records {
     lines: Lines,
-    /// The text of all fields of the current record, without quotes.
-    text: Vec<u8>,
-    fields: Vec<(usize, bool)>,
-    /// What separates fields; known after the first line.
-    separator: Option<u8>,
+    layout: Layout,
+    fields: Fields,
+    /// The number of fields of the first record.
+    width: Option<usize>,
+    /// The first line of the current record.
+    line: u64,
 }
 
-/// What may separate fields. Of those that occur equally often in the first line, the first one does.
-const SEPARATORS: [u8; 4] = *b",;\t|";
-/// A first line that names the separator, as Excel writes and reads it.
-const NAMED_SEPARATOR: &[u8] = b"sep=";
+/// The fields of the current record.
+#[derive(Debug, Default)]
+struct Fields {
+    /// Their text without quotes, with a separator after each but the last.
+    text: Vec<u8>,
+    spans: Vec<Span>,
+    /// What was needed to read them.
+    change: Option<Change>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Span {
+    start: usize,
+    end: usize,
+    is_quoted: bool,
+}
 
 /// A record with its first line number.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Record<'a> {
     text: &'a str,
-    /// The end of each field in the text, and whether it was quoted.
-    fields: &'a [(usize, bool)],
+    spans: &'a [Span],
     /// The line number, counted from 1.
     pub line: u64,
 }
@@ -40,17 +51,14 @@ pub(crate) struct Record<'a> {
 impl<'a> Record<'a> {
     /// Returns the text of each field, and whether it was quoted.
     pub(crate) fn fields(self) -> impl Iterator<Item = (&'a str, bool)> {
-        let mut start = 0;
-        self.fields.iter().map(move |(end, quoted)| {
-            let field = self.text.get(start..*end).unwrap_or_default();
-            start = *end;
-            (field, *quoted)
-        })
+        self.spans
+            .iter()
+            .map(move |span| (self.text.get(span.start..span.end).unwrap_or_default(), span.is_quoted))
     }
 
     /// Returns the number of fields.
     pub(crate) fn len(self) -> usize {
-        self.fields.len()
+        self.spans.len()
     }
 }
 
@@ -62,190 +70,230 @@ enum State {
     Quoted,
     /// After a quote inside a quoted field. It either ends the field or is the first of two.
     Quote,
+    /// In the spaces after a quoted field.
+    Closed,
 }
 
 impl Records {
-    pub(crate) fn new(text: Box<dyn Read + Send>) -> Self {
-        Self { lines: Lines::new(text), text: Vec::new(), fields: Vec::new(), separator: None }
+    pub(crate) fn new(lines: Lines, layout: Layout) -> Self {
+        Self { lines, layout, fields: Fields::default(), width: None, line: 0 }
     }
 
-    /// What separates the fields; a comma before the first record.
-    pub(crate) fn separator(&self) -> u8 {
-        self.separator.unwrap_or(b',')
-    }
-
-    /// Returns the next record, or `None` at the end.
+    /// Reads the next record. Returns false at the end.
     ///
     /// # Errors
-    /// The text is not valid CSV or UTF-8, or a record is too long.
-    pub(crate) fn next(&mut self) -> Result<Option<Record<'_>>> {
-        self.text.clear();
+    /// The text is not valid CSV, or a record is too long.
+    pub(crate) fn advance(&mut self) -> Result<bool> {
         self.fields.clear();
         let mut state = State::Start;
-        let mut begins: Option<u64> = None;
         loop {
             let Some((line, number)) = self.lines.next()? else {
-                return match begins {
-                    Some(line) => Err(Error::Format(format!(
-                        "line {line}: a quoted field has no closing quote; the file may be truncated"
+                return match state {
+                    State::Start => Ok(false),
+                    _ => Err(Error::Format(format!(
+                        "line {}: a quoted field has no closing quote; the file may be truncated",
+                        self.line
                     ))),
-                    None => Ok(None),
                 };
             };
-            let begin = *begins.get_or_insert(number);
-            let body = line.strip_suffix(b"\n").map(|body| body.strip_suffix(b"\r").unwrap_or(body));
-            let body = body.unwrap_or(line);
-            let is_blank = |byte: &u8| byte.is_ascii_whitespace() && Some(*byte) != self.separator;
-            if state == State::Start && body.iter().all(is_blank) {
-                begins = None;
-                continue;
+            let ends = line.iter().rev().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+            let (body, end) = line.split_at(line.len() - ends);
+            if state == State::Start {
+                let is_blank = |byte: &u8| byte.is_ascii_whitespace() && *byte != self.layout.separator;
+                if number <= self.layout.above || body.iter().all(is_blank) {
+                    continue;
+                }
+                self.line = number;
+                if self.fields.split_whole(body, self.layout, self.width) {
+                    break;
+                }
             }
-            if let Some([separator]) = body.strip_prefix(NAMED_SEPARATOR).filter(|_| self.separator.is_none())
-            {
-                self.separator = Some(*separator);
-                begins = None;
-                continue;
+            let split = self.fields.split(body, self.layout, &mut state, false);
+            split.map_err(|why| Error::Format(format!("line {number}: {why}")))?;
+            if state != State::Quoted {
+                break;
             }
-            let separator = *self.separator.get_or_insert_with(|| separator_of(body));
             // Inside quotes, a line break is part of the value.
-            let (text, fields) = (&mut self.text, &mut self.fields);
-            let ended = split(line, body.len(), separator, &mut state, text, fields)
-                .map_err(|why| Error::Format(format!("line {number}: {why}")))?;
-            value::check_line(self.text.len())
-                .map_err(|why| Error::Format(format!("line {begin}: {why}")))?;
-            if ended {
-                let text = utf8(&self.text, begin)?;
-                check_boundaries(text, &self.fields, begin)?;
-                return Ok(Some(Record { text, fields: &self.fields, line: begin }));
-            }
+            self.fields.text.extend_from_slice(end);
+            value::check_line(self.fields.text.len())
+                .map_err(|why| Error::Format(format!("line {}: {why}", self.line)))?;
         }
+        self.fields.trim(self.layout);
+        self.width.get_or_insert(self.fields.spans.len());
+        Ok(true)
+    }
+
+    /// The current record.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub(crate) fn current(&self) -> Result<Record<'_>> {
+        Ok(Record { text: utf8(&self.fields.text, self.line)?, spans: &self.fields.spans, line: self.line })
+    }
+
+    /// The bytes of the fields of the current record.
+    pub(crate) fn bytes(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.fields.spans.iter().map(|span| self.fields.text.get(span.start..span.end).unwrap_or_default())
+    }
+
+    /// The first line of the current record, and what was needed to read it.
+    pub(crate) fn change(&self) -> (u64, Option<Change>) {
+        (self.line, self.fields.change)
     }
 }
 
-/// What separates the fields of a first line: what occurs most often outside quotes.
-fn separator_of(line: &[u8]) -> u8 {
-    let mut is_quoted = false;
-    let mut counts = [0_usize; SEPARATORS.len()];
-    for byte in line {
-        is_quoted ^= *byte == b'"';
-        let position = SEPARATORS.iter().position(|separator| separator == byte).filter(|_| !is_quoted);
-        if let Some(count) = position.and_then(|position| counts.get_mut(position)) {
-            *count += 1;
-        }
+impl Fields {
+    fn clear(&mut self) {
+        self.text.clear();
+        self.spans.clear();
+        self.change = None;
     }
-    let most = counts.into_iter().max().unwrap_or(0);
-    SEPARATORS
-        .into_iter()
-        .zip(counts)
-        .find(|(_, count)| *count == most)
-        .map_or(b',', |(separator, _)| separator)
-}
 
-/// Splits a line into fields. `body` is its length without the line break. Returns true if the record is complete.
-fn split(
-    line: &[u8],
-    body: usize,
-    separator: u8,
-    state: &mut State,
-    text: &mut Vec<u8>,
-    fields: &mut Vec<(usize, bool)>,
-) -> std::result::Result<bool, &'static str> {
-    for byte in line.get(..body).unwrap_or_default() {
-        *state = match (*state, *byte) {
-            (State::Start, b'"') => State::Quoted,
-            (State::Start | State::Unquoted, byte) if byte == separator => {
-                fields.push((text.len(), false));
-                State::Start
+    /// Splits a line that has no quotes, or whose quotes only fit if backslashes escape them. Returns false for any other line.
+    fn split_whole(&mut self, body: &[u8], layout: Layout, width: Option<usize>) -> bool {
+        if memchr::memchr(b'"', body).is_none() {
+            self.text.extend_from_slice(body);
+            let mut start = 0;
+            for end in memchr::memchr_iter(layout.separator, body).chain([body.len()]) {
+                self.spans.push(Span { start, end, is_quoted: false });
+                start = end + 1;
             }
-            (State::Quote, byte) if byte == separator => {
-                fields.push((text.len(), true));
-                State::Start
+            return true;
+        }
+        if !memchr::memchr_iter(b'\\', body).any(|at| body.get(at + 1) == Some(&b'"')) {
+            return false;
+        }
+        for has_backslashes in [false, true] {
+            let mut state = State::Start;
+            let is_whole =
+                self.split(body, layout, &mut state, has_backslashes).is_ok() && state != State::Quoted;
+            if is_whole && Some(self.spans.len()) == width && self.change.is_none() {
+                self.change = has_backslashes.then_some(Change::Backslashes);
+                return true;
             }
-            (State::Unquoted, b'"') => return Err("a quote inside an unquoted field"),
-            (State::Start | State::Unquoted, b'\r') => return Err("a carriage return without a line feed"),
-            (State::Start | State::Unquoted, byte) => {
-                text.push(byte);
-                State::Unquoted
-            }
-            (State::Quoted, b'"') => State::Quote,
-            (State::Quoted, byte) => {
-                text.push(byte);
-                State::Quoted
-            }
-            (State::Quote, b'"') => {
-                text.push(b'"');
-                State::Quoted
-            }
-            (State::Quote, _) => return Err("text after the closing quote of a field"),
-        };
+            self.clear();
+        }
+        false
     }
-    match *state {
-        State::Quoted => {
-            text.extend_from_slice(line.get(body..).unwrap_or_default());
-            Ok(false)
-        }
-        State::Start | State::Unquoted => {
-            fields.push((text.len(), false));
-            Ok(true)
-        }
-        State::Quote => {
-            fields.push((text.len(), true));
-            Ok(true)
-        }
-    }
-}
 
-/// Checks that no field ends inside a character. This can happen even if the whole text is valid UTF-8.
-fn check_boundaries(text: &str, fields: &[(usize, bool)], line: u64) -> Result<()> {
-    match fields.iter().all(|(end, _)| text.is_char_boundary(*end)) {
-        true => Ok(()),
-        false => Err(Error::Format(format!("line {line} is not UTF-8"))),
+    /// Splits a line without its end. The record goes on if the state is then [`State::Quoted`].
+    fn split(
+        &mut self,
+        body: &[u8],
+        layout: Layout,
+        state: &mut State,
+        has_backslashes: bool,
+    ) -> std::result::Result<(), &'static str> {
+        let mut bytes = body.iter().copied().peekable();
+        while let Some(byte) = bytes.next() {
+            *state = match (*state, byte) {
+                (State::Quoted, b'"') => State::Quote,
+                (State::Quoted, _) => {
+                    let escaped =
+                        bytes.next_if(|next| has_backslashes && byte == b'\\' && b"\"\\".contains(next));
+                    self.text.push(escaped.unwrap_or(byte));
+                    State::Quoted
+                }
+                (state, _) if byte == layout.separator => {
+                    self.end_field(state);
+                    self.text.push(byte);
+                    State::Start
+                }
+                (State::Start, b'"') => State::Quoted,
+                (State::Start, b' ') if layout.is_padded[0] => State::Start,
+                (State::Start | State::Unquoted, _) => {
+                    if byte == b'"' {
+                        if self.text.get(self.start()..).is_some_and(|field| field.trim_ascii().is_empty()) {
+                            return Err("a space before the opening quote of a field");
+                        }
+                        self.change = Some(Change::BareQuotes);
+                    }
+                    self.text.push(byte);
+                    State::Unquoted
+                }
+                (State::Quote, b'"') if !has_backslashes => {
+                    self.text.push(b'"');
+                    State::Quoted
+                }
+                (State::Quote | State::Closed, b' ') if layout.is_padded[0] => State::Closed,
+                (State::Quote | State::Closed, _) => {
+                    return Err(
+                        "text after the closing quote of a field; inside quotes, write a quote twice",
+                    );
+                }
+            };
+        }
+        if *state != State::Quoted {
+            self.end_field(*state);
+        }
+        Ok(())
+    }
+
+    /// Where the field begins that has not ended yet.
+    fn start(&self) -> usize {
+        self.spans.last().map_or(0, |before| before.end + 1)
+    }
+
+    fn end_field(&mut self, state: State) {
+        let is_quoted = matches!(state, State::Quote | State::Closed);
+        self.spans.push(Span { start: self.start(), end: self.text.len(), is_quoted });
+    }
+
+    /// Leaves out the padding of unquoted fields.
+    fn trim(&mut self, Layout { is_padded: [begins, ends], .. }: Layout) {
+        if !begins {
+            return;
+        }
+        for span in self.spans.iter_mut().filter(|span| !span.is_quoted) {
+            while span.start < span.end && self.text.get(span.start) == Some(&b' ') {
+                span.start += 1;
+            }
+            while ends && span.start < span.end && self.text.get(span.end - 1) == Some(&b' ') {
+                span.end -= 1;
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use lineate_types::FileOptions;
+
     use super::*;
 
-    fn records(text: &str) -> std::result::Result<Vec<Vec<String>>, String> {
-        let mut records = Records::new(Box::new(std::io::Cursor::new(text.as_bytes().to_vec())));
+    /// The records, with bars between fields and apostrophes around quoted ones.
+    fn records(text: &str) -> Result<Vec<String>> {
+        let lines = || Lines::new(Box::new(std::io::Cursor::new(text.as_bytes().to_vec())));
+        let mut records = Records::new(lines(), Layout::find(lines(), &FileOptions::default())?);
         let mut all = Vec::new();
-        while let Some(record) = records.next().map_err(|cause| cause.to_string())? {
-            all.push(
-                record
-                    .fields()
-                    .map(|(text, quoted)| if quoted { format!("'{text}'") } else { text.into() })
-                    .collect(),
-            );
+        while records.advance()? {
+            let fields = records.current()?.fields();
+            let shown = fields.map(|(text, quoted)| if quoted { format!("'{text}'") } else { text.into() });
+            all.push(shown.collect::<Vec<_>>().join("|"));
         }
         Ok(all)
     }
 
     #[test]
-    fn records_are_split_according_to_rfc_4180() {
-        let text = "a,b\r\n1,\"x, \"\"y\"\"\r\nz\"\n\n\"\",\r\n,é";
-        let expected = [["a", "b"], ["1", "'x, \"y\"\r\nz'"], ["''", ""], ["", "é"]];
-        assert_eq!(records(text), Ok(expected.map(|record| record.map(String::from).to_vec()).to_vec()));
-    }
-
-    #[test]
-    fn the_first_line_tells_what_separates_fields() {
-        for (text, fields) in [
-            ("a;b\n1,5;2", vec![vec!["a", "b"], vec!["1,5", "2"]]),
-            ("a\tb\n\t\n \n", vec![vec!["a", "b"], vec!["", ""]]),
-            ("a|b\n1|2", vec![vec!["a", "b"], vec!["1", "2"]]),
-            ("sep=;\na;b,c,d", vec![vec!["a", "b,c,d"]]),
-            ("\"a,b\";c", vec![vec!["'a,b'", "c"]]),
-            ("a\n1;2", vec![vec!["a"], vec!["1;2"]]),
+    fn records_are_split_as_their_layout_says() {
+        for (text, expected) in [
+            ("a,b\r\n1,\"x, \"\"y\"\"\r\nz\"\n\n\"\",\r\n,é", &["a|b", "1|'x, \"y\"\r\nz'", "''|", "|é"][..]),
+            ("a;b\n1,5;2", &["a|b", "1,5|2"]),
+            ("a\tb\n\t\n \n", &["a|b", "|"]),
+            ("sep=;\na;b,c,d", &["a|b,c,d"]),
+            ("\"a,b\";c", &["'a,b'|c"]),
+            ("a\n1;2", &["a", "1;2"]),
+            ("a,b\r1,\"x\ry\"\r\r\n2,3\r", &["a|b", "1|'x\ry'", "2|3"]),
+            ("a, b\n1,  \"x, y\" \n2, z ", &["a|b", "1|'x, y'", "2|z "]),
+            ("a  | b\nx  | y ", &["a|b", "x|y"]),
+            ("a,b\nx, y", &["a|b", "x| y"]),
+            ("a\tb\n1\t5\" wide", &["a|b", "1|5\" wide"]),
+            ("a,b\n1,\"5\\\", \\\\\\\"\"\n2,\"C:\\\"", &["a|b", "1|'5\", \\\"'", "2|'C:\\'"]),
+            ("Sales, by day\n# it's 5\"\n\na;b;c\n1;2;3", &["a|b|c", "1|2|3"]),
+            ("Report:,Sales,\nMade:,2024-01-01,\n,,\na,b,c\n1,2,3", &["a|b|c", "1|2|3"]),
+            ("a,b,c\n1,2024-01-01,2\nd,e,f,g\n1,2,3,4", &["a|b|c", "1|2024-01-01|2", "d|e|f|g", "1|2|3|4"]),
         ] {
-            assert_eq!(
-                records(text),
-                Ok(fields
-                    .iter()
-                    .map(|record| record.iter().map(|field| (*field).into()).collect())
-                    .collect()),
-                "{text}"
-            );
+            assert_eq!(records(text).expect(text), expected, "{text}");
         }
     }
 
@@ -253,11 +301,10 @@ mod tests {
     fn invalid_csv_is_rejected_with_its_line() {
         for (text, expected) in [
             ("a\n\"b", "line 2: a quoted field has no closing quote"),
-            ("a\nb\"c", "line 2: a quote inside"),
+            ("a,b\nx, \"c\"", "line 2: a space before the opening quote"),
             ("a\n\"b\"c", "line 2: text after the closing quote"),
-            ("a\rb", "line 1: a carriage return"),
         ] {
-            let error = records(text).expect_err(text);
+            let error = records(text).expect_err(text).to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }

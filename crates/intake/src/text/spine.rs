@@ -10,137 +10,176 @@ use lineate_segment::schema::arrow_field;
 use lineate_types::{DataType, limits};
 
 use super::{
-    Builder, Lines,
-    csv::CsvTable,
-    infer::TypeInference,
-    lines::utf8,
-    ndjson::{NdjsonTable, not_an_object, visit_object},
+    Builder, Cell, Cells, csv::CsvTable, infer::TypeInference, ndjson::NdjsonTable, objects::Objects,
 };
 use crate::{
-    Error, FileFormat, ForeignFile, IntakeBatches, Result, SpineIntake, conversion_error::RowNumbers,
-    notices::Conversion, spine::OWNER,
+    Error, FileFormat, ForeignFile, IntakeBatches, NoticeKind, Result, SpineIntake,
+    conversion_error::{RowNumbers, excerpt},
+    names::folded,
+    notices::Conversion,
+    partitions::Partition,
+    spine::{OWNER, PathColumns},
 };
 
 /// The maximum number of columns of a spine.
 const COLUMNS: usize = limits::FEATURES_PER_SERVICE;
 
-impl SpineIntake {
-    /// Returns the rows of a text file as a spine.
-    pub(crate) fn open_text(&self, file: &ForeignFile, format: FileFormat) -> Result<IntakeBatches> {
-        let columns = match format {
-            FileFormat::Csv => self.infer_csv(file)?,
-            _ => self.infer_ndjson(file)?,
-        };
-        let fields = columns.iter().map(|(name, data_type)| arrow_field(name, data_type, true));
-        let foreign: SchemaRef = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        let schema = self.schema(&foreign)?;
-        let builders = columns.into_iter().map(|(name, data_type)| {
-            let builder = Builder::new(&data_type, self.options(&name));
-            (name, builder)
-        });
-        let table = match format {
-            FileFormat::Csv => {
-                let mut table = CsvTable::open(Box::new(file.reader(0)))?;
-                table.set_columns(builders.map(|(_, builder)| Some(builder)).collect());
-                Table::Csv(table)
-            }
-            _ => Table::Ndjson(NdjsonTable::new(
-                Lines::new(Box::new(file.reader(0))),
-                builders.collect(),
-                OWNER,
-            )),
-        };
-        let batches = TextSpine { intake: self.clone(), table, foreign };
-        Ok(IntakeBatches::new(file, schema, self.notices().checked(batches)))
-    }
+/// What the text files of a spine hold, and the names of its directories.
+#[derive(Debug, Default)]
+pub(crate) struct TextTypes {
+    /// In order of their first occurrence, each with the separator of its first file.
+    columns: Vec<(String, TypeInference, Option<u8>)>,
+    positions: BTreeMap<String, usize>,
+    /// The names of the columns of each file; none if it has types.
+    names: Vec<Vec<String>>,
+}
 
-    /// Returns the names in the header of a CSV file, or in the first object of an NDJSON file.
-    pub(crate) fn first_names(file: &ForeignFile, format: FileFormat) -> Result<Vec<String>> {
-        if matches!(format, FileFormat::Csv) {
-            return Ok(CsvTable::open(Box::new(file.reader(0)))?.header().to_vec());
-        }
-        let (mut lines, mut names) = (Lines::new(Box::new(file.reader(0))), Vec::new());
-        while let Some((line, number)) = lines.next()? {
-            let text = utf8(line, number)?.trim_ascii();
-            if !text.is_empty() {
-                visit_object(text, |name, _| names.push(name.to_owned()))
-                    .map_err(|cause| not_an_object(number, text, &cause))?;
-                break;
+impl TextTypes {
+    /// Adds the next file. Of a file with types, only the partitions count.
+    ///
+    /// # Errors
+    /// The file is not valid in its format, or has too many columns.
+    pub(crate) fn add(&mut self, intake: &SpineIntake, file: &ForeignFile) -> Result<()> {
+        let (dialect, mut names) = (intake.dialect().as_ref(), Vec::new());
+        if matches!(file.format()?, FileFormat::Csv | FileFormat::Ndjson) {
+            let mut cells = Cells::open(&file.without_progress(), dialect)?;
+            if !intake.has_time() {
+                cells.keep_all_rows();
             }
-        }
-        Ok(names)
-    }
-
-    /// Infers the types of CSV columns, in file order.
-    fn infer_csv(&self, file: &ForeignFile) -> Result<Vec<(String, DataType)>> {
-        let mut table = CsvTable::open(Box::new(file.reader(0)))?;
-        check_count(table.header().len())?;
-        let mut inferences = vec![TypeInference::new(self.naive_times_are_utc()); table.header().len()];
-        while let Some(record) = table.next_record()? {
-            for (inference, (text, quoted)) in inferences.iter_mut().zip(record.fields()) {
-                inference.see_cell(text, quoted);
+            let separator = cells.layout().map(|layout| layout.separator);
+            // The names of new fields are known when their row ends. So such a file is read again, with all of them.
+            while cells.is_json() && cells.next(|_, _| {})?.is_some() {
+                check_count(cells.names().len())?;
             }
-        }
-        let header: Vec<&str> = table.header().iter().map(String::as_str).collect();
-        let times = time_columns(&header, inferences.iter().map(TypeInference::of_cells));
-        let columns = self.names_of(&header, &times)?.into_iter().zip(&header).zip(&inferences);
-        Ok(columns
-            .map(|((name, column), inference)| {
-                let wanted = self.wanted(name);
-                if wanted.is_none() && inference.has_bools_in_other_case() {
-                    self.notices().converted(name, Conversion::Text, DataType::Bool);
+            names = cells.names().to_vec();
+            check_count(names.len())?;
+            let positions: Vec<usize> =
+                names.iter().map(|name| self.position(name, &names, separator, intake)).collect();
+            if cells.is_json() {
+                cells = Cells::open(&file.without_progress(), dialect)?;
+            }
+            let mut see = |at: usize, cell: Cell<'_>| {
+                if let Some((_, inference, _)) = positions.get(at).and_then(|at| self.columns.get_mut(*at)) {
+                    inference.see(cell, dialect);
                 }
-                ((*column).to_owned(), wanted.unwrap_or_else(|| inference.of_cells()))
-            })
-            .collect())
+            };
+            while cells.next(&mut see)?.is_some() {}
+        }
+        for Partition { name, value } in Partition::beside(file, &names) {
+            let at = self.position(&name, &[], None, intake);
+            if let Some(((_, inference, _), text)) = self.columns.get_mut(at).zip(value) {
+                inference.see(Cell::Field { text: &text, is_quoted: false }, dialect);
+            }
+        }
+        self.names.push(names);
+        check_count(self.columns.len())
     }
 
-    /// Infers the types of NDJSON fields, in order of their first occurrence.
-    fn infer_ndjson(&self, file: &ForeignFile) -> Result<Vec<(String, DataType)>> {
-        let mut lines = Lines::new(Box::new(file.reader(0)));
-        let mut positions: BTreeMap<String, usize> = BTreeMap::new();
-        let mut inferences: Vec<(String, TypeInference)> = Vec::new();
-        let mut is_empty = true;
-        while let Some((line, number)) = lines.next()? {
-            let text = utf8(line, number)?.trim_ascii();
-            if text.is_empty() {
-                continue;
-            }
-            is_empty = false;
-            visit_object(text, |name, raw| {
-                let at = match positions.get(name) {
-                    Some(at) => *at,
-                    None => {
-                        positions.insert(name.to_owned(), inferences.len());
-                        inferences.push((name.to_owned(), TypeInference::new(self.naive_times_are_utc())));
-                        inferences.len() - 1
-                    }
-                };
-                if let Some((_, inference)) = inferences.get_mut(at) {
-                    inference.see_json(raw);
-                }
-            })
-            .map_err(|cause| not_an_object(number, text, &cause))?;
-            check_count(inferences.len())?;
+    /// Finds or adds a column. Its name can be in another case than in earlier files, unless this one has both.
+    fn position(
+        &mut self,
+        name: &str,
+        of_file: &[String],
+        separator: Option<u8>,
+        intake: &SpineIntake,
+    ) -> usize {
+        if let Some(at) = self.positions.get(name) {
+            return *at;
         }
-        if is_empty {
-            return Err(Error::Format("the file is empty".into()));
+        let form = (!self.names.is_empty()).then(|| folded(name));
+        let is_same = |known: &String| {
+            form.as_ref().is_some_and(|form| folded(known) == *form && !of_file.contains(known))
+        };
+        let at = self.columns.iter().position(|(known, ..)| is_same(known)).unwrap_or(self.columns.len());
+        if at == self.columns.len() {
+            let inference = TypeInference::new(intake.naive_times_are_utc(), intake.dialect());
+            self.columns.push((name.to_owned(), inference, separator));
         }
-        let present: Vec<&str> = inferences.iter().map(|(name, _)| name.as_str()).collect();
-        let times = time_columns(&present, inferences.iter().map(|(_, inference)| inference.of_json()));
-        let columns = self.names_of(&present, &times)?.into_iter().zip(&inferences);
-        Ok(columns
-            .map(|(name, (column, inference))| {
-                (column.clone(), self.wanted(name).unwrap_or_else(|| inference.of_json()))
-            })
-            .collect())
+        self.positions.insert(name.to_owned(), at);
+        at
+    }
+
+    /// Settles what the values of each column leave open, after the last file.
+    pub(crate) fn settle(&mut self, intake: &SpineIntake) {
+        let survey = intake.survey(None);
+        for (name, inference, separator) in &mut self.columns {
+            inference.settle(&survey, name, *separator);
+        }
+    }
+
+    /// Whether the file at this position is text without any column.
+    pub(crate) fn is_empty(&self, file: usize) -> bool {
+        self.names.get(file).is_none_or(Vec::is_empty)
+    }
+
+    fn inference(&self, name: &str) -> Option<&TypeInference> {
+        self.columns.get(*self.positions.get(name)?).map(|(_, inference, _)| inference)
+    }
+
+    /// The type of a column that the join does not use.
+    pub(crate) fn data_type(&self, name: &str) -> DataType {
+        let Some(inference) = self.inference(name) else { return DataType::String };
+        match inference.data_type() {
+            DataType::Date if inference.is_json() => DataType::String,
+            DataType::Timestamp if inference.has_mixed_zones() => DataType::String,
+            found => found,
+        }
+    }
+
+    /// Notes what is unexpected about the type of such a column.
+    fn note(&self, column: &str, name: &str, intake: &SpineIntake) {
+        let Some(inference) = self.inference(column) else { return };
+        if inference.has_bools_in_other_case() {
+            intake.notices().converted(name, Conversion::Text, DataType::Bool);
+        }
+        let not_a_number = |text| format!("most of its values are numbers, but {} is not", excerpt(text));
+        if let Some(why) = inference.doubt().or_else(|| inference.not_a_number().map(not_a_number)) {
+            intake.notices().add(NoticeKind::Converted, name, format_args!("kept as text: {why}"));
+        }
     }
 }
 
-/// The names of the columns with times or dates.
-fn time_columns<'a>(names: &[&'a str], types: impl Iterator<Item = DataType>) -> Vec<&'a str> {
-    let is_time = |data_type: &DataType| matches!(data_type, DataType::Timestamp | DataType::Date);
-    names.iter().zip(types).filter(|(_, data_type)| is_time(data_type)).map(|(name, _)| *name).collect()
+impl SpineIntake {
+    /// Returns the rows of a text file as a spine. It has this position among the files of `types`.
+    pub(crate) fn open_text(
+        &self,
+        file: &ForeignFile,
+        format: FileFormat,
+        (types, position): (&TextTypes, usize),
+        varying: &[String],
+    ) -> Result<IntakeBatches> {
+        let present = types.names.get(position).filter(|names| !names.is_empty());
+        let present = present.ok_or_else(|| Error::Format("the file is empty".into()))?;
+        let of_path = self.path_columns(file, present, types, varying)?;
+        let all: Vec<&str> = present.iter().map(String::as_str).chain(of_path.names()).collect();
+        let is_time = |name: &&str| matches!(types.data_type(name), DataType::Timestamp | DataType::Date);
+        let times: Vec<&str> = all.iter().copied().filter(is_time).collect();
+        let names = self.names_of(&all, &times)?;
+        let (mut fields, mut builders) = (Vec::new(), Vec::new());
+        for (column, name) in present.iter().zip(names) {
+            let data_type = self.wanted(name).unwrap_or_else(|| {
+                types.note(column, name, self);
+                types.data_type(column)
+            });
+            fields.push(arrow_field(column, &data_type, true));
+            builders.push((column.clone(), Builder::new(&data_type, self.options(column))));
+        }
+        let foreign: SchemaRef = Arc::new(Schema::new(fields));
+        let schema = self.schema(&of_path.schema(&foreign))?;
+        let table = match format {
+            FileFormat::Csv => {
+                let mut table = CsvTable::open(file, self.dialect(), self.notices())?;
+                if !self.has_time() {
+                    table.records.keep_all_rows();
+                }
+                table.set_columns(builders.into_iter().map(|(_, builder)| Some(builder)).collect());
+                Table::Csv(table)
+            }
+            _ => Table::Ndjson(NdjsonTable::new(Objects::open(file, self.notices())?, builders, OWNER)),
+        };
+        let batches = TextSpine { intake: self.clone(), table, foreign, of_path };
+        Ok(IntakeBatches::new(file, schema, self.notices().checked(batches)))
+    }
 }
 
 fn check_count(columns: usize) -> Result<()> {
@@ -160,12 +199,11 @@ enum Table {
 }
 
 impl Table {
-    fn next(&mut self) -> Result<Option<(Vec<ArrayRef>, &[u64])>> {
+    fn next(&mut self) -> Result<Option<(Vec<ArrayRef>, usize, RowNumbers<'_>)>> {
         match self {
-            Self::Csv(table) => {
-                let rows = table.next()?;
-                Ok(rows.map(|(columns, lines)| (columns.into_iter().flatten().collect(), lines)))
-            }
+            Self::Csv(table) => Ok(table.next()?.map(|(columns, lines)| {
+                (columns.into_iter().flatten().collect(), lines.len(), RowNumbers::Lines(lines))
+            })),
             Self::Ndjson(table) => table.next(),
         }
     }
@@ -176,23 +214,22 @@ struct TextSpine {
     intake: SpineIntake,
     table: Table,
     foreign: SchemaRef,
+    of_path: PathColumns,
+}
+
+impl TextSpine {
+    fn step(&mut self) -> Result<Option<RecordBatch>> {
+        let Some((columns, length, rows)) = self.table.next()? else { return Ok(None) };
+        let options = RecordBatchOptions::new().with_row_count(Some(length));
+        let batch = RecordBatch::try_new_with_options(self.foreign.clone(), columns, &options)?;
+        self.intake.convert_rows(&self.of_path.add_to(&batch)?, rows).map(Some)
+    }
 }
 
 impl Iterator for TextSpine {
     type Item = Result<RecordBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let (columns, lines) = match self.table.next() {
-            Ok(Some(rows)) => rows,
-            Ok(None) => return None,
-            Err(cause) => return Some(Err(cause)),
-        };
-        let options = RecordBatchOptions::new().with_row_count(Some(lines.len()));
-        let batch = RecordBatch::try_new_with_options(self.foreign.clone(), columns, &options);
-        Some(
-            batch
-                .map_err(Error::from)
-                .and_then(|batch| self.intake.convert_rows(&batch, RowNumbers::Lines(lines))),
-        )
+        self.step().transpose()
     }
 }

@@ -62,11 +62,11 @@ impl Points {
         match signs {
             [false, false, _] => None,
             [true, false, false] | [false, true, false] => Some(Doubt::Notice(format!(
-                "the point in numbers such as {shown} read as a decimal mark; if it separates thousands, write {whole}"
+                "the point in numbers such as {shown} read as a decimal mark; if it separates thousands, write {whole}, or say `--decimal-mark comma`"
             ))),
             _ => Some(Doubt::Refusal(format!(
                 "the point in numbers such as {shown} may separate thousands; if it does, write {whole}, and if it is a decimal \
-                 mark, write {number}0"
+                 mark, write {number}0; or say `--decimal-mark comma` or `--decimal-mark point`"
             ))),
         }
     }

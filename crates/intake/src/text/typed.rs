@@ -12,7 +12,7 @@ use super::{
     json::{string, unlike},
     value,
 };
-use crate::{Intake, Result, conversion_error::excerpt};
+use crate::{Intake, Result, conversion_error::excerpt, dialect::Change};
 
 /// The first character of a line of typed JSON. JSON does not allow it, so no other line has it.
 pub const TYPED_LINE: char = '\u{c}';
@@ -34,10 +34,35 @@ const TEXT_IS_BASE64: &str = "text is read as base64; to store the text itself, 
 pub(crate) enum Json {
     /// As in a file.
     Plain,
+    /// As in a file, but NaN and infinities were written without quotes, and have tags now.
+    BareNan,
     /// With tags, in a typed line. Text for bytes is base64, as in other lines.
     TypedLine,
     /// With tags, in a wrapped column. Text for bytes is refused, as in other columns.
     TypedColumn,
+}
+
+impl Json {
+    /// Whether the values are those of a programming language.
+    pub(super) fn is_typed(self) -> bool {
+        matches!(self, Self::TypedLine | Self::TypedColumn)
+    }
+}
+
+/// Whether a JSON value is a tag.
+pub(super) fn is_tag(json: &str) -> bool {
+    json.starts_with(TAG_START)
+}
+
+/// The tag of NaN or an infinity.
+pub(super) fn float_tag(float: f64) -> String {
+    format!("{TAG_START}float:{:x}{TAG_END}", float.to_bits())
+}
+
+/// The float of such a tag.
+pub(super) fn tagged_float(json: &str) -> Option<f64> {
+    let tagged = Tagged::of(json.strip_prefix(TAG_START)?.strip_suffix(TAG_END)?).ok()?;
+    if let Tagged::Float(float) = tagged { Some(float) } else { None }
 }
 
 /// A value that JSON has no syntax for.
@@ -78,9 +103,13 @@ impl Builder {
     pub(super) fn push_typed(&mut self, text: &str, json: Json) -> std::result::Result<bool, ValueError> {
         if let Some(content) = text.strip_prefix(TAG_START) {
             let content = content.strip_suffix(TAG_END).ok_or_else(|| unlike("a tag", text))?;
+            if json == Json::BareNan {
+                self.options.change(Change::BareNan, "NaN")?;
+            }
             return self.push_tagged(Tagged::of(content)?).map(|()| true);
         }
         match &mut self.column {
+            _ if json == Json::BareNan && text.starts_with('"') => return Ok(false),
             Column::Json(values) if text.starts_with('"') => {
                 let document = string(text, "json")?;
                 value::check_json(&document)

@@ -14,6 +14,12 @@ const FLOAT_WHOLE: u128 = 1 << 53;
 /// The same with 32 bits.
 const SINGLE_WHOLE: u128 = 1 << 24;
 
+/// What to do about times without a zone.
+pub(crate) const ZONE_ADVICE: &str =
+    "only if the times are UTC, set `naive_times: utc` in the view; for another zone, say `--time-zone`";
+/// How the error about a long line begins.
+pub(crate) const TOO_LONG: &str = "it is longer than";
+
 /// A parsed value, or the reason why the text is invalid.
 pub(crate) type Parsed<T> = Result<T, String>;
 
@@ -146,17 +152,9 @@ impl Zones {
             return self.see(text, false).map(|()| time.0);
         }
         Err(match !naive_times_are_utc && has_no_zone(text) {
-            true => format!("{why}; only if the times are UTC, set `naive_times: utc` in the view"),
+            true => format!("{why}; {ZONE_ADVICE}"),
             false => why.to_string(),
         })
-    }
-
-    /// Like [`Self::timestamp`], but also accepts dates if times without a zone are in UTC. A date means its first microsecond.
-    pub(crate) fn timestamp_or_day(&mut self, text: &str, naive_times_are_utc: bool) -> Parsed<i64> {
-        match day(text).filter(|_| naive_times_are_utc) {
-            Some(midnight) => midnight,
-            None => self.timestamp(text, naive_times_are_utc),
-        }
     }
 
     /// Whether there were times, and they had no zone.
@@ -165,7 +163,7 @@ impl Zones {
     }
 
     /// Checks that all times of a column have a zone, or none.
-    fn see(&mut self, text: &str, has_zone: bool) -> Parsed<()> {
+    pub(crate) fn see(&mut self, text: &str, has_zone: bool) -> Parsed<()> {
         if *self.0.get_or_insert(has_zone) == has_zone {
             return Ok(());
         }
@@ -288,7 +286,7 @@ pub(crate) fn decimal(text: &str, precision: u8, scale: u8) -> Parsed<i128> {
 /// Checks the length of a line or record.
 pub(crate) fn check_line(bytes: usize) -> Parsed<()> {
     if bytes > limits::INTAKE_LINE_BYTES {
-        return Err(format!("it is longer than {} bytes", limits::INTAKE_LINE_BYTES));
+        return Err(format!("{TOO_LONG} {} bytes", limits::INTAKE_LINE_BYTES));
     }
     Ok(())
 }

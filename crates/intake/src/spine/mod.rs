@@ -1,5 +1,7 @@
 //! Converts spines: the time and key columns become canonical, and all other columns keep their values, except that the index
-//! of a data frame is left out. Those of a file get the types with which they are stored ([`FileSchema`]).
+//! of a data frame is left out. Those of a file get the types with which they are stored ([`crate::FileSchema`]).
+
+mod files;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,24 +16,23 @@ use lineate_segment::{
     logical_hash::logical_type_text,
     schema::{arrow_field, timestamp_type},
 };
-use lineate_types::{DataType, ErrorCode, KeyType, limits};
+use lineate_types::{DataType, ErrorCode, FileOptions, KeyType};
 
 use crate::{
-    Error, FileSchema, IntakeBatches, NoticeKind, Notices, Result,
+    Error, NoticeKind, Notices, Result,
     arrow_columns::{ConversionOptions, convert},
     conversion_error::{ConversionError, RowNumbers, hint},
+    dialect::Dialect,
     empty::empty_batch,
-    file_schema::intervals_with_months,
-    files::{ConvertedBatches, ForeignFile, TypedBatches, open_typed},
     names::{explain_missing, is_row_index, similar},
-    pandas_types, unpacked_bytes,
+    pandas_types,
+    survey::Load,
 };
+pub(crate) use files::PathColumns;
+pub use files::{columns_among, columns_among_with};
 
 /// The name of a spine in error messages.
 pub(crate) const OWNER: &str = "the spine";
-/// What to do about labels that are too large for their file. A training set has only one such file.
-const REMEDY: &str =
-    "leave out the columns that repeat long values, or write it without dictionaries and compression";
 
 /// Reads the spine of a training set, and keeps the notices about it. Clones share the notices.
 #[derive(Debug, Clone)]
@@ -46,6 +47,9 @@ pub struct SpineIntake {
     request: BTreeMap<String, DataType>,
     outputs: BTreeSet<String>,
     naive_times_are_utc: bool,
+    dialect: Arc<Dialect>,
+    /// The files that are being read.
+    load: Option<Arc<Load>>,
     notices: Notices,
 }
 
@@ -83,6 +87,8 @@ impl SpineIntake {
             request: BTreeMap::new(),
             outputs: BTreeSet::new(),
             naive_times_are_utc,
+            dialect: Arc::default(),
+            load: None,
             notices: Notices::default(),
         })
     }
@@ -97,6 +103,8 @@ impl SpineIntake {
             request: columns.into_iter().collect(),
             outputs: BTreeSet::new(),
             naive_times_are_utc: false,
+            dialect: Arc::default(),
+            load: None,
             notices: Notices::default(),
         }
     }
@@ -130,6 +138,12 @@ impl SpineIntake {
     pub fn with_sources(mut self, sources: impl IntoIterator<Item = (String, String)>) -> Self {
         self.sources.extend(sources);
         self
+    }
+
+    /// Sets what the user has stated about the files. If that is invalid, opening them fails.
+    #[must_use]
+    pub fn with_file_options(self, options: FileOptions) -> Self {
+        Self { dialect: Arc::new(self.dialect.stating(options)), ..self }
     }
 
     /// Returns the schema of a converted spine: the same columns in the same order, with canonical names and types for the
@@ -202,41 +216,6 @@ impl SpineIntake {
         Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
     }
 
-    /// Returns the rows of a file as a spine, in file order.
-    ///
-    /// Text files have no types, so they are inferred from all values of a column. A column becomes int64, float64,
-    /// bool or timestamp, and in CSV also date, if every value can be converted back to the same text. Timestamps need an
-    /// offset. `True` and `False` in CSV become bool with a notice. All other columns become strings in CSV. In NDJSON,
-    /// columns with nested values or values of several types become JSON.
-    ///
-    /// # Errors
-    /// The file is empty, truncated or damaged, its format is unknown, its rows are too large once they are unpacked, or
-    /// one of the errors of [`SpineIntake::convert`].
-    pub fn open(&self, file: &ForeignFile) -> Result<IntakeBatches> {
-        file.naming(|| {
-            let format = file.format()?;
-            match open_typed(file, format)? {
-                Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
-                    let stored = FileSchema::of_labels(self.schema(&foreign)?.as_ref(), &self.notices)?;
-                    if let Some(column) = losses.months.first() {
-                        return Err(intervals_with_months(column));
-                    }
-                    losses.note(&self.notices);
-                    let (intake, schema) = (self.clone(), stored.arrow().clone());
-                    let convert = move |batch: &RecordBatch, first_row| {
-                        check_unpacked(batch)?;
-                        stored.convert(&intake.convert_rows(batch, RowNumbers::From(first_row))?)
-                    };
-                    let batches = self.notices.checked(ConvertedBatches::new(batches, convert));
-                    Ok(IntakeBatches::new(file, schema, batches)
-                        .with_total_rows(total_rows)
-                        .with_remedy(REMEDY))
-                }
-                None => self.open_text(file, format),
-            }
-        })
-    }
-
     /// Returns the canonical type of a column that the join uses, or `None` for any other column.
     pub(crate) fn wanted(&self, name: &str) -> Option<DataType> {
         if self.has_time && name == self.time_column {
@@ -255,6 +234,15 @@ impl SpineIntake {
         self.naive_times_are_utc
     }
 
+    pub(crate) fn has_time(&self) -> bool {
+        self.has_time
+    }
+
+    /// How text is read.
+    pub(crate) fn dialect(&self) -> &Arc<Dialect> {
+        &self.dialect
+    }
+
     /// How the values of a column are read.
     pub(crate) fn options<'a>(&'a self, column: &'a str) -> ConversionOptions<'a> {
         ConversionOptions {
@@ -262,6 +250,7 @@ impl SpineIntake {
             reports_naive_times: true,
             may_round: true,
             column,
+            dialect: &self.dialect,
             notices: &self.notices,
         }
     }
@@ -274,6 +263,20 @@ impl SpineIntake {
     /// A name is duplicated or belongs to an output, or the time or a key column is missing.
     pub(crate) fn names_of<'a>(&'a self, present: &[&'a str], times: &[&str]) -> Result<Vec<&'a str>> {
         let mut names = present.to_vec();
+        for (wanted, other) in self.renamed(present) {
+            self.notices.add(
+                NoticeKind::Renamed,
+                other,
+                format_args!("taken as `{wanted}`, which is its name in the training set"),
+            );
+            names.iter_mut().filter(|name| **name == other).for_each(|name| *name = wanted);
+        }
+        self.check_names(&names, times)?;
+        Ok(names)
+    }
+
+    /// The missing columns that the join uses, each with the one that gets its name.
+    fn renamed<'a>(&'a self, present: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
         // A column can be both the time and a key.
         let missing: BTreeSet<&str> = self.used().filter(|name| !present.contains(name)).collect();
         let mut others: Vec<&str> =
@@ -287,16 +290,7 @@ impl SpineIntake {
                 renamed.entry(key).or_insert(only);
             }
         }
-        for (wanted, other) in renamed {
-            self.notices.add(
-                NoticeKind::Renamed,
-                other,
-                format_args!("taken as `{wanted}`, which is its name in the training set"),
-            );
-            names.iter_mut().filter(|name| **name == other).for_each(|name| *name = wanted);
-        }
-        self.check_names(&names, times)?;
-        Ok(names)
+        renamed
     }
 
     /// The columns that the join uses: the time, the keys, and those for on-demand features.
@@ -341,25 +335,6 @@ impl SpineIntake {
     }
 }
 
-/// Returns those of the `wanted` columns that a file of labels has, by the names in `wanted`. As in a spine, the names in the file can
-/// differ in case and punctuation. Reads only the schema, the header or the first object.
-///
-/// # Errors
-/// The file is truncated or damaged, or its format is unknown.
-pub fn columns_among<'a>(file: &ForeignFile, wanted: &BTreeSet<&'a str>) -> Result<Vec<&'a str>> {
-    let names: Vec<String> = file.naming(|| {
-        let format = file.format()?;
-        match open_typed(file, format)? {
-            Some(typed) => Ok(typed.schema.fields().iter().map(|field| field.name().clone()).collect()),
-            None => SpineIntake::first_names(file, format),
-        }
-    })?;
-    let is_exact = |name: &str| names.iter().any(|present| present == name);
-    let missing = wanted.iter().copied().filter(|name| !is_exact(name));
-    let renamed = similar(missing, names.iter().map(String::as_str).filter(|name| !wanted.contains(*name)));
-    Ok(wanted.iter().copied().filter(|name| is_exact(name) || renamed.contains_key(*name)).collect())
-}
-
 /// Says how to select the time of the labels. `near` suggests a column with a similar name, or is empty.
 fn time_hint(column: &str, near: &str, times: &[&str]) -> String {
     let mut named = times.iter().filter(|name| !is_row_index(name));
@@ -373,13 +348,4 @@ fn time_hint(column: &str, near: &str, times: &[&str]) -> String {
         ),
         _ => format!("; it is the time of each label, select another column with `--time`{near}"),
     }
-}
-
-/// Limits the unpacked size of a batch. Columns that the join does not use stay packed here, but are unpacked when they are stored.
-fn check_unpacked(batch: &RecordBatch) -> Result<()> {
-    let (actual, limit) = (unpacked_bytes(batch) as u64, limits::INTAKE_COLUMN_BYTES as u64);
-    if actual > limit {
-        return Err(Error::LimitExceeded { what: "bytes of unpacked labels", actual, limit });
-    }
-    Ok(())
 }

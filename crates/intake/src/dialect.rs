@@ -1,0 +1,272 @@
+//! How the text of one file or stream is read: what the user has stated, and what may be changed without being asked.
+
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+};
+
+use chrono::{MappedLocalTime, NaiveDateTime, TimeZone};
+use lineate_types::{DateOrder, DecimalMark, FileOptions};
+
+use crate::{
+    Error, NoticeKind, Notices, Result,
+    conversion_error::excerpt,
+    spelled::{
+        time_format::TimeFormat,
+        times::{self, Zone},
+    },
+    survey::Survey,
+    text::value::Parsed,
+};
+
+/// For the keys and the data of lookups, which have no notices.
+pub(crate) static EXACT: LazyLock<Arc<Dialect>> =
+    LazyLock::new(|| Arc::new(Dialect { tolerance: Tolerance::Exact, ..Dialect::default() }));
+
+/// What happens to data that needs a [`Change`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Tolerance {
+    /// It is changed, with a notice.
+    #[default]
+    Lenient,
+    /// It is refused, and the error says what would have been changed.
+    Strict,
+    /// No other spelling is tried.
+    Exact,
+}
+
+/// How a file or a stream is read.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Dialect {
+    pub(crate) stated: FileOptions,
+    pub(crate) formats: Vec<TimeFormat>,
+    /// The zone of times that have none.
+    pub(crate) zone: Option<Zone>,
+    /// Why the stated options cannot be used.
+    pub(crate) invalid: Option<String>,
+    pub(crate) tolerance: Tolerance,
+    /// Whether any feature can be absent, even if no row has it.
+    pub(crate) allows_absent: bool,
+    /// The other rows of the file and of its load. A stream has none.
+    pub(crate) survey: Option<Arc<Survey>>,
+}
+
+/// Checks options before they are stored or used.
+///
+/// # Errors
+/// One is too large, or the separator, a format or the zone is invalid.
+pub fn check_file_options(options: &FileOptions) -> Result<()> {
+    Dialect::default().stating(options.clone()).check()
+}
+
+impl Dialect {
+    /// The same dialect with these options. [`Self::check`] says if they are invalid.
+    pub(crate) fn stating(&self, stated: FileOptions) -> Self {
+        let (formats, zone, invalid) = match parse(&stated) {
+            Ok((formats, zone)) => (formats, zone, None),
+            Err(why) => (Vec::new(), None, Some(why)),
+        };
+        Self { stated, formats, zone, invalid, ..self.clone() }
+    }
+
+    /// The same dialect for a look at a file, which refuses nothing that can be read and starts no other one.
+    pub(crate) fn for_looking(&self) -> Self {
+        Self { tolerance: Tolerance::Lenient, survey: None, ..self.clone() }
+    }
+
+    /// # Errors
+    /// The stated options are invalid.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.invalid.clone().map_or(Ok(()), |why| Err(Error::Invalid(why)))
+    }
+
+    /// Whether the user has said that a text is null.
+    pub(crate) fn is_null(&self, text: &str) -> bool {
+        self.stated.nulls.iter().any(|null| null == text)
+    }
+
+    /// Reads a time in one of the stated formats.
+    pub(crate) fn formatted_time(&self, text: &str) -> Option<times::Readings> {
+        self.formats.iter().find_map(|format| format.read(text))
+    }
+
+    /// Notes a change, for the sender and for the lineage. `column` is empty if it is about the layout.
+    ///
+    /// # Errors
+    /// The reading is strict, and no option asks for the change.
+    pub(crate) fn change(&self, notices: &Notices, column: &str, change: Change) -> Parsed<()> {
+        let is_stated = match change {
+            Change::Numbers(_) => self.stated.decimal_mark.is_some(),
+            Change::Order(_) => self.stated.date_order.is_some(),
+            Change::Absent => self.allows_absent,
+            Change::StatedNulls | Change::Formatted | Change::Zoned => true,
+            _ => false,
+        };
+        if self.tolerance != Tolerance::Lenient && !is_stated {
+            let remedy = change.option().map_or(String::new(), |option| format!(", or say {option}"));
+            return Err(format!(
+                "a strict reading does not allow this: {change}; leave out `--strict`{remedy}"
+            ));
+        }
+        let kind = match change {
+            Change::Absent | Change::NoValues => NoticeKind::Empty,
+            Change::Title(_) | Change::EmptyRows | Change::RepeatedHeaders => NoticeKind::Ignored,
+            _ => NoticeKind::Converted,
+        };
+        notices.add(kind, column, change);
+        let (topic, value) = change.fact();
+        notices.record(
+            &if column.is_empty() { topic.to_owned() } else { format!("{topic} of `{column}`") },
+            value,
+        );
+        Ok(())
+    }
+
+    /// Records the stated options about values for the lineage. The layout has those about itself.
+    pub(crate) fn record(&self, notices: &Notices) {
+        let FileOptions { nulls, decimal_mark, date_order, time_formats, time_zone, .. } = &self.stated;
+        nulls.iter().for_each(|null| notices.record("null texts", null));
+        time_formats.iter().for_each(|format| notices.record("time formats", format));
+        decimal_mark.iter().for_each(|mark| notices.record("decimal mark", mark));
+        date_order.iter().for_each(|order| notices.record("date order", order));
+        time_zone.iter().for_each(|zone| notices.record("time zone", zone));
+    }
+}
+
+fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>)> {
+    options.check().map_err(|cause| cause.to_string())?;
+    let formats = options.time_formats.iter().map(|format| TimeFormat::new(format)).collect::<Parsed<_>>()?;
+    let zone = |name: &str| {
+        times::zone_of(name).ok_or_else(|| {
+            format!("{} is not a time zone; write it like `Europe/Berlin`, `UTC` or `+01:00`", excerpt(name))
+        })
+    };
+    Ok((formats, options.time_zone.as_deref().map(zone).transpose()?))
+}
+
+/// The microseconds since 1970 at which the clocks of a zone show a time, rounded down.
+///
+/// # Errors
+/// They show it twice or never.
+pub(crate) fn instant(local: NaiveDateTime, zone: Zone) -> Parsed<i64> {
+    let found = match zone {
+        Zone::Offset(offset) => offset.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+        Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+    };
+    let happens = match found {
+        MappedLocalTime::Single(time) => return Ok(time),
+        MappedLocalTime::Ambiguous(..) => "happens twice in its zone, because clocks are set back",
+        MappedLocalTime::None => "does not happen in its zone, because clocks are set forward",
+    };
+    Err(format!(
+        "{local} {happens}; write it with its offset, or state an offset such as `--time-zone +01:00`"
+    ))
+}
+
+/// A way in which data is read that differs from the plain one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Change {
+    /// So many lines above the header.
+    Title(u64),
+    EmptyRows,
+    RepeatedHeaders,
+    Spaces,
+    BareQuotes,
+    Backslashes,
+    BareNan,
+    Absent,
+    /// An Arrow column of another type has only nulls.
+    NoValues,
+    Null(&'static str),
+    StatedNulls,
+    Booleans((&'static str, &'static str)),
+    /// Numbers and booleans as strings of JSON.
+    Quoted,
+    /// With the decimal mark, if it matters.
+    Numbers(Option<DecimalMark>),
+    Times,
+    Order(DateOrder),
+    Formatted,
+    Zoned,
+    NumbersForDates,
+    RoundedDown,
+}
+
+impl Change {
+    /// The option that asks for it.
+    fn option(self) -> Option<String> {
+        Some(match self {
+            Self::Title(lines) => format!("`--skip-rows {lines}`"),
+            Self::Null(null) if !null.is_empty() => format!("`--null-text '{null}'`"),
+            Self::Numbers(mark) => format!("`--decimal-mark {}`", mark.unwrap_or(DecimalMark::Point)),
+            Self::Order(order) => format!("`--date-order {order}`"),
+            Self::Times | Self::NumbersForDates => "their `--time-format`".to_owned(),
+            _ => return None,
+        })
+    }
+
+    /// What the lineage says of it.
+    fn fact(self) -> (&'static str, String) {
+        let (topic, value) = match self {
+            Self::Title(lines) => return ("skipped lines", lines.to_string()),
+            Self::Booleans((yes, no)) => return ("booleans", format!("{yes}/{no}")),
+            Self::Numbers(Some(mark)) => return ("decimal mark", mark.to_string()),
+            Self::Order(order) => return ("date order", order.to_string()),
+            Self::EmptyRows => ("empty rows", "skipped"),
+            Self::RepeatedHeaders => ("repeated headers", "skipped"),
+            Self::Spaces => ("spaces", "trimmed"),
+            Self::BareQuotes => ("quotes", "inside fields"),
+            Self::Backslashes => ("quotes", "after backslashes"),
+            Self::BareNan => ("numbers", "NaN without quotes"),
+            Self::Absent => ("nulls", "absent"),
+            Self::NoValues => ("nulls", "of another type"),
+            Self::Null("") => ("nulls", "blank"),
+            Self::Null(null) => ("nulls", null),
+            Self::StatedNulls => ("nulls", "as stated"),
+            Self::Quoted => ("values", "in quotes"),
+            Self::Numbers(None) => ("numbers", "in groups"),
+            Self::Times => ("times", "usual spellings"),
+            Self::Formatted => ("times", "stated format"),
+            Self::Zoned => ("times", "stated zone"),
+            Self::NumbersForDates => ("times", "numbers"),
+            Self::RoundedDown => ("times", "rounded down"),
+        };
+        (topic, value.to_owned())
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match *self {
+            Self::Title(lines) => {
+                return write!(
+                    f,
+                    "the header is in line {}; the title or comments above it are left out",
+                    lines + 1
+                );
+            }
+            Self::Null("") => "blank texts read as null",
+            Self::Null(null) => return write!(f, "`{null}` read as null"),
+            Self::Booleans((yes, no)) => return write!(f, "`{yes}` and `{no}` read as true and false"),
+            Self::Numbers(Some(mark)) => return write!(f, "numbers read with a decimal {mark}"),
+            Self::Numbers(None) => "numbers read without the marks between their thousands",
+            Self::Order(DateOrder::DayFirst) => "dates read with the day before the month",
+            Self::Order(DateOrder::MonthFirst) => "dates read with the month before the day",
+            Self::EmptyRows => "rows without any value are left out",
+            Self::RepeatedHeaders => "lines that repeat the header are left out",
+            Self::Spaces => "spaces around values are left out",
+            Self::BareQuotes => "quotes inside unquoted fields read as text",
+            Self::Backslashes => "`\\\"` inside quoted fields read as a quote",
+            Self::BareNan => "NaN and Infinity without quotes read as floats; for other types, NaN is null",
+            Self::Absent => "absent from some rows, in which it is null",
+            Self::NoValues => "of another type but without values, so read as null",
+            Self::StatedNulls => "the stated null texts read as null",
+            Self::Quoted => "text read as numbers or booleans",
+            Self::Times => "times read in another spelling than 2013-06-01T12:00:00Z",
+            Self::Formatted => "times read in the stated format",
+            Self::Zoned => "times without a zone read in the stated one",
+            Self::NumbersForDates => "numbers read as dates",
+            Self::RoundedDown => "times finer than a microsecond rounded down",
+        })
+    }
+}

@@ -1,0 +1,176 @@
+//! The text of a file, as a stream of UTF-8: without its compression, and from UTF-16.
+
+use std::io::{self, BufRead, BufReader, Read};
+
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
+use lineate_types::limits;
+
+use super::ForeignFile;
+use crate::{Error, Notices, Result};
+
+/// The size of buffers in bytes.
+const CHUNK: usize = 64 * 1024;
+
+/// A stream of bytes.
+pub(crate) type Stream = Box<dyn Read + Send>;
+
+/// How the text of a file is packed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Packing {
+    pub(super) compression: Option<Compression>,
+    /// `None` for UTF-8.
+    encoding: Option<&'static Encoding>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Compression {
+    Gzip,
+    Zstd,
+}
+
+impl Compression {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Gzip => "gzip",
+            Self::Zstd => "zstd",
+        }
+    }
+}
+
+impl Packing {
+    /// Finds the packing from the first bytes of a file.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub(crate) fn of(file: &ForeignFile) -> Result<Self> {
+        let first = file.read_at(0, usize::try_from(file.bytes().min(4)).unwrap_or(4))?;
+        let compression = match first.as_ref() {
+            [0x1f, 0x8b, ..] => Some(Compression::Gzip),
+            // The second is a frame without data, which parallel compressors begin with.
+            [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => Some(Compression::Zstd),
+            _ => None,
+        };
+        let bytes = Self { compression, encoding: None };
+        let first = if compression.is_some() { bytes.head(file, 4)?.into() } else { first };
+        let encoding = match first.as_ref() {
+            // This is UTF-32.
+            [0xff, 0xfe, 0, 0] => None,
+            [0xff, 0xfe, ..] | [b'\t'..=b'~', 0, b'\t'..=b'~', 0] => Some(UTF_16LE),
+            [0xfe, 0xff, ..] | [0, b'\t'..=b'~', 0, b'\t'..=b'~'] => Some(UTF_16BE),
+            _ => None,
+        };
+        Ok(Self { encoding, ..bytes })
+    }
+
+    /// The first bytes of the text; fewer if it is shorter.
+    ///
+    /// # Errors
+    /// The file cannot be read or unpacked.
+    pub(crate) fn head(self, file: &ForeignFile, length: usize) -> Result<Vec<u8>> {
+        let mut head = Vec::new();
+        let text = self.open(&file.without_progress())?;
+        text.take(length as u64).read_to_end(&mut head).map_err(|cause| unreadable(&cause))?;
+        Ok(head)
+    }
+
+    /// Opens the text.
+    ///
+    /// # Errors
+    /// There is no memory for the decoder.
+    pub(crate) fn open(self, file: &ForeignFile) -> Result<Stream> {
+        let mut text: Stream = Box::new(file.reader(0));
+        if let Some(compression) = self.compression {
+            let packed = BufReader::with_capacity(CHUNK, text);
+            let decoder: Stream = match compression {
+                Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(packed)),
+                Compression::Zstd => {
+                    Box::new(zstd::Decoder::with_buffer(packed).map_err(|cause| unreadable(&cause))?)
+                }
+            };
+            text = Box::new(Unpacked { decoder, compression, file: file.clone(), bytes: 0 });
+        }
+        if let Some(encoding) = self.encoding {
+            let (source, decoder) =
+                (BufReader::with_capacity(CHUNK, text), encoding.new_decoder_with_bom_removal());
+            text = Box::new(Decoded {
+                source,
+                decoder: Some(decoder),
+                text: io::Cursor::default(),
+                is_broken: false,
+            });
+        }
+        Ok(text)
+    }
+
+    /// Records it for the lineage.
+    pub(crate) fn record(self, notices: &Notices) {
+        self.compression.iter().for_each(|compression| notices.record("compression", compression.name()));
+        self.encoding.iter().for_each(|encoding| notices.record("encoding", encoding.name()));
+    }
+}
+
+/// The error about a stream that fails.
+pub(crate) fn unreadable(cause: &io::Error) -> Error {
+    Error::Format(format!("the text cannot be read: {cause}"))
+}
+
+/// Decompresses a file, up to a limit that grows with what has been read of it. So a large file that unpacks beyond it is refused as soon as a
+/// small one.
+struct Unpacked {
+    decoder: Stream,
+    compression: Compression,
+    file: ForeignFile,
+    bytes: u64,
+}
+
+impl Read for Unpacked {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let name = self.compression.name();
+        let damaged = |cause| io::Error::other(format!("its {name} data is truncated or damaged: {cause}"));
+        let length = self.decoder.read(buffer).map_err(damaged)?;
+        self.bytes += length as u64;
+        let limit = self.file.bytes_read().saturating_mul(limits::INTAKE_TEXT_EXPANSION as u64);
+        if self.bytes > limit.max(limits::INTAKE_LEAST_BYTES as u64) {
+            return Err(io::Error::other(format!(
+                "it unpacks to more than {} MiB and {} times its size, which is the limit; if the data is correct, decompress it first",
+                limits::INTAKE_LEAST_BYTES >> 20,
+                limits::INTAKE_TEXT_EXPANSION
+            )));
+        }
+        Ok(length)
+    }
+}
+
+/// Decodes UTF-16. Unlike the adapters of the library, it replaces nothing.
+struct Decoded {
+    source: BufReader<Stream>,
+    /// `None` at the end.
+    decoder: Option<Decoder>,
+    text: io::Cursor<Vec<u8>>,
+    is_broken: bool,
+}
+
+impl Read for Decoded {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let length = self.text.read(buffer)?;
+            if length > 0 || buffer.is_empty() {
+                return Ok(length);
+            }
+            if self.is_broken {
+                return Err(io::Error::other("it is truncated, or not valid UTF-16"));
+            }
+            let Some(decoder) = &mut self.decoder else { return Ok(0) };
+            let (source, mut text) = (self.source.fill_buf()?, std::mem::take(&mut self.text).into_inner());
+            let is_last = source.is_empty();
+            text.resize(2 * CHUNK, 0);
+            let (result, read, written) =
+                decoder.decode_to_utf8_without_replacement(source, &mut text, is_last);
+            self.source.consume(read);
+            text.truncate(written);
+            self.text = io::Cursor::new(text);
+            self.is_broken = matches!(result, DecoderResult::Malformed(..));
+            self.decoder.take_if(|_| is_last);
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Prepares an intake for one file of a load: the columns that its path has, and the survey of its other rows.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use lineate_types::{DataType, FileOptions};
+
+use super::ForeignFile;
+use crate::{
+    Error, Intake, NoticeKind, Reading, Result,
+    dialect::{Change, Dialect},
+    partitions::Partition,
+    survey::{Load, Matched, Survey},
+    text::Cells,
+};
+
+impl Intake {
+    /// Returns the same intake with what the user has stated about files. If that is invalid, reading fails.
+    #[must_use]
+    pub fn with_file_options(self, options: FileOptions) -> Self {
+        let dialect = self.dialect().stating(options);
+        self.with_dialect(dialect)
+    }
+
+    /// Returns the same intake, for which every feature can be absent if `is_allowed`. It is then null, with a notice. Otherwise a feature
+    /// can only be absent from a file if another row of the load has it, and never from a stream.
+    #[must_use]
+    pub fn allowing_absent_fields(self, is_allowed: bool) -> Self {
+        let dialect = Dialect { allows_absent: is_allowed, ..self.dialect().as_ref().clone() };
+        self.with_dialect(dialect)
+    }
+
+    /// Returns the same intake for a load of so many files, which `open` returns by position. They are only opened if a file leaves
+    /// something open that the others may decide. Without this, each file is a load of its own.
+    #[must_use]
+    pub fn for_load(
+        self,
+        count: usize,
+        open: impl Fn(usize) -> Result<ForeignFile> + Send + Sync + 'static,
+    ) -> Self {
+        self.with_load(Load::new(count, Arc::new(open)))
+    }
+
+    /// The columns of the view that a file lacks and the names of its directories have, such as `city=Berlin/`, with their values.
+    ///
+    /// # Errors
+    /// The path has such names, and the file is damaged or of an unknown format.
+    pub fn partitions_used(&self, file: &ForeignFile) -> Result<Vec<(String, Option<String>)>> {
+        let used = file.naming(|| self.partitions(file))?.into_iter();
+        Ok(used
+            .filter_map(|(at, partition)| Some((self.columns().get(at)?.name.clone(), partition.value)))
+            .collect())
+    }
+
+    /// The same intake for a file, with its own notices.
+    ///
+    /// # Errors
+    /// The options are invalid, or a value in the path does not fit its column.
+    pub(super) fn for_file(&self, file: &ForeignFile) -> Result<Self> {
+        self.dialect().check()?;
+        let (looking, load) =
+            (self.for_looking(), self.load().unwrap_or_else(|| Load::of(std::slice::from_ref(file))));
+        let matcher = Arc::new(move |names: &[String]| looking.matched(names));
+        let survey = Some(Arc::new(Survey::new(Some(file), load, self.dialect(), matcher)));
+        let intake = self.anew().with_dialect(Dialect { survey, ..self.dialect().as_ref().clone() });
+        intake.dialect().record(intake.notices());
+        let mut columns = self.columns().to_vec();
+        for (at, partition) in self.partitions(file)? {
+            let Some(column) = columns.get_mut(at) else { continue };
+            column.in_path = Some(partition.column(&column.data_type, intake.options(&column.name))?);
+            column.is_derived = true;
+            let message = format_args!("taken from the names of directories, as `{}`", column.name);
+            intake.notices().add(NoticeKind::Renamed, &partition.name, message);
+        }
+        Ok(intake.with_columns(columns))
+    }
+
+    /// Whether rows can lack a column, which is then null. Notes that they do.
+    ///
+    /// # Errors
+    /// They could, but the reading is strict.
+    pub(crate) fn may_lack(&self, position: usize) -> Result<bool> {
+        let Some(column) = self.columns().get(position).filter(|column| column.nullable) else {
+            return Ok(false);
+        };
+        let dialect = self.dialect();
+        let is_elsewhere = |survey: &Arc<Survey>| {
+            let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
+            survey.has_column(&column.name, &wanted.map(|column| column.name.as_str()).collect::<Vec<_>>())
+        };
+        if !dialect.allows_absent && !dialect.survey.as_ref().is_some_and(is_elsewhere) {
+            return Ok(false);
+        }
+        let noted = dialect.change(self.notices(), &column.name, Change::Absent);
+        noted.map(|()| true).map_err(|why| Error::ColumnType { column: column.name.clone(), why })
+    }
+
+    /// The same intake for finding columns. It is not strict, which would refuse the index of a data frame: reading the rows checks that.
+    pub(super) fn for_looking(&self) -> Self {
+        let lenient = Reading { is_strict: false, ..self.reading().clone() };
+        self.anew().with_reading(lenient).with_dialect(self.dialect().for_looking())
+    }
+
+    /// For each column of the view, its position among these names.
+    fn positions(&self, names: &[String]) -> Vec<Option<usize>> {
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        self.find_columns(&names, &BTreeSet::new(), false).map(|found| found.columns).unwrap_or_default()
+    }
+
+    fn matched(&self, names: &[String]) -> Vec<Option<Matched>> {
+        let mut matched = vec![None; names.len()];
+        for (column, position) in self.columns().iter().zip(self.positions(names)) {
+            if let Some(slot) = position.and_then(|position| matched.get_mut(position)) {
+                let is_text = matches!(column.data_type, DataType::String | DataType::Json | DataType::Bytes);
+                *slot = Some(Matched { column: column.name.clone(), is_text });
+            }
+        }
+        matched
+    }
+
+    /// The partitions of a file for columns that it lacks, with the positions of these in the view.
+    fn partitions(&self, file: &ForeignFile) -> Result<Vec<(usize, Partition)>> {
+        let partitions = Partition::all_of(file);
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let looking = self.for_looking();
+        let in_file = looking.positions(&Cells::first_names(file, self.dialect())?);
+        let in_path =
+            looking.positions(&partitions.iter().map(|partition| partition.name.clone()).collect::<Vec<_>>());
+        let lacking =
+            in_file.into_iter().zip(in_path).enumerate().filter(|(_, (in_file, _))| in_file.is_none());
+        Ok(lacking.filter_map(|(at, (_, in_path))| Some((at, partitions.get(in_path?)?.clone()))).collect())
+    }
+}

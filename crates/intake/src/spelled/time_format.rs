@@ -1,0 +1,76 @@
+//! Formats of times that a user states, with the directives of `strptime`.
+
+use chrono::{
+    FixedOffset,
+    format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse},
+};
+
+use super::times::{Readings, Zone};
+use crate::conversion_error::excerpt;
+
+/// A format, as the items of each of its variants.
+#[derive(Debug, Clone)]
+pub(crate) struct TimeFormat(Vec<Vec<Item<'static>>>);
+
+impl TimeFormat {
+    /// # Errors
+    /// It has an unknown directive or no year, or it would pass over the name of a zone.
+    pub(crate) fn new(format: &str) -> Result<Self, String> {
+        let wrong =
+            |why: &str| format!("{} is not a time format such as `%d.%m.%y %H:%M`: {why}", excerpt(format));
+        // As in Python, `%f` is a fraction and `%z` can be `Z`.
+        let format = format.replace(".%f", "%.f").replace("%z", "%#z");
+        let fractions: &[&str] = if format.contains("%f") { &["%9f", "%6f", "%3f"] } else { &[""] };
+        let items = |fraction: &&str| StrftimeItems::new(&format.replace("%f", fraction)).parse_to_owned();
+        let variants = fractions.iter().map(items).collect::<Result<Vec<_>, _>>();
+        let variants = variants.map_err(|_| wrong("it has an unknown directive"))?;
+        let has = |is_wanted: fn(&Item<'_>) -> bool| variants.iter().flatten().any(is_wanted);
+        if has(|item| matches!(item, Item::Fixed(Fixed::TimezoneName))) {
+            return Err(wrong(
+                "names of zones are ambiguous; write the name itself for `%Z`, and state the time zone",
+            ));
+        }
+        let is_year = |item: &Item<'_>| {
+            matches!(
+                item,
+                Item::Numeric(Numeric::Year | Numeric::YearMod100 | Numeric::IsoYear | Numeric::Timestamp, _)
+                    | Item::Fixed(Fixed::RFC3339)
+            )
+        };
+        if has(is_year) { Ok(Self(variants)) } else { Err(wrong("it has no year, `%Y` or `%y`")) }
+    }
+
+    /// `None` if the text does not have this format.
+    pub(crate) fn read(&self, text: &str) -> Option<Readings> {
+        self.0.iter().find_map(|items| {
+            let mut parsed = Parsed::new();
+            parse(&mut parsed, text, items.iter()).ok()?;
+            // `%Y` also takes two digits, which would be a year of the first century.
+            let is_short = parsed.year().is_some_and(|year| !text.contains(&format!("{year:04}")));
+            readings_of(parsed).filter(|_| !is_short)
+        })
+    }
+}
+
+/// What the format lacks is the start of the period that it names.
+fn readings_of(mut parsed: Parsed) -> Option<Readings> {
+    if parsed.timestamp().is_some() {
+        let time = parsed.to_naive_datetime_with_offset(0).ok()?;
+        return Some(Readings::certain(
+            time.date(),
+            Some(time.time()),
+            FixedOffset::east_opt(0).map(Zone::Offset),
+        ));
+    }
+    let names_day = parsed.day().or(parsed.ordinal()).is_some() || parsed.weekday().is_some();
+    if !names_day && parsed.isoweek().or(parsed.week_from_mon()).or(parsed.week_from_sun()).is_none() {
+        parsed.set_month(parsed.month().map_or(1, i64::from)).and_then(|()| parsed.set_day(1)).ok()?;
+    }
+    let mut time = None;
+    if parsed.hour_mod_12().or(parsed.minute()).is_some() {
+        parsed.set_minute(parsed.minute().map_or(0, i64::from)).ok()?;
+        time = Some(parsed.to_naive_time().ok().filter(|_| parsed.second() != Some(60))?);
+    }
+    let zone = parsed.offset().map(|seconds| FixedOffset::east_opt(seconds).map(Zone::Offset).ok_or(()));
+    Some(Readings::certain(parsed.to_naive_date().ok()?, time, zone.transpose().ok()?))
+}

@@ -1,0 +1,129 @@
+//! Reads fields as people spell them. The plain spelling is tried first, so it costs nothing.
+
+use lineate_types::DecimalMark;
+
+use super::{
+    builder::{Builder, Column, ValueError},
+    json::string,
+    typed::Json,
+};
+use crate::{
+    conversion_error::excerpt,
+    dialect::{Change, Tolerance},
+    spelled::{numbers::Readings, words},
+};
+
+impl Builder {
+    /// Appends a field of CSV.
+    pub(crate) fn push_field(&mut self, text: &str, is_quoted: bool) -> Result<(), ValueError> {
+        let is_text = matches!(self.column, Column::String(_));
+        // Programs quote a text to tell it from their word for null.
+        let may_be_null = !(is_text && is_quoted);
+        if may_be_null && self.options.dialect.is_null(text) {
+            return self.push_null_for(Change::StatedNulls, text);
+        }
+        if is_text && may_be_null {
+            self.options.see_text(text);
+        }
+        if self.is_integer().is_some() && self.options.needs_mark(text) && self.push_number(text)? {
+            return Ok(());
+        }
+        self.push_cell(text, is_quoted).or_else(|plain| self.push_spelled(text, plain))
+    }
+
+    /// Appends a value of JSON that is not of the kind that its column has. `plain` says why not.
+    pub(super) fn push_other_json(
+        &mut self,
+        value: &str,
+        json: Json,
+        plain: ValueError,
+    ) -> Result<(), ValueError> {
+        let is_time = matches!(self.column, Column::Timestamp(_) | Column::Date(_));
+        let is_bool = matches!(self.column, Column::Bool(_));
+        // Values of Python follow the rules of Arrow columns, in which text is never a number.
+        let may_be_quoted = (is_bool || self.is_integer().is_some()) && !json.is_typed();
+        if self.options.dialect.tolerance == Tolerance::Exact || !(is_time || may_be_quoted) {
+            return Err(plain);
+        }
+        match string(value, "") {
+            Ok(text) if self.options.dialect.is_null(&text) => self.push_null_for(Change::StatedNulls, &text),
+            Ok(text) if is_time || words::null(text.trim()).is_some() && !self.is_float(&text) => {
+                self.push_spelled(&text, plain)
+            }
+            Ok(text) => {
+                self.push_field(&text, true)?;
+                Ok(self.options.change(Change::Quoted, &text)?)
+            }
+            Err(_) if is_bool => self.push_spelled(value, plain),
+            Err(_) => Err(plain),
+        }
+    }
+
+    /// Whether the column has whole numbers. `None` if it has no numbers.
+    pub(super) fn is_integer(&self) -> Option<bool> {
+        match self.column {
+            Column::Int32(_) | Column::Int64(_) | Column::Decimal { scale: 0, .. } => Some(true),
+            Column::Float32(_) | Column::Float64(_) | Column::Decimal { .. } => Some(false),
+            _ => None,
+        }
+    }
+
+    /// Whether a text is a value in this column of floats. `nan` is.
+    fn is_float(&self, text: &str) -> bool {
+        matches!(self.column, Column::Float32(_) | Column::Float64(_)) && text.parse::<f64>().is_ok()
+    }
+
+    /// Appends a text that is not in the plain spelling. `plain` says why not.
+    pub(crate) fn push_spelled(&mut self, text: &str, plain: ValueError) -> Result<(), ValueError> {
+        if self.options.dialect.tolerance == Tolerance::Exact {
+            return Err(plain);
+        }
+        let trimmed = text.trim();
+        // A nested value has appended parts of itself.
+        let is_nested = matches!(
+            self.column,
+            Column::List { .. } | Column::Map { .. } | Column::Struct { .. } | Column::Vector { .. }
+        );
+        if let Some(null) = words::null(trimmed).filter(|_| !self.is_float(trimmed)) {
+            return self.push_null_for(Change::Null(null), text);
+        }
+        if trimmed.len() < text.len() && !is_nested {
+            self.push_field(trimmed, true)?;
+            return Ok(self.options.change(Change::Spaces, text)?);
+        }
+        if let (Column::Bool(values), Some((value, words))) = (&mut self.column, words::boolean(text)) {
+            self.options.change(Change::Booleans(words), text)?;
+            values.append_value(value);
+            return Ok(());
+        }
+        if self.is_integer().is_some() && self.push_number(text)? {
+            return Ok(());
+        }
+        let may_be_null = !is_nested && text.chars().all(|next| !next.is_ascii_digit());
+        let advice =
+            if may_be_null { "; if it stands for a missing value, name it with `--null-text`" } else { "" };
+        Err(ValueError { why: format!("{}{advice}", plain.why), ..plain })
+    }
+
+    fn push_null_for(&mut self, change: Change, text: &str) -> Result<(), ValueError> {
+        if !text.is_empty() || change != Change::StatedNulls {
+            self.options.change(change, text)?;
+        }
+        self.push_null();
+        Ok(())
+    }
+
+    /// Appends a number with the decimal mark of its column. Returns false if the text is no number.
+    fn push_number(&mut self, text: &str) -> Result<bool, ValueError> {
+        let Some(readings) = Readings::of(text) else { return Ok(false) };
+        let mark = self.options.mark_of(&readings, text, self.is_integer() == Some(true))?;
+        let Some(number) = readings.with(mark.unwrap_or(DecimalMark::Point)) else { return Ok(false) };
+        if number == text {
+            return self.push_cell(number, false).map(|()| true);
+        }
+        self.options.change(Change::Numbers(mark), text)?;
+        let pushed = self.push_cell(number, false);
+        pushed.map_err(|error| format!("{}, which is written {}", error.why, excerpt(text)))?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,183 @@
+//! Finds the layout of a CSV file from its first lines: where the header is, what separates fields, and whether spaces pad them.
+//!
+//! The header is the first line, unless a later one has names and is followed by values, and no line above it can be part of that table:
+//! each is a comment, has another number of fields, or ends with empty ones as the title of a spreadsheet does. The search ends at the
+//! first line that looks like a row, so no row is taken for a title.
+
+use lineate_types::FileOptions;
+
+use super::Lines;
+use crate::{
+    Result,
+    spelled::{self, numbers, times},
+};
+
+/// What may separate fields. Of those that occur equally often in the header, the first one does.
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// A first line that names the separator, as Excel writes and reads it.
+const NAMED_SEPARATOR: &str = "sep=";
+/// The most lines, and bytes of them, in which the header is looked for.
+const MOST_LINES: usize = 200;
+const MOST_BYTES: usize = 1024 * 1024;
+/// If so many lines have as many fields as the first one, that is the header.
+const AGREEING_LINES: usize = 8;
+
+/// How a CSV file is laid out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Layout {
+    pub(crate) separator: u8,
+    /// The number of lines above the header.
+    pub(crate) above: u64,
+    /// Whether a title or comments were found among them.
+    pub(crate) has_title: bool,
+    /// Whether spaces at the start of fields are padding, and those at their end.
+    pub(crate) is_padded: [bool; 2],
+}
+
+/// A line that is not blank.
+struct Line {
+    text: String,
+    number: u64,
+}
+
+impl Layout {
+    /// # Errors
+    /// The text cannot be read.
+    pub(super) fn find(mut lines: Lines, stated: &FileOptions) -> Result<Self> {
+        let skipped = u64::from(stated.skip_rows.unwrap_or(0));
+        let (mut sample, mut bytes, mut named, mut above) = (Vec::new(), 0, None, skipped);
+        while sample.len() < MOST_LINES && bytes < MOST_BYTES {
+            let next = match lines.next() {
+                // Reading the rows reports it, unless an earlier line is wrong.
+                Err(_) if !sample.is_empty() => None,
+                next => next?,
+            };
+            let Some((line, number)) = next else { break };
+            if number <= skipped || line.trim_ascii().is_empty() {
+                continue;
+            }
+            let text = String::from_utf8_lossy(line).trim_end_matches(['\r', '\n']).to_owned();
+            match text.strip_prefix(NAMED_SEPARATOR).map(str::as_bytes) {
+                Some(&[separator]) if sample.is_empty() && named.is_none() => {
+                    (named, above) = (Some(separator), number)
+                }
+                _ => sample.push(Line { text, number }),
+            }
+            bytes += line.len();
+            if sample.len() == AGREEING_LINES && sample.iter().any(|line| line.is_row(line.separator(None))) {
+                break;
+            }
+        }
+        let wanted = stated.separator.and_then(|separator| u8::try_from(separator).ok());
+        let separator_of = |line: &Line| named.unwrap_or_else(|| line.separator(wanted));
+        let at = if stated.skip_rows.is_some() { 0 } else { header(&sample, separator_of) };
+        let Some(header) = sample.get(at) else {
+            return Ok(Self { separator: b',', above, has_title: false, is_padded: [false; 2] });
+        };
+        let separator = separator_of(header);
+        let is_padded = padding(header, sample.get(at + 1), separator);
+        Ok(Self { separator, above: header.number - 1, has_title: at > 0, is_padded })
+    }
+}
+
+/// The position of the header among the first lines.
+fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
+    let Some(first) = sample.first() else { return 0 };
+    let fields = first.fields(separator_of(first));
+    let agrees = |line: &Line| line.fields(separator_of(first)).len() == fields.len();
+    if fields.len() > 1 && !first.is_comment() && !ends_empty(&fields) && sample.iter().all(agrees) {
+        return 0;
+    }
+    let mut found = 0;
+    for (at, line) in sample.iter().enumerate() {
+        let separator = separator_of(line);
+        // A field can go on in the next line.
+        let is_open = line.text.bytes().filter(|byte| *byte == b'"').count() % 2 == 1;
+        if !line.is_comment() && (is_open || line.is_row(separator)) {
+            break;
+        }
+        let names = line.fields(separator);
+        let is_apart = |above: &Line| {
+            let fields = above.fields(separator);
+            above.is_comment()
+                || fields.len() != names.len()
+                || ends_empty(&fields) && filled(&fields) < filled(&names)
+        };
+        let (above, below) = sample.split_at(at);
+        let mut below = below.iter().skip(1).map(|line| (line, line.fields(separator)));
+        let has_values = below.find(|(_, fields)| filled(fields) > 0).is_some_and(|(line, fields)| {
+            let is_whole = fields.len() == names.len() || line.text.contains('"');
+            is_whole && fields.iter().any(|field| spelled::is_value(bare(field)))
+        });
+        if at > 0 && has_values && are_names(&names) && above.iter().all(is_apart) {
+            found = at;
+        }
+    }
+    found
+}
+
+/// Fields are padded if every name of the header after the first is, or every field of the first row and a number or time among them.
+fn padding(header: &Line, row: Option<&Line>, separator: u8) -> [bool; 2] {
+    let all_begin = |fields: &[&str]| {
+        let mut later = fields.iter().skip(1).filter(|field| !field.is_empty()).peekable();
+        later.peek().is_some() && later.all(|field| field.starts_with(' '))
+    };
+    let (names, values) =
+        (header.fields(separator), row.map(|row| row.fields(separator)).unwrap_or_default());
+    let has_value = values.iter().skip(1).any(|field| spelled::is_value(bare(field)));
+    let begins = all_begin(&names) || all_begin(&values) && has_value;
+    [begins, begins && names.iter().any(|name| name.ends_with(' ') && !name.trim().is_empty())]
+}
+
+impl Line {
+    /// The stated separator if the line has it, and otherwise what occurs most often outside quotes.
+    fn separator(&self, stated: Option<u8>) -> u8 {
+        let count = |separator: &u8| self.fields(*separator).len();
+        let most = SEPARATORS.into_iter().rev().max_by_key(count).filter(|found| count(found) > 1);
+        stated.filter(|stated| count(stated) > 1).or(most).or(stated).unwrap_or(b',')
+    }
+
+    /// The fields with their quotes and spaces.
+    fn fields(&self, separator: u8) -> Vec<&str> {
+        let mut is_quoted = false;
+        let ends_field = |next: char| {
+            is_quoted ^= next == '"';
+            !is_quoted && next == char::from(separator)
+        };
+        self.text.split(ends_field).collect()
+    }
+
+    fn is_comment(&self) -> bool {
+        let text = self.text.trim_start_matches([' ', '"']);
+        ["#", "//", "--"].iter().any(|mark| text.starts_with(mark))
+    }
+
+    /// Whether it has a time and two more values. A title can have the time of its export.
+    fn is_row(&self, separator: u8) -> bool {
+        let fields = self.fields(separator);
+        let is_time = |text: &str| {
+            times::Readings::of(text).is_some()
+                || text.len() >= 8 && text.bytes().all(|byte| byte.is_ascii_digit())
+        };
+        !self.is_comment() && filled(&fields) > 2 && fields.iter().any(|field| is_time(bare(field)))
+    }
+}
+
+/// Whether fields can be the names of columns: at least two, of which none is a time, and few are numbers.
+pub(crate) fn are_names(fields: &[&str]) -> bool {
+    let numbers = fields.iter().filter(|field| numbers::Readings::of(bare(field)).is_some()).count();
+    let has_time = fields.iter().any(|field| times::Readings::of(bare(field)).is_some());
+    filled(fields) > 1 && 2 * numbers < filled(fields) && !has_time
+}
+
+fn bare(field: &str) -> &str {
+    field.trim().trim_matches('"')
+}
+
+fn filled(fields: &[&str]) -> usize {
+    fields.iter().filter(|field| !bare(field).is_empty()).count()
+}
+
+fn ends_empty(fields: &[&str]) -> bool {
+    fields.last().is_some_and(|last| bare(last).is_empty())
+}

@@ -1,0 +1,215 @@
+//! Parses times and dates: in a stated format, in the plain spelling, as numbers, or in one of the usual spellings.
+
+use chrono::{NaiveDate, NaiveTime, Timelike};
+use lineate_types::DateOrder;
+
+use super::{
+    options::TextOptions,
+    value::{self, Parsed},
+};
+use crate::{
+    conversion_error::excerpt,
+    dialect::{self, Change, Tolerance},
+    epoch,
+    notices::Conversion,
+    spelled::times::{Readings, Zone, compact_date},
+};
+
+const DAY_US: i64 = 86_400_000_000;
+/// The digits after the point that a number since 1970 can have.
+const FINEST_DIGITS: u8 = 18;
+
+impl TextOptions {
+    /// A time with a zone, microseconds as `123us`, or a number since 1970. If the zone is stated, or the view says that it is UTC, also a
+    /// time without one, or a date.
+    pub(super) fn timestamp(&mut self, text: &str) -> Parsed<i64> {
+        if let Some(time) = self.dialect.formatted_time(text) {
+            self.change(Change::Formatted, text)?;
+            return self.instant(&time, text);
+        }
+        if is_number(text) {
+            return self.number_for_time(text);
+        }
+        // Failing in the plain spelling is slow, so it comes second in a column that has shown another one.
+        let is_spelled = self.dialect.zone.is_some()
+            || self.has_changed(|change| {
+                matches!(change, Change::Times | Change::Order(_) | Change::RoundedDown)
+            });
+        let time = match is_spelled.then(|| Readings::of(text)).flatten() {
+            Some(time) => time,
+            None => match self.plain_timestamp(text) {
+                Err(why) if self.dialect.tolerance != Tolerance::Exact => {
+                    Readings::of(text).ok_or_else(|| with_advice(why, text))?
+                }
+                plain => return plain,
+            },
+        };
+        let instant = self.instant(&time, text)?;
+        self.note_spelling(&time, text).map(|()| instant)
+    }
+
+    /// A date, or a time at 00:00 that has no zone or is in UTC. A number is YYYYMMDD, or such a time since 1970.
+    pub(super) fn date(&mut self, text: &str) -> Parsed<i32> {
+        let formatted = self.dialect.formatted_time(text);
+        let why = match value::date(text) {
+            Ok(date) if formatted.is_none() => return Ok(date),
+            Err(why) if self.dialect.tolerance == Tolerance::Exact => return Err(why),
+            Ok(_) => String::new(),
+            Err(why) => why,
+        };
+        let midnight = match formatted.or_else(|| Readings::of(text)) {
+            Some(time) => {
+                let is_utc = |zone| matches!(zone, Zone::Offset(offset) if offset.local_minus_utc() == 0);
+                if time.time.is_some_and(|time| time != NaiveTime::MIN) || !time.zone.is_none_or(is_utc) {
+                    return Err(format!("expected a date such as 2013-06-01, found {}", excerpt(text)));
+                }
+                let date = self.date_of(&time, text)?;
+                if formatted.is_some() {
+                    self.change(Change::Formatted, text)
+                } else {
+                    self.note_spelling(&time, text)
+                }?;
+                midnight_us(date)
+            }
+            None if is_number(text) => {
+                let whole = text.strip_suffix(".0").unwrap_or(text);
+                let since_1970 =
+                    || whole.parse().ok().and_then(|number| self.epoch_dates.midnight_us(number));
+                let midnight = compact_date(whole).map(midnight_us).or_else(since_1970).ok_or(why)?;
+                self.change(Change::NumbersForDates, text).map(|()| midnight)?
+            }
+            None => return Err(with_advice(why, text)),
+        };
+        i32::try_from(midnight.div_euclid(DAY_US)).map_err(|_| format!("{} does not fit date", excerpt(text)))
+    }
+
+    fn plain_timestamp(&mut self, text: &str) -> Parsed<i64> {
+        let is_utc = self.naive_times_are_utc && self.dialect.zone.is_none();
+        if is_utc && let Some(day) = value::day(text) {
+            self.converted(Conversion::Dates, "timestamp");
+            return day;
+        }
+        let time = self.zones.timestamp(text, is_utc)?;
+        self.note_naive_times();
+        Ok(time)
+    }
+
+    fn number_for_time(&mut self, text: &str) -> Parsed<i64> {
+        let (millionths, is_cut) =
+            value::decimal(text, 38, epoch::FRACTION_DIGITS).map(|exact| (exact, false)).or_else(|why| {
+                let finest = value::decimal(text, 38, FINEST_DIGITS).map_err(|_| why)?;
+                Parsed::Ok((
+                    finest.div_euclid(10_i128.pow((FINEST_DIGITS - epoch::FRACTION_DIGITS).into())),
+                    true,
+                ))
+            })?;
+        let time = self.epoch.time_us(millionths, || text.to_owned())?;
+        if is_cut || self.epoch.is_rounded() {
+            self.round_down(text)?;
+        }
+        Ok(time)
+    }
+
+    /// The microseconds since 1970.
+    fn instant(&mut self, time: &Readings, text: &str) -> Parsed<i64> {
+        let local = self.date_of(time, text)?.and_time(time.time.unwrap_or(NaiveTime::MIN));
+        let instant = match (time.zone, self.dialect.zone) {
+            (Some(zone), Some(_)) => dialect::instant(local, zone)?,
+            (Some(zone), None) => self.zones.see(text, true).and_then(|()| dialect::instant(local, zone))?,
+            (None, Some(zone)) => {
+                self.change(Change::Zoned, text).and_then(|()| dialect::instant(local, zone))?
+            }
+            (None, None) if !self.naive_times_are_utc => {
+                return Err(format!(
+                    "{} is not a time with an offset; {}",
+                    excerpt(text),
+                    value::ZONE_ADVICE
+                ));
+            }
+            (None, None) => {
+                match time.time {
+                    Some(_) => self.zones.see(text, false).map(|()| self.note_naive_times())?,
+                    None => self.converted(Conversion::Dates, "timestamp"),
+                }
+                local.and_utc().timestamp_micros()
+            }
+        };
+        if !local.nanosecond().is_multiple_of(1_000) {
+            self.round_down(text)?;
+        }
+        Ok(instant)
+    }
+
+    fn date_of(&mut self, time: &Readings, text: &str) -> Parsed<NaiveDate> {
+        let order = self.order_of(time, text)?;
+        if let Some(order) = order {
+            self.change(Change::Order(order), text)?;
+        }
+        time.date(order.unwrap_or(DateOrder::DayFirst)).ok_or_else(|| format!("{} is no date", excerpt(text)))
+    }
+
+    /// Notes a spelling that is not plain, unless its order or its rounding says so.
+    fn note_spelling(&mut self, time: &Readings, text: &str) -> Parsed<()> {
+        let is_ordered = time.has_order
+            && (self.dialect.stated.date_order.is_some() || time.decided().is_some() || time.is_ambiguous());
+        let is_rounded = time.time.is_some_and(|time| !time.nanosecond().is_multiple_of(1_000));
+        if is_ordered || is_rounded || self.has_changed(|change| change == Change::Times) {
+            return Ok(());
+        }
+        let is_plain = value::day(text).is_some() || value::timestamp(text, true).is_ok();
+        if is_plain { Ok(()) } else { self.change(Change::Times, text) }
+    }
+
+    fn round_down(&mut self, text: &str) -> Parsed<()> {
+        match self.dialect.tolerance {
+            Tolerance::Exact => Err(format!("{} is finer than a microsecond", excerpt(text))),
+            _ => self.change(Change::RoundedDown, text),
+        }
+    }
+
+    fn note_naive_times(&mut self) {
+        if self.reports_naive_times && self.zones.are_missing() {
+            self.converted(Conversion::NaiveTimes, "UTC");
+        }
+    }
+}
+
+fn midnight_us(date: NaiveDate) -> i64 {
+    date.and_time(NaiveTime::MIN).and_utc().timestamp_micros()
+}
+
+/// Adds what settles a spelling that is not known.
+fn with_advice(why: String, text: &str) -> String {
+    match unknown_spelling(text) {
+        Some(advice) => format!("{why}; {advice}"),
+        None => why,
+    }
+}
+
+/// Says why a text that looks like a time is not read as one, and what to do.
+pub(crate) fn unknown_spelling(text: &str) -> Option<&'static str> {
+    let before_zone =
+        text.rsplit_once(' ').filter(|(_, zone)| zone.bytes().all(|byte| byte.is_ascii_uppercase()));
+    if before_zone.is_some_and(|(time, _)| Readings::of(time).is_some_and(|time| time.time.is_some())) {
+        return Some(
+            "the abbreviation of a zone is ambiguous: put it into a `--time-format` such as `%Y-%m-%d %H:%M:%S EST`, and state the \
+             `--time-zone`",
+        );
+    }
+    let numbers = || text.split(|next: char| !next.is_ascii_digit()).filter(|digits| !digits.is_empty());
+    match numbers().count() {
+        0 | 1 => None,
+        _ if numbers().take(3).all(|digits| digits.len() <= 2) => Some(
+            "a year of two digits is ambiguous: state the format, such as `--time-format '%m/%d/%y %H:%M'`",
+        ),
+        _ => Some("for another spelling, state its `--time-format`"),
+    }
+}
+
+/// Whether a text is a number instead of a formatted time. `31.12.2024` is not.
+fn is_number(text: &str) -> bool {
+    let digits = text.strip_prefix('-').unwrap_or(text);
+    digits.starts_with(|first: char| first.is_ascii_digit())
+        && digits.as_bytes().get(4) != Some(&b'-')
+        && digits.parse::<f64>().is_ok()
+}
