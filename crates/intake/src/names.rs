@@ -144,7 +144,7 @@ impl Intake {
         for (position, column) in self.columns().iter().enumerate() {
             let named = self.named(column, &mut names, is_complete && column.in_path.is_none());
             found.push(match named {
-                Err(Error::UnknownColumn { .. }) if self.may_lack(position)? => None,
+                Err(Error::UnknownColumn { .. }) if self.may_lack(position) => None,
                 named => named?,
             });
         }
@@ -159,7 +159,7 @@ impl Intake {
         {
             let may_be_deletions = deleted.is_some() && position >= self.schema().features().start;
             let is_open = may_be_deletions && !self.deletions_need_features();
-            if !is_open && self.may_lack(position)? {
+            if !is_open && self.may_lack(position) {
                 continue;
             }
             hint = self.mapping_hint(&column.name, names.left().collect());
@@ -213,7 +213,7 @@ impl Intake {
             return Ok(());
         };
         for (at, (column, position)) in self.columns().iter().zip(&found.columns).enumerate() {
-            if position.is_none() && !column.is_derived && !self.may_lack(at)? {
+            if position.is_none() && !column.is_derived && !self.may_lack(at) {
                 let place = rows.place(row);
                 let hint = format!("; only deletions need no features, and {place} is not one{}", found.hint);
                 return Err(self.missing(column, hint));

@@ -72,7 +72,7 @@ impl Intake {
 
     /// The rows of a file as canonical batches, in file order. The notices about them are in [`IntakeBatches::notices`].
     ///
-    /// Checks the names of all columns first, and also their types if the format has types.
+    /// Checks the names of all columns first. A column of another type is refused at its first value.
     ///
     /// # Errors
     /// The file is truncated, damaged or of an unknown format, or its columns do not match the view. The batches

@@ -6,7 +6,7 @@ use lineate_types::{DataType, FileOptions};
 
 use super::ForeignFile;
 use crate::{
-    Error, Intake, NoticeKind, Reading, Result,
+    Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
     partitions::Partition,
     survey::{Load, Matched, Survey},
@@ -75,23 +75,20 @@ impl Intake {
     }
 
     /// Whether rows can lack a column, which is then null. Notes that they do.
-    ///
-    /// # Errors
-    /// They could, but the reading is strict.
-    pub(crate) fn may_lack(&self, position: usize) -> Result<bool> {
+    pub(crate) fn may_lack(&self, position: usize) -> bool {
         let Some(column) = self.columns().get(position).filter(|column| column.nullable) else {
-            return Ok(false);
+            return false;
         };
         let dialect = self.dialect();
         let is_elsewhere = |survey: &Arc<Survey>| {
             let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
             survey.has_column(&column.name, &wanted.map(|column| column.name.as_str()).collect::<Vec<_>>())
         };
-        if !dialect.allows_absent && !dialect.survey.as_ref().is_some_and(is_elsewhere) {
-            return Ok(false);
+        let survey = dialect.survey.as_ref().filter(|_| !self.reading().is_strict);
+        if !dialect.allows_absent && !survey.is_some_and(is_elsewhere) {
+            return false;
         }
-        let noted = dialect.change(self.notices(), &column.name, Change::Absent);
-        noted.map(|()| true).map_err(|why| Error::ColumnType { column: column.name.clone(), why })
+        dialect.change(self.notices(), &column.name, Change::Absent).is_ok()
     }
 
     /// The same intake for finding columns. It is not strict, which would refuse the index of a data frame: reading the rows checks that.
@@ -109,7 +106,11 @@ impl Intake {
     fn matched(&self, names: &[String]) -> Vec<Option<Matched>> {
         let mut matched = vec![None; names.len()];
         for (column, position) in self.columns().iter().zip(self.positions(names)) {
-            if let Some(slot) = position.and_then(|position| matched.get_mut(position)) {
+            // A name that the caller has misspelled must not pass for an absent one.
+            let is_named = |at: &usize| {
+                self.reading().columns.get(&column.name).is_none_or(|name| names.get(*at) == Some(name))
+            };
+            if let Some(slot) = position.filter(is_named).and_then(|position| matched.get_mut(position)) {
                 let is_text = matches!(column.data_type, DataType::String | DataType::Json | DataType::Bytes);
                 *slot = Some(Matched { column: column.name.clone(), is_text });
             }

@@ -109,7 +109,11 @@ fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
             let is_whole = fields.len() == names.len() || line.text.contains('"');
             is_whole && fields.iter().any(|field| spelled::is_value(bare(field)))
         });
-        if at > 0 && has_values && are_names(&names) && above.iter().all(is_apart) {
+        // Below a line that can be the header, one with a number is more probably a row.
+        let may_be_row = are_names(&fields)
+            && !first.is_comment()
+            && names.iter().any(|name| spelled::is_value(bare(name)));
+        if at > 0 && has_values && are_names(&names) && !may_be_row && above.iter().all(is_apart) {
             found = at;
         }
     }

@@ -111,7 +111,7 @@ impl NdjsonTable {
                         why: error.why,
                     })?,
                     None if *is_optional || is_tombstone && at >= self.features => column.push_null(),
-                    None if self.names.may_lack(at, column, object)? => {
+                    None if self.names.may_lack(at, column) => {
                         *is_optional = true;
                         column.push_null();
                     }
@@ -224,17 +224,11 @@ impl Names {
     }
 
     /// Whether objects can lack a column. Notes that they do.
-    fn may_lack(&self, at: usize, column: &mut Builder, object: Object<'_>) -> Result<bool> {
-        let allowed = match &self.intake {
+    fn may_lack(&self, at: usize, column: &mut Builder) -> bool {
+        match &self.intake {
             Some(intake) => intake.may_lack(at),
-            None => column.options.change(Change::Absent, object.text).map(|()| true).map_err(Error::Format),
-        };
-        allowed.map_err(|error| match error {
-            Error::ColumnType { column, why } => {
-                Error::Value { place: object.place.to_string(), column, why }
-            }
-            other => other,
-        })
+            None => column.options.change(Change::Absent, "").is_ok(),
+        }
     }
 
     /// Suggests which field of the last object may belong to a missing column.

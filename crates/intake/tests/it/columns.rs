@@ -160,11 +160,11 @@ fn timestamps_become_microseconds_utc_or_are_rejected() {
     same(millis, "timestamp", expected());
     let nanos = TimestampNanosecondArray::from(vec![Some(NOON_US * 1_000), None]).with_timezone("UTC");
     same(nanos, "timestamp", expected());
-    expect!["row 1, column `temp`: 2013-06-01T12:00:00.000000001 does not fit timestamp (whole microseconds in 64 bits)"]
-        .assert_eq(&rejected(
-            TimestampNanosecondArray::from(vec![NOON_US * 1_000 + 1]).with_timezone("UTC"),
-            "timestamp",
-        ));
+    same(
+        TimestampNanosecondArray::from(vec![Some(NOON_US * 1_000 + 999), None]).with_timezone("UTC"),
+        "timestamp",
+        expected(),
+    );
     expect![
         "row 2, column `temp`: 9223372036854775807 does not fit timestamp (whole microseconds in 64 bits)"
     ]

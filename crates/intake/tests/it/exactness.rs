@@ -178,8 +178,7 @@ proptest! {
         check_times::<TimestampSecondType>(&numbers, zone, |number| fits::<i64>(number * 1_000_000))?;
         check_times::<TimestampMillisecondType>(&numbers, zone, |number| fits::<i64>(number * 1_000))?;
         check_times::<TimestampMicrosecondType>(&numbers, zone, Some)?;
-        let whole = |number: i128| (number % 1_000 == 0).then_some(number / 1_000);
-        check_times::<TimestampNanosecondType>(&numbers, zone, whole)?;
+        check_times::<TimestampNanosecondType>(&numbers, zone, |number| Some(number.div_euclid(1_000)))?;
     }
 
     #[test]

@@ -186,16 +186,22 @@ fn files_of_other_formats_are_refused() {
     expect!["rows: the file is compressed with gzip; decompress it first"]
         .assert_eq(&error(Bytes::from_static(b"\x1f\x8b\x08\x00")));
     expect!["rows: the file is a json array; write one json object a line instead"]
-        .assert_eq(&error(Bytes::from_static(b" [{}]")));
+        .assert_eq(&error(Bytes::from_static(b" [[1]]")));
     expect!["rows: unknown file format; expected parquet, arrow, ndjson or csv in UTF-8"]
         .assert_eq(&error(Bytes::from_static(b"\x7fELF\x02\x01\x01\x00")));
     expect!["rows: line 1 is not valid UTF-8 at byte 2"].assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
 }
 
 #[test]
-fn columns_are_checked_before_any_row_is_read() {
+fn columns_are_checked_before_any_row_is_returned() {
     let file = ForeignFile::from_bytes("rows.parquet", parquet(&rows(10)));
-    let open = |view| Intake::new(&view).open(&file).expect_err("columns").to_string();
+    let open = |view| {
+        Intake::new(&view)
+            .open(&file)
+            .and_then(|mut rows| rows.next().transpose())
+            .expect_err("columns")
+            .to_string()
+    };
     expect!["rows.parquet: column `tmp` (float64) of view `weather@v1` is missing; every row needs all columns; did you mean `temp`? `--column tmp=temp` says so"]
         .assert_eq(&open(weather(&[("tmp", "float64")])));
     expect!["rows.parquet: column `temp`: expected string, found float64"]

@@ -35,8 +35,10 @@ fn the_event_time_is_used_or_reported_but_never_passed_over() {
         ("event_timestamp,signup_date", "20240113100000,2023-05-17", Err("`20240113100000`")),
         ("order_time,signup_date", "2024011310,2023-05-17", Err("`2024011310`")),
         ("date,amount", "20240113,1.5", Err("YYYYMMDD, such as `20240113`")),
-        ("order_time,signup_date", "20240113 1000,2023-05-17", Err("the text of `order_time`")),
-        ("event_timestamp,signup_date", "Jan 13 2024,2023-05-17", Err("the text of `event_timestamp`")),
+        ("order_time,signup_date", "20240113 1000,2023-05-17", Ok("order_time")),
+        ("order_time,signup_date", "1/13/24 10:00,2023-05-17", Err("--time-format")),
+        ("order_time,signup_date", "1/2/2024,2023-05-17", Err("--date-order")),
+        ("event_timestamp,signup_date", "Winter 2024,2023-05-17", Err("the text of `event_timestamp`")),
         ("event_timestamp,signup_date", "45304.41,2023-05-17", Err("`event_timestamp` seems to say")),
     ] {
         let found = event_time(format!("user_id,{header}\n1,{row}\n2,{row}\n"));

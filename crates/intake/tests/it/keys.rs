@@ -56,11 +56,16 @@ fn view(key_type: KeyType, naive_times_are_utc: bool) -> ViewDefinition {
     ViewDefinition { keys, naive_times_are_utc, ..weather(&[]) }
 }
 
-/// Parses a key like a load of a CSV file.
+/// Parses a key like a strict load of a CSV file.
 fn loaded(text: &str, key_type: KeyType, naive: bool) -> Option<ArrayRef> {
     let csv = format!("k,at,known\n\"{text}\",0us,\n");
     let file = ForeignFile::from_bytes("rows.csv", csv.into());
-    let rows = Intake::new(&view(key_type, naive)).open(&file).ok()?.next()?.ok()?;
+    let rows = Intake::new(&view(key_type, naive))
+        .with_reading(lineate_intake::Reading { is_strict: true, ..Default::default() })
+        .open(&file)
+        .ok()?
+        .next()?
+        .ok()?;
     rows.column_by_name("k").cloned()
 }
 

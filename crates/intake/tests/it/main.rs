@@ -1,6 +1,8 @@
 //! Integration tests of the intake.
 
+mod as_saved;
 mod columns;
+mod dialects;
 mod events;
 mod exactness;
 mod files;

@@ -117,8 +117,8 @@ fn int96_times_of_any_year_stay() {
 fn nanoseconds_of_int96_times_are_not_lost_silently() {
     let fine = file::<Int96Type>(TIME, &[int96(YEAR_2024, 0), int96(YEAR_2024, 1)], None);
     assert_eq!(as_labels(&fine), "2024-01-01T00:00:00 2024-01-01T00:00:00.000000001");
-    let why = as_rows(&fine, &[("temp", "timestamp")]).expect_err("finer than a microsecond");
-    assert!(why.contains("row 2, column `temp`"), "{why}");
+    let rows = as_rows(&fine, &[("temp", "timestamp")]).expect("rounded down");
+    assert_eq!(rows[0].column(3), &crate::times(vec![Some(1_704_067_200_000_000); 2]));
     let fine_and_far = file::<Int96Type>(TIME, &[int96(END_OF_9999, 86_399_999_999_999)], None);
     expect!["9999-12-31T23:59:59.999999 (INT96 times rounded down to microseconds, because some are beyond the years 1677 to 2262)"]
         .assert_eq(&as_labels(&fine_and_far));

@@ -200,10 +200,8 @@ fn types_of_ndjson_spines_are_inferred_from_all_rows() {
         )
     );
     assert_eq!(spine.column(5).as_string::<i32>().value(1), "\"one\"");
-    expect!["labels: line 2, column `y`: the field is missing; every row needs all columns, with null for unknown values"].assert_eq(
-        &read("{\"origin\":\"a\",\"flight\":1,\"at\":\"0us\",\"y\":1}\n{\"origin\":\"a\",\"flight\":1,\"at\":\"0us\"}")
-            .expect_err("missing"),
-    );
+    let absent = "{\"origin\":\"a\",\"flight\":1,\"at\":\"0us\",\"y\":1}\n{\"origin\":\"a\",\"flight\":1,\"at\":\"0us\"}";
+    assert_eq!(read(absent).expect("null").column(3).null_count(), 1);
 }
 
 #[test]

@@ -1,0 +1,288 @@
+//! Files as people save them: containers, options, loads of several files, and what is refused.
+
+use arrow::{
+    array::{Float64Array, Int64Array, TimestampNanosecondArray},
+    util::display::array_value_to_string,
+};
+use lineate_intake::{IntakeBatches, Reading, SpineIntake, infer};
+use lineate_types::{DateOrder, DecimalMark, FileOptions};
+use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterProperties};
+
+use super::{dialects::gzip, *};
+
+fn file(name: &str, content: impl AsRef<[u8]>) -> ForeignFile {
+    ForeignFile::from_bytes(name, Bytes::copy_from_slice(content.as_ref()))
+}
+
+fn parquet(name: &str, columns: Vec<(&str, ArrayRef)>) -> ForeignFile {
+    let (rows, mut bytes) = (table(columns), Vec::new());
+    let properties =
+        WriterProperties::builder().set_compression(Compression::BROTLI(Default::default())).build();
+    let mut writer = ArrowWriter::try_new(&mut bytes, rows.schema(), Some(properties)).unwrap();
+    writer.write(&rows).unwrap();
+    writer.close().unwrap();
+    file(name, bytes)
+}
+
+fn intake(features: &[(&str, &str)]) -> Intake {
+    Intake::new(&ViewDefinition { created_time: None, naive_times_are_utc: true, ..weather(features) })
+}
+
+fn options(set: impl FnOnce(&mut FileOptions)) -> FileOptions {
+    let mut options = FileOptions::default();
+    set(&mut options);
+    options
+}
+
+/// The rows without their tombstone marks, or the error.
+fn shown(batches: Result<IntakeBatches>) -> String {
+    let rows = |batch: RecordBatch| {
+        let columns = batch.columns().iter().zip(batch.schema_ref().fields());
+        let columns = columns.filter(|(_, field)| field.name() != "__deleted");
+        let value = |column: &ArrayRef, row| {
+            if column.is_null(row) { "-".into() } else { array_value_to_string(column, row).unwrap() }
+        };
+        let row = |row| columns.clone().map(|(column, _)| value(column, row)).collect::<Vec<_>>().join(" ");
+        (0..batch.num_rows()).map(row).collect::<Vec<_>>()
+    };
+    match batches.and_then(Iterator::collect::<Result<Vec<_>>>) {
+        Ok(batches) => {
+            batches.into_iter().flat_map(rows).collect::<Vec<_>>().join("; ").replace("T00:00:00Z", "")
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
+/// The first file of a load.
+fn first_of(intake: Intake, files: &[ForeignFile]) -> String {
+    let all = files.to_vec();
+    shown(intake.for_load(all.len(), move |at| Ok(all[at].clone())).open(&files[0]))
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "`{part}` is not in: {text}");
+}
+
+#[test]
+fn json_is_read_in_every_layout() {
+    let row = |x: &str| format!(r#"{{"origin":"a}}NaN","at":"2024-01-01 00:00:00 UTC","x":{x},"n":"7"}}"#);
+    let view = || intake(&[("x", "float64"), ("n", "int64")]);
+    for text in [
+        format!("{}\r{}", row("1"), row("NaN")),
+        format!("\u{feff} [{},\n {}]\n", row("\"1\""), row("\"nan\"")),
+        format!("{}{}", row("1").replacen('{', "{\n", 1), row("NaN")),
+    ] {
+        assert_eq!(
+            shown(view().open(&file("f", gzip(text.as_bytes())))),
+            "a}NaN 2024-01-01 1.0 7; a}NaN 2024-01-01 NaN 7"
+        );
+    }
+    for (text, why) in [
+        (format!("[{},{}]", row("1"), row("true")), "row 2, column `x`"),
+        (format!("[{}", row("1")), "row 2: the json ends too early"),
+        (format!("[{},]", row("1")), "row 2: expected one JSON object"),
+        (r#"{"origin":{"0":"a"},"at":{"0":1}}"#.to_owned(), "orient"),
+    ] {
+        assert_has(&shown(view().open(&file("f", text))), why);
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_read_is_called_what_it_is() {
+    let csv = "origin,at\na,2024-01-01\n";
+    let (packed, wide) =
+        (gzip(csv.as_bytes()), Vec::from_iter(csv.encode_utf16().flat_map(u16::to_le_bytes)));
+    for (bytes, what) in [
+        (&b"PK\x03\x04\x14\0\0\0[Content_Types].xml"[..], "Excel workbook"),
+        (b"BZh91AY&SY\x01\xff", "bzip2"),
+        (&packed[..packed.len() - 5], "gzip data is truncated"),
+        (&wide[..wide.len() - 1], "not valid UTF-16"),
+        (&gzip(b"PAR1\x15\0"), "parquet inside gzip"),
+        (b"a,2024-01-01\nb,2024-01-02\n", "add a line with the names"),
+        (b"origin,at\n\xe9,2024-01-01\n", "save the file as UTF-8"),
+    ] {
+        assert_has(&shown(intake(&[]).open(&file("f", bytes))), what);
+    }
+    let like_parquet = "PARENT,origin,at\n1,a,2024-01-01\n";
+    assert_eq!(shown(intake(&[]).open(&file("f", like_parquet))), "a 2024-01-01");
+}
+
+#[test]
+fn a_small_file_that_unpacks_beyond_the_limit_is_refused() {
+    let blank = zstd::encode_all([vec![b' '; 4 << 20], vec![b'\n']].concat().as_slice(), 1).unwrap();
+    let start = zstd::encode_all(&br#"{"origin":"a","at":"2024-01-01"}"#[..], 1).unwrap();
+    let bomb = file("f", [start, blank.repeat(10_000)].concat());
+    assert_has(&shown(intake(&[]).open(&bomb)), "unpacks to more than 256 MiB");
+}
+
+#[test]
+fn the_other_files_of_a_load_decide_only_if_they_agree() {
+    let of = |date: &str| file("f", format!("origin,at\na,{date}\n"));
+    let (open, day_first, month_first) = (of("03/04/2024"), of("13/04/2024"), of("04/13/2024"));
+    assert_has(&first_of(intake(&[]), std::slice::from_ref(&open)), "--date-order");
+    assert_eq!(first_of(intake(&[]), &[open.clone(), day_first.clone()]), "a 2024-04-03");
+    assert_eq!(first_of(intake(&[]), &[open.clone(), month_first.clone()]), "a 2024-03-04");
+    assert_has(&first_of(intake(&[]), &[open, day_first, month_first]), "--date-order");
+    assert_has(&first_of(intake(&[]), &[of("13/04/2024\nb,04/13/2024")]), "earlier dates have dmy");
+}
+
+#[test]
+fn a_point_that_was_assumed_never_stands_beside_a_decimal_comma() {
+    let of = |number: &str| file("f", format!("origin\tat\tx\na\t2024-01-01\t{number}\n"));
+    let files = [of("1.234"), of("12,5")];
+    let all = files.clone();
+    let intake = intake(&[("x", "float64")]).for_load(2, move |at| Ok(all[at].clone()));
+    assert_eq!(shown(intake.open(&files[0])), "a 2024-01-01 1.234");
+    assert_has(&shown(intake.open(&files[1])), "--decimal-mark");
+}
+
+#[test]
+fn texts_do_not_decide_the_decimal_mark_of_numbers() {
+    let rows = file("f", "origin;at;x;ids\na;2024-01-01;1.234;1,2\n");
+    assert_eq!(shown(intake(&[("x", "float64"), ("ids", "string")]).open(&rows)), "a 2024-01-01 1.234 1,2");
+    assert_eq!(shown(intake(&[("x", "float64"), ("ids", "float64")]).open(&rows)), "a 2024-01-01 1234.0 1.2");
+}
+
+#[test]
+fn a_feature_can_be_absent_if_another_row_of_the_load_has_it() {
+    let view = || intake(&[("x", "int64")]);
+    let (without, with) = (r#"{"origin":"a","at":"2024-01-01"}"#, "origin,at,X\nb,2024-01-01,1\n");
+    assert_has(&first_of(view(), &[file("f", without)]), "the field is missing");
+    assert_eq!(first_of(view(), &[file("f", without), file("g", with)]), "a 2024-01-01 -");
+    assert_eq!(first_of(view(), &[file("f", "origin,at\na,2024-01-01"), file("g", with)]), "a 2024-01-01 -");
+    let pushed = |intake: Intake| {
+        intake.rows_of_ndjson(Bytes::from(without), 0).map(|_| ()).map_err(|why| why.to_string())
+    };
+    assert_has(&pushed(view()).unwrap_err(), "--allow-absent");
+    assert_eq!(pushed(view().allowing_absent_fields(true)), Ok(()));
+}
+
+#[test]
+fn options_settle_the_rest_and_are_recorded() {
+    let stated = options(|options| {
+        (options.separator, options.skip_rows) = (Some('~'), Some(1));
+        (options.decimal_mark, options.time_zone) = (Some(DecimalMark::Comma), Some("Europe/Berlin".into()));
+        (options.nulls, options.time_formats) =
+            (vec!["?".into()], vec!["%d.%m.%y %H".into(), "%Y%m%d%H%M".into()]);
+    });
+    let view = || intake(&[("x", "float64"), ("t", "string")]).with_file_options(stated.clone());
+    let rows = |rows: &str| file("f", gzip(format!("a~b\norigin~at~x~t\n{rows}").as_bytes()));
+    let good = rows("a~03.04.24 02~1.234~?\nb~202401010100~?~\"?\"\n");
+    let strict = view().with_reading(Reading { is_strict: true, ..Reading::default() });
+    assert_eq!(shown(strict.open(&good)), "a 2024-04-03 1234.0 -; b 2024-01-01 - ?");
+    assert_has(&shown(view().open(&rows("a~27.10.24 02~1~x"))), "happens twice");
+    assert_has(&shown(view().open(&rows("a~01.01.24 02~1.5~x"))), "a comma is stated");
+    let mut batches = view().open(&good).unwrap();
+    batches.by_ref().for_each(|batch| drop(batch.unwrap()));
+    let facts = batches.read_as();
+    for (topic, value) in [
+        ("compression", "gzip"),
+        ("separator", "~"),
+        ("time zone", "Europe/Berlin"),
+        ("decimal mark of `x`", "comma"),
+    ] {
+        assert!(facts.contains(&(topic.into(), value.into())), "{topic}: {facts:?}");
+    }
+    let mut clean = intake(&[]).open(&file("f", "origin,at\na,2024-01-01T00:00:00Z")).unwrap();
+    assert!(clean.next().is_some_and(|batch| batch.is_ok()) && clean.read_as().is_empty());
+    for wrong in [
+        options(|of| of.time_zone = Some("CST".into())),
+        options(|of| of.time_formats = vec!["%Y %Z".into()]),
+    ] {
+        assert!(lineate_intake::check_file_options(&wrong).is_err(), "{wrong:?}");
+    }
+}
+
+#[test]
+fn each_new_conversion_is_reported_and_refused_if_strict() {
+    let view = || intake(&[("x", "int64"), ("b", "bool")]);
+    for (text, notice) in [
+        ("Sales\norigin,at,x,b\na,2024-01-01T00:00:00Z,1,true", "the header is in line 2"),
+        ("origin, at, x, b\na, 2024-01-01T00:00:00Z, 1, true", "spaces"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00Z,1,true\n,,,", "without any value"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00Z,1,true\norigin,at,x,b", "repeat the header"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00Z,nan,true", "`NaN` read as null"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00Z,\"1,000\",true", "decimal point"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00Z,1,Y", "`y` and `n`"),
+        ("origin,at,x,b\na,2024-01-01 00:00:00 UTC,1,true", "another spelling"),
+        ("origin,at,x,b\na,13/01/2024,1,true", "day before the month"),
+        ("origin,at,x,b\na,2024-01-01T00:00:00.0000001Z,1,true", "rounded down"),
+        ("origin,at,x,b\na,1704067200.0000001,1,true", "rounded down"),
+        (r#"{"origin":"a","at":"2024-01-01T00:00:00Z","x":"1","b":true}"#, "text read as numbers"),
+    ] {
+        let mut batches = view().open(&file("f", text)).expect(text);
+        assert_eq!(batches.by_ref().map(|batch| batch.expect(text).num_rows()).sum::<usize>(), 1);
+        assert_has(&format!("{:?}", batches.notices()), notice);
+        let strict = view().with_reading(Reading { is_strict: true, ..Reading::default() });
+        assert_has(&shown(strict.open(&file("f", text))), "--strict");
+    }
+}
+
+#[test]
+fn columns_with_types_are_rounded_down_and_can_be_without_values() {
+    let rows = parquet(
+        "origin=a%2Fb/part",
+        vec![
+            ("at", Arc::new(TimestampNanosecondArray::from(vec![-1]))),
+            ("t", Arc::new(Float64Array::from(vec![None]))),
+            ("day", Arc::new(Int64Array::from(vec![-86_400_000]))),
+        ],
+    );
+    let view = intake(&[("t", "string"), ("day", "date")]);
+    assert_eq!(shown(view.open(&rows)), "a/b 1969-12-31T23:59:59.999999Z - 1969-12-31");
+    assert_eq!(view.partitions_used(&rows).unwrap(), [("origin".to_owned(), Some("a/b".to_owned()))]);
+}
+
+#[test]
+fn a_file_wins_over_its_path() {
+    let rows = file("x=__HIVE_DEFAULT_PARTITION__/origin=b/other=1/f", "origin,at\na,2024-01-01");
+    assert_eq!(shown(intake(&[("x", "int64")]).open(&rows)), "a 2024-01-01 -");
+    let wrong = file("x=y/f", "origin,at\na,2024-01-01");
+    assert_has(&shown(intake(&[("x", "int64")]).open(&wrong)), "its directory, column `x`");
+}
+
+#[test]
+fn labels_in_several_files_are_one_table() {
+    let spine = || SpineIntake::new("at", [("origin".to_owned(), KeyType::String)], true).unwrap();
+    let at = || ("at", times(vec![Some(0)]));
+    let files = [
+        file("run=1/origin=a/part=1/f", "at,y\n03/04/2024,NA\n"),
+        file("run=1/origin=a/part=2/empty", ""),
+        file("run=1/origin=b/part=2/f", "Y,at,more\n1,13/04/2024,x\n"),
+        parquet("run=1/origin=c/part=3/f", vec![at(), ("y", Arc::new(Float64Array::from(vec![0.5])))]),
+    ];
+    assert_eq!(
+        shown(spine().open_all(&files)),
+        "2024-04-03 - a 1 -; 2024-04-13 1.0 b 2 x; 1970-01-01 0.5 c 3 -"
+    );
+    let mut batches = spine().open_all(&files).unwrap();
+    assert_eq!((batches.by_ref().count(), batches.rows_of_files()), (3, vec![1, 0, 1, 1]));
+    let texts = parquet("origin=d/f", vec![at(), ("y", Arc::new(StringArray::from(vec!["no"])))]);
+    assert_has(
+        &shown(spine().open_all(&[files[3].clone(), texts])),
+        "it is string here, and float64 in earlier files",
+    );
+}
+
+#[test]
+fn infer_says_what_it_found_and_what_stays_text() {
+    let files = [
+        file("city=A/f", "id;at;x;n;seen;ok\n1;03.04.2024;1,5;NA;01/02/2024;yes\n"),
+        file("city=B/f", "ID;at;x;n;seen;ok\n2;13.04.2024;2;7;02/01/2024;no\n"),
+    ];
+    let (inferred, findings) =
+        infer::infer_with(&files, &infer::Known::default(), &FileOptions::default(), &|_| {}).unwrap();
+    let roles: Vec<String> = inferred.columns.iter().map(|column| format!("{:?}", column.role)).collect();
+    let features = ["Float64", "Int64", "String", "Bool", "String"].map(|name| format!("Feature({name})"));
+    assert_eq!(
+        (&roles[..2], &roles[2..]),
+        (&["Key(Int64)".to_owned(), "EventTime".to_owned()][..], &features[..])
+    );
+    let found = options(|found| {
+        (found.separator, found.decimal_mark, found.date_order) =
+            (Some(';'), Some(DecimalMark::Comma), Some(DateOrder::DayFirst));
+    });
+    assert_eq!(findings.options, found);
+    assert_has(&findings.warnings.join("\n"), "column `seen` is text");
+}
