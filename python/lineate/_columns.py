@@ -34,6 +34,7 @@ _KINDS: tuple[tuple[str, Any], ...] = (
     ("decimals", decimal.Decimal),
     ("times", datetime.datetime),
     ("dates", datetime.date),
+    ("durations", datetime.timedelta),
     ("UUIDs", uuid.UUID),
     ("lists", list | tuple | set | frozenset),
     ("dictionaries", Mapping),
@@ -214,6 +215,8 @@ def _array(values: Any, survey: _Survey, nan_is_null: bool) -> Any:
     column = pa.array(values, from_pandas=True)
     if not survey.has_nanoseconds:
         return column
+    if pa.types.is_duration(column.type):
+        return pa.array(values, pa.duration("ns"), from_pandas=True)
     if not pa.types.is_timestamp(column.type):
         raise ValueError("a time in it is finer than a microsecond")
     return pa.array(values, pa.timestamp("ns", column.type.tz), from_pandas=True)
@@ -246,6 +249,8 @@ def _survey(values: list[Any], survey: _Survey) -> None:
         if 0 < (naive := sum(time.tzinfo is None for time in times)) < len(times):
             raise MixedZonesError(naive, len(times))
         survey.has_nanoseconds |= types != {datetime.datetime} and any(getattr(one, "nanosecond", 0) for one in times)
+    elif kinds == {"durations"}:
+        survey.has_nanoseconds |= any(isinstance(one, datetime.timedelta) and _has_nanoseconds(one) for one in values)
     elif kinds == {"lists"}:
         survey.has_lists = True
         lists = (one for one in values if isinstance(one, list | tuple | set | frozenset))
@@ -257,6 +262,10 @@ def _survey(values: list[Any], survey: _Survey) -> None:
             fields.setdefault(name, []).append(inner)
         for of_field in fields.values():
             _survey(of_field, survey)
+
+
+def _has_nanoseconds(duration: datetime.timedelta) -> bool:
+    return bool(getattr(duration, "nanoseconds", 0))
 
 
 def _survey_numpy(values: list[Any], types: set[type], survey: _Survey) -> None:

@@ -27,6 +27,7 @@ def of_arrow(data_type: pa.DataType) -> str:
         (pa.types.is_floating, "float64"),
         (pa.types.is_timestamp, "timestamp"),
         (pa.types.is_date, "date"),
+        (pa.types.is_duration, "duration"),
         (pa.types.is_binary, "bytes"),
         (pa.types.is_large_binary, "bytes"),
     )

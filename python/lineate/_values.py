@@ -25,14 +25,10 @@ _TAGS_MARK = "\v"
 """Ends a line with tags. A server that does not know them refuses it, instead of storing them as JSON."""
 _TAG = "__lineate"
 _AS_THEY_ARE = frozenset({type(None), bool, int, str})
-_PLAIN = _AS_THEY_ARE | {float, datetime.datetime, datetime.date}
+_PLAIN = _AS_THEY_ARE | {float, datetime.datetime, datetime.date, datetime.timedelta}
 _CALENDAR_UNITS = ("[Y]", "[M]", "[W]", "[D]")
-_ADVICE = {
-    "Period": "convert it with `.to_timestamp()`",
-    "Timedelta": "convert it with `.total_seconds()`",
-    "timedelta": "convert it with `.total_seconds()`",
-    "timedelta64": 'divide it by a unit, such as `np.timedelta64(1, "s")`',
-}
+_ADVICE = {"Period": "convert it with `.to_timestamp()`"}
+_MICROSECOND = datetime.timedelta(microseconds=1)
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
 
 
@@ -67,7 +63,7 @@ def plain_json(value: Any) -> str | None:
 
     def as_text(tagged: dict[str, Any]) -> Any:
         found = _untagged(tagged)
-        if isinstance(found, float | bytes):
+        if isinstance(found, float | bytes | datetime.timedelta):
             raise unsendable(found, "JSON has no such values")
         return str(found) if isinstance(found, decimal.Decimal) else found
 
@@ -137,8 +133,8 @@ def _of_array(value: Any) -> Any:
         return [plain(inner) for inner in value]
     if kind == "M":
         return _of_datetime64(value[()])
-    if kind == "m" and value == value:
-        raise unsendable(value)
+    if kind == "m":
+        return _of_timedelta64(value[()])
     found = value.tolist()
     if type(found) is type(value):  # A float with more than 64 bits.
         if float(value) != value and value == value:
@@ -156,6 +152,23 @@ def _of_datetime64(time: Any) -> Any:
     return found if isinstance(found, datetime.date) and whole.astype(time.dtype) == time else str(time)
 
 
+def _of_timedelta64(duration: Any) -> datetime.timedelta | None:
+    if duration != duration:
+        return None
+    if not str(duration.dtype).endswith(("[Y]", "[M]", "timedelta64")):
+        whole = duration.astype("timedelta64[us]")
+        if whole.astype(duration.dtype) == duration:
+            return int(whole.astype("int64")) * _MICROSECOND
+    raise unsendable(duration, "a duration has whole microseconds, in a unit of fixed length")
+
+
+def _duration_text(duration: datetime.timedelta) -> str:
+    """Only those of pandas have nanoseconds, which the server refuses."""
+    whole_us = (duration.days * 86_400 + duration.seconds) * 1_000_000 + duration.microseconds
+    nanoseconds = getattr(duration, "nanoseconds", 0)
+    return f"{whole_us * 1_000 + nanoseconds}ns" if nanoseconds else f"{whole_us}us"
+
+
 def _typed(value: Any, nan_is_null: bool) -> Any:
     """What is encoded as JSON for a value."""
     if type(value) in _AS_THEY_ARE:
@@ -169,6 +182,8 @@ def _typed(value: Any, nan_is_null: bool) -> Any:
             return value
         case datetime.date() if value == value:  # NaT is one, too.
             return text(value)
+        case datetime.timedelta():
+            return {_TAG: f"duration:{_duration_text(value)}"}
         case dict() | Mapping():
             found = {
                 name if type(name) is str else _name(name): _typed(inner, nan_is_null) for name, inner in value.items()
@@ -199,4 +214,8 @@ def _untagged(found: dict[str, Any]) -> Any:
     kind, _, content = found[_TAG].partition(":")
     if kind == "float":
         return struct.unpack(">d", bytes.fromhex(content))[0]
+    if kind == "duration":
+        if not content.endswith("us"):
+            raise unsendable(content, "it is finer than a microsecond")
+        return int(content.removesuffix("us")) * _MICROSECOND
     return base64.b64decode(content) if kind == "bytes" else decimal.Decimal(content)

@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import codecs
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from .definitions import Definition, definitions_document
+from .errors import InvalidError
 
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_./@-]*( [A-Za-z0-9_./@-]+)*|[0-9]+(w|d|h|m|s|ms|us)+")
 _RESERVED = {"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
 _WIDTH = 118
 _ON_ONE_LINE = {"identity", "over"}
+
+
+def read_yaml(path: Path) -> str:
+    """The text of a file in UTF-8, or in what its byte order mark says."""
+    content = path.read_bytes()
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:
+        return content.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise InvalidError(f"cannot read {path}: it is not valid {error.encoding.upper()}; save it as UTF-8") from None
 
 
 def definitions_yaml(definitions: Iterable[Definition], project: str) -> str:

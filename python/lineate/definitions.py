@@ -93,7 +93,8 @@ class View(_Usable):
     """Rows with features of an entity: `View("weather", airport, {"temp": "float64"}, ttl="3h")`."""
 
     name: str
-    entity: Entity | str
+    entity: Entity | str | None
+    """None for features that are the same for every entity, such as an exchange rate."""
     features: Mapping[str, str | Feature] = field(default_factory=dict)
     event_time: str = _EVENT_TIME
     """The column that says when it happened."""
@@ -264,8 +265,8 @@ class Aggregates(_Usable):
     `Aggregates("card_stats", card, events=payments, features={"spent": Sum("amount", over=["1h", "30d"])})`."""
 
     name: str
-    entity: Entity | str
-    """That of the events, or another one whose keys are among their features."""
+    entity: Entity | str | None
+    """That of the events, or another one whose keys are among their features. None aggregates all events."""
     events: View | str
     """A view with an `identity`, which is then applied with this one, or the name of one."""
     features: Mapping[str, Aggregate]
@@ -439,7 +440,7 @@ def _check_types(what: str, types: Any, *, or_feature: bool = False) -> None:
             )
 
 
-def _name(definition: Entity | View | str) -> str:
+def _name(definition: Entity | View | str | None) -> str | None:
     return definition.name if isinstance(definition, Entity | View) else definition
 
 

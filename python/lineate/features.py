@@ -105,6 +105,8 @@ class Features(Sequence[dict[str, Any]]):
 
     def _sent(self) -> pa.Table:
         """The entities as the server reads them."""
+        if isinstance(self._entities, pa.Table):
+            return self._entities
         return _table(self._entities) if is_rows(self._entities) else pa.table(self._entities)
 
     def status(self, row: int, feature: str) -> str:
@@ -162,6 +164,11 @@ def request(
     column are in `typed`: the server has taken such values there before.
     """
     message = _wire.GetFeaturesRequest(service=service, at_us=at_us, mode=mode or "")
+    if entities is None or (isinstance(entities, Mapping) and not entities):
+        message.columns.SetInParent()
+        return message, _without_columns(1)
+    if is_rows(entities) and entities and not any(entities):
+        entities = _without_columns(len(entities))
     if _is_list_of_keys(entities):
         ((name, values),) = entities.items()
         _check_number(len(values))
@@ -203,6 +210,11 @@ def column_names(entities: Any) -> list[str]:
     if isinstance(entities, pa.Table):
         return list(entities.column_names)
     return list(entities[0] if is_rows(entities) else entities)
+
+
+def _without_columns(entities: int) -> pa.Table:
+    """The entities of a service without keys."""
+    return pa.table({"": pa.nulls(entities)}).select([])
 
 
 def _is_list_of_keys(entities: Any) -> bool:

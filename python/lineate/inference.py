@@ -45,6 +45,7 @@ _STATUSES: tuple[tuple[type[LineateError], int], ...] = (
 _DATATYPES = (
     (pa.types.is_boolean, "BOOL"),
     (pa.types.is_int32, "INT32"),
+    (pa.types.is_uint64, "UINT64"),
     (pa.types.is_integer, "INT64"),
     (pa.types.is_float32, "FP32"),
     (pa.types.is_floating, "FP64"),

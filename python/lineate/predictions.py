@@ -153,7 +153,7 @@ class _Table:
     def __init__(self, store: Store, model: str, output: str | None, retention: Duration | None) -> None:
         self._store = store
         self.model = model
-        self.output = output and output.replace(" ", "")
+        self.output = output and output.replace(" ", "").lower()
         self._project, _, full_name = model.partition("/")
         title = name(f"{full_name.partition('@')[0]}_predictions")
         self._reference = f"{self._project}/{title}"

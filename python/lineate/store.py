@@ -28,6 +28,7 @@ from ._rows import Data, RowsLike, labels_source, source, stored_rows
 from ._served import service_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
+from ._yaml import read_yaml
 from .batch import FeatureBatch
 from .definitions import Aggregates, Definition, Duration, Service, View, definitions_document, duration_s, duration_us
 from .errors import (
@@ -380,7 +381,7 @@ class Store:
     def get(
         self,
         service: str | Service | Model,
-        entities: RowsLike,
+        entities: RowsLike | None = None,
         *,
         at: TimeLike | None = None,
         mode: str | None = None,
@@ -388,9 +389,9 @@ class Store:
     ) -> Features:
         """Looks up the features of entities, now or at a time.
 
-        `entities` is one dictionary of keys, a list of them, a dictionary of columns, or a table. `at` returns what the
-        service answered then, or if it did not exist yet, what a training set made now has for that time. `mode`
-        chooses: `served` is the first, `known` and `event` are modes of training sets.
+        `entities` is one dictionary of keys, a list of them, a dictionary of columns, or a table; a service without
+        keys needs none. `at` returns what the service answered then, or if it did not exist yet, what a training set
+        made now has for that time. `mode` chooses: `served` is the first, `known` and `event` are modes of training sets.
 
         With `stale`, such as `2s`, the answer may lack what was written in that time. Then a node of a cluster answers
         without asking the leader, and even if there is none. Answers from this object still never go back in time.
@@ -789,7 +790,7 @@ def _definition_file(definition: str | os.PathLike[str]) -> Any:
     text = os.fspath(definition)
     if "\n" in text or ": " in text:
         return _wire.DefinitionFile(name="YAML", yaml=text)
-    return _wire.DefinitionFile(name=text, yaml=file_source(text).path.read_text(encoding="utf-8"))
+    return _wire.DefinitionFile(name=text, yaml=read_yaml(file_source(text).path))
 
 
 def _sources(data: Data, name: str | None, in_memory: Callable[..., Source] = source) -> list[Source]:

@@ -15,7 +15,7 @@ use crate::{Error, Result};
 pub enum Scalar {
     /// There is no value.
     Null,
-    /// An integer, a timestamp in microseconds, or a date in days.
+    /// An integer, a timestamp or a duration in microseconds, or a date in days.
     Integer(i64),
     /// The digits of a decimal.
     Decimal(i128),

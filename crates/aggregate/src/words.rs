@@ -4,8 +4,8 @@ use arrow::{
     array::{Array, AsArray},
     buffer::ScalarBuffer,
     datatypes::{
-        ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type,
-        TimestampMicrosecondType,
+        ArrowPrimitiveType, Date32Type, Decimal128Type, DurationMicrosecondType, Float32Type, Float64Type,
+        Int32Type, Int64Type, TimestampMicrosecondType,
     },
 };
 use lineate_types::{AggregateFunction, DataType};
@@ -15,7 +15,7 @@ use crate::{Error, Result, Scalar, exact::Number};
 /// What words stand for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WordType {
-    /// Integers, timestamps or dates.
+    /// Signed integers, timestamps, dates or durations.
     Integer,
     /// The digits of decimals.
     Decimal,
@@ -27,7 +27,9 @@ impl WordType {
     /// Returns `None` if values of the type do not fit into words.
     pub(crate) fn of(data_type: &DataType) -> Option<Self> {
         match data_type {
-            DataType::Int32 | DataType::Int64 | DataType::Timestamp | DataType::Date => Some(Self::Integer),
+            DataType::Int32 | DataType::Int64 | DataType::Timestamp | DataType::Date | DataType::Duration => {
+                Some(Self::Integer)
+            }
             DataType::Decimal { precision, .. } => {
                 (*precision <= AggregateFunction::DECIMAL_DIGITS).then_some(Self::Decimal)
             }
@@ -79,6 +81,7 @@ pub(crate) fn words_of(column: &dyn Array) -> Result<ScalarBuffer<i64>> {
         })
         .or_else(|| converted::<Float64Type>(column, word_of_float))
         .or_else(|| converted::<Float32Type>(column, |value| ordered_32(value.to_bits() as i32).into()))
+        .or_else(|| converted::<DurationMicrosecondType>(column, i64::from))
         .or_else(|| converted::<Int32Type>(column, i64::from))
         .or_else(|| converted::<Date32Type>(column, i64::from))
         .or_else(|| converted::<Decimal128Type>(column, |digits| digits as i64));

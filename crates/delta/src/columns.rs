@@ -1,6 +1,7 @@
 //! The columns of a table: their types in the Delta protocol and in its Parquet files.
 //!
-//! Nothing is lost. Delta has no type for a uuid, so it is text in a copy, and bytes in a segment. A vector becomes an array.
+//! Nothing is lost. Delta has no type for a uuid, so it is text in a copy, and bytes in a segment. A vector becomes an array, a `uint64`
+//! a decimal, and a duration its microseconds.
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use arrow::{
         Array, ArrayRef, AsArray, FixedSizeListArray, ListArray, MapArray, RecordBatch, RecordBatchOptions,
         StringArray, StringBuilder, StructArray,
     },
+    compute::cast,
     datatypes::{DataType as ArrowType, Field, FieldRef, Fields, Schema, SchemaRef, TimeUnit},
 };
 use serde_json::{Value, json};
@@ -62,6 +64,8 @@ fn written_fields(fields: &Fields) -> Result<Fields> {
 fn written_field(field: &FieldRef) -> Result<FieldRef> {
     let data_type = match field.data_type() {
         ArrowType::FixedSizeBinary(16) => ArrowType::Utf8,
+        ArrowType::UInt64 => ArrowType::Decimal128(20, 0),
+        ArrowType::Duration(TimeUnit::Microsecond) => ArrowType::Int64,
         ArrowType::List(element) => ArrowType::List(written_field(element)?),
         ArrowType::FixedSizeList(element, length) => {
             ArrowType::FixedSizeList(written_field(element)?, *length)
@@ -85,7 +89,8 @@ fn described_type(data_type: &ArrowType) -> Result<Value> {
     let name = match data_type {
         ArrowType::Boolean => "boolean",
         ArrowType::Int32 => "integer",
-        ArrowType::Int64 => "long",
+        ArrowType::Int64 | ArrowType::Duration(TimeUnit::Microsecond) => "long",
+        ArrowType::UInt64 => "decimal(20,0)",
         ArrowType::Float32 => "float",
         ArrowType::Float64 => "double",
         ArrowType::Utf8 => "string",
@@ -134,6 +139,9 @@ fn convert(column: &ArrayRef, to: &ArrowType) -> Result<ArrayRef> {
     let nulls = column.nulls().cloned();
     let converted: ArrayRef = match (column.data_type(), to) {
         (ArrowType::FixedSizeBinary(16), ArrowType::Utf8) => Arc::new(uuid_texts(column)?),
+        (ArrowType::UInt64, ArrowType::Decimal128(..)) | (ArrowType::Duration(_), ArrowType::Int64) => {
+            cast(column, to)?
+        }
         (ArrowType::List(_), ArrowType::List(element)) => {
             let list = column.as_list::<i32>();
             let values = convert(list.values(), element.data_type())?;

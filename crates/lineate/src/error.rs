@@ -208,6 +208,7 @@ impl HasKind for Error {
             Self::Storage(error) => error.kind(),
             Self::Data(error) => error.kind(),
             Self::File { source, .. } | Self::Output(source) => match source.kind() {
+                io::ErrorKind::InvalidData => ErrorKind::Invalid,
                 io::ErrorKind::NotFound => ErrorKind::NotFound,
                 io::ErrorKind::AlreadyExists => ErrorKind::AlreadyExists,
                 io::ErrorKind::PermissionDenied => ErrorKind::PermissionDenied,

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch},
+    array::{Array, ArrayRef, AsArray, DurationMicrosecondArray, RecordBatch},
     datatypes::{
         DataType as ArrowType, Date32Type, Decimal128Type, FieldRef, Float32Type, Float64Type, Int32Type,
-        Int64Type, Schema, SchemaRef, TimestampMicrosecondType,
+        Int64Type, Schema, SchemaRef, TimestampMicrosecondType, UInt64Type,
     },
 };
 use lineate_replica::{Error, Result};
@@ -64,6 +64,7 @@ pub enum FeatureValue<'a> {
     Bool(bool),
     Int32(i32),
     Int64(i64),
+    UInt64(u64),
     Float32(f32),
     Float64(f64),
     /// Text or bytes.
@@ -76,7 +77,7 @@ pub enum FeatureValue<'a> {
     Decimal(i128, i8),
     /// The elements of a vector, little-endian.
     Vector(&'a [u8]),
-    /// A list, map or struct: an array with one element.
+    /// A duration, list, map or struct: an array with one element.
     Nested(ArrayRef),
 }
 
@@ -253,6 +254,12 @@ impl<'a> FoundRow<'a> {
             (CellKind::Eight, ArrowType::Timestamp(..)) => {
                 FeatureValue::Timestamp(TimestampUs(i64::from_le_bytes(*cells.fixed(cell)?)))
             }
+            (CellKind::Eight, ArrowType::UInt64) => {
+                FeatureValue::UInt64(u64::from_le_bytes(*cells.fixed(cell)?))
+            }
+            (CellKind::Eight, ArrowType::Duration(_)) => FeatureValue::Nested(Arc::new(
+                DurationMicrosecondArray::from(vec![i64::from_le_bytes(*cells.fixed(cell)?)]),
+            )),
             (CellKind::Eight, _) => FeatureValue::Int64(i64::from_le_bytes(*cells.fixed(cell)?)),
             (CellKind::Sixteen, ArrowType::Decimal128(_, scale)) => {
                 FeatureValue::Decimal(i128::from_le_bytes(*cells.fixed(cell)?), *scale)
@@ -292,6 +299,7 @@ fn computed_value(column: &ArrayRef, row: usize) -> Option<FeatureValue<'_>> {
         ArrowType::Boolean => FeatureValue::Bool(column.as_boolean().value(row)),
         ArrowType::Int32 => FeatureValue::Int32(column.as_primitive::<Int32Type>().value(row)),
         ArrowType::Int64 => FeatureValue::Int64(column.as_primitive::<Int64Type>().value(row)),
+        ArrowType::UInt64 => FeatureValue::UInt64(column.as_primitive::<UInt64Type>().value(row)),
         ArrowType::Float32 => FeatureValue::Float32(column.as_primitive::<Float32Type>().value(row)),
         ArrowType::Float64 => FeatureValue::Float64(column.as_primitive::<Float64Type>().value(row)),
         ArrowType::Utf8 => FeatureValue::Bytes(column.as_string::<i32>().value(row).as_bytes()),

@@ -86,6 +86,7 @@ impl KeySource<'_> {
             KeyType::Bool => KeyValue::Bool(*cells.fixed(cell)? == [1]),
             KeyType::Int64 if matches!(cell.kind, CellKind::Four) => KeyValue::Int64(four()?.into()),
             KeyType::Int64 => KeyValue::Int64(eight()?),
+            KeyType::UInt64 => KeyValue::UInt64(eight()?.cast_unsigned()),
             KeyType::String => KeyValue::String(std::str::from_utf8(cells.varying(cell)?).ok()?),
             KeyType::Bytes => KeyValue::Bytes(cells.varying(cell)?),
             KeyType::Date => KeyValue::Date(four()?),

@@ -93,15 +93,12 @@ impl LookupPlan {
         let named = self.with_own_names(rows)?;
         let converted = convert_keys(&named, key_columns, self.naive_times_are_utc())?;
         let encode = |columns: &Vec<usize>| -> Result<HashedKeys> {
-            if columns.is_empty() {
-                return self.keys_without_parts(rows.num_rows());
-            }
             // `convert_keys` returns the key columns in their order.
             let parts = columns.iter().filter_map(|column| {
                 let (_, key_type) = key_columns.get(*column)?;
                 Some((converted.columns().get(*column)?, *key_type))
             });
-            let parts = EntityKeys::new(&parts.collect::<Vec<_>>())?;
+            let parts = EntityKeys::of_rows(&parts.collect::<Vec<_>>(), rows.num_rows())?;
             let mut keys = HashedKeys::with_capacity(rows.num_rows());
             for row in 0..rows.num_rows() {
                 parts.encode_into(row, &mut keys.bytes)?;
@@ -119,16 +116,6 @@ impl LookupPlan {
             }
         };
         Ok(LookupKeys { entities: rows.num_rows(), keys, request, notices })
-    }
-
-    /// What callers send for a view whose keys all come from features.
-    fn keys_without_parts(&self, entities: usize) -> Result<HashedKeys> {
-        let mut keys = HashedKeys::with_capacity(entities);
-        for _ in 0..entities {
-            EntityKey::encode_into([], &mut keys.bytes).map_err(lineate_segment::Error::from)?;
-            keys.end_key(|key| self.hash(key));
-        }
-        Ok(keys)
     }
 
     /// Renames the keys that have the name that they have in the data ([`Self::key_sent_as`]).

@@ -56,6 +56,7 @@ pub(crate) fn key_value(key_type: KeyType, value: &ScalarValue) -> Option<KeyVal
     match (key_type, value) {
         (KeyType::Bool, ScalarValue::Boolean(Some(value))) => Some(KeyValue::Bool(*value)),
         (KeyType::Int64, ScalarValue::Int64(Some(value))) => Some(KeyValue::Int64(*value)),
+        (KeyType::UInt64, ScalarValue::UInt64(Some(value))) => Some(KeyValue::UInt64(*value)),
         (
             KeyType::String,
             ScalarValue::Utf8(Some(value))

@@ -206,6 +206,9 @@ fn by_key(
     percents: &str,
     mut columns: Vec<(Name, KeyType)>,
 ) -> std::result::Result<Split, String> {
+    if columns.is_empty() {
+        return Err("the service has no keys; split by time".to_owned());
+    }
     if let Some(named) = named {
         let named: Vec<&str> = named.split('+').collect();
         let keys: Vec<&str> = columns.iter().map(|(key, _)| key.as_str()).collect();

@@ -76,7 +76,7 @@ pub enum AggregateFunction {
     /// The number of values.
     #[n(0)]
     Count,
-    /// The exact sum, rounded once. Null if its type cannot hold a sum of integers.
+    /// The exact sum, rounded once. Null if its type cannot hold a sum of integers or durations.
     #[n(1)]
     Sum,
     /// The exact sum as the nearest `float64`, divided by the count.
@@ -171,7 +171,9 @@ impl AggregateFunction {
 
     /// Returns the type of the result for values of a type. `None` if the function does not take them.
     pub fn result_type(self, values: &DataType) -> Option<DataType> {
-        use DataType::{Date, Decimal, Float32, Float64, Int32, Int64, List, Map, Struct, Timestamp, Vector};
+        use DataType::{
+            Date, Decimal, Duration, Float32, Float64, Int32, Int64, List, Map, Struct, Timestamp, Vector,
+        };
         let is_number = matches!(values, Int32 | Int64 | Float32 | Float64);
         let is_short_decimal =
             matches!(values, Decimal { precision, .. } if *precision <= Self::DECIMAL_DIGITS);
@@ -179,6 +181,7 @@ impl AggregateFunction {
         match (self, values) {
             (Self::Count, _) => Some(Int64),
             (Self::Sum, Int32 | Int64) => Some(Int64),
+            (Self::Sum, Duration) => Some(Duration),
             (Self::Sum, Decimal { scale, .. }) => {
                 is_short_decimal.then_some(Decimal { precision: 38, scale: *scale })
             }
@@ -186,7 +189,8 @@ impl AggregateFunction {
                 is_number.then_some(Float64)
             }
             (Self::Min | Self::Max, _) => {
-                (is_number || is_short_decimal || matches!(values, Timestamp | Date)).then(|| values.clone())
+                (is_number || is_short_decimal || matches!(values, Timestamp | Date | Duration))
+                    .then(|| values.clone())
             }
             (Self::Distinct, _) => is_scalar.then_some(Int64),
             (Self::LastK { .. }, _) => is_scalar.then(|| List(Box::new(values.clone()))),

@@ -72,6 +72,12 @@ pub enum DataType {
         #[n(1)]
         length: u32,
     },
+    /// 64-bit unsigned integer.
+    #[n(16)]
+    UInt64,
+    /// A length of time in microseconds, which can be negative.
+    #[n(17)]
+    Duration,
 }
 
 impl DataType {
@@ -81,12 +87,27 @@ impl DataType {
         match (self, other) {
             (Self::Bool, Self::Bool) => false,
             (Self::Bool, _) | (_, Self::Bool) | (Self::Float32 | Self::Float64, Self::Decimal { .. }) => true,
+            (Self::Duration, other) => !matches!(other, Self::Duration),
+            (_, Self::Duration) => !self.is_text(),
             _ => self.is_number() && other.is_text() || self.is_text() && other.is_number(),
         }
     }
 
+    /// Whether this is a type, or has it at any depth.
+    pub fn contains(&self, wanted: &Self) -> bool {
+        self == wanted
+            || match self {
+                Self::List(inner) | Self::Map(inner) => inner.contains(wanted),
+                Self::Struct(fields) => fields.iter().any(|field| field.data_type.contains(wanted)),
+                _ => false,
+            }
+    }
+
     const fn is_number(&self) -> bool {
-        matches!(self, Self::Int32 | Self::Int64 | Self::Float32 | Self::Float64 | Self::Decimal { .. })
+        matches!(
+            self,
+            Self::Int32 | Self::Int64 | Self::UInt64 | Self::Float32 | Self::Float64 | Self::Decimal { .. }
+        )
     }
 
     const fn is_text(&self) -> bool {
@@ -114,7 +135,7 @@ pub struct ParseTypeError {
 }
 
 /// Types without parameters, by name.
-const SIMPLE: [(&str, DataType); 11] = [
+const SIMPLE: [(&str, DataType); 13] = [
     ("bool", DataType::Bool),
     ("int32", DataType::Int32),
     ("int64", DataType::Int64),
@@ -126,9 +147,11 @@ const SIMPLE: [(&str, DataType); 11] = [
     ("date", DataType::Date),
     ("uuid", DataType::Uuid),
     ("json", DataType::Json),
+    ("uint64", DataType::UInt64),
+    ("duration", DataType::Duration),
 ];
 /// Type names of other systems, each with the type that can hold its values.
-const FOREIGN: [(&str, &str); 12] = [
+const FOREIGN: [(&str, &str); 15] = [
     ("int", "int64"),
     ("integer", "int64"),
     ("bigint", "int64"),
@@ -141,6 +164,9 @@ const FOREIGN: [(&str, &str); 12] = [
     ("varchar", "string"),
     ("datetime", "timestamp"),
     ("binary", "bytes"),
+    ("ubigint", "uint64"),
+    ("timedelta", "duration"),
+    ("interval", "duration"),
 ];
 const PARAMETRIC: [&str; 5] =
     ["decimal(38,9)", "list<T>", "map<string,T>", "struct<a:T,b:T>", "vector<float32,768>"];
@@ -196,7 +222,7 @@ impl<'a> Parser<'a> {
             return Err(format!("it nests deeper than {}", limits::TYPE_DEPTH));
         }
         let word = self.word();
-        match word {
+        match word.to_ascii_lowercase().as_str() {
             "decimal" => {
                 self.expect("(")?;
                 let precision = self.number(1, 38)?;
@@ -213,7 +239,7 @@ impl<'a> Parser<'a> {
             }
             "map" => {
                 self.expect("<")?;
-                if self.word() != "string" {
+                if !self.word().eq_ignore_ascii_case("string") {
                     return Err("the keys of a map are of type string".into());
                 }
                 self.expect(",")?;
@@ -229,7 +255,7 @@ impl<'a> Parser<'a> {
             }
             "vector" => {
                 self.expect("<")?;
-                let double = match self.word() {
+                let double = match self.word().to_ascii_lowercase().as_str() {
                     "float32" => false,
                     "float64" => true,
                     other => return Err(format!("a vector holds float32 or float64, not `{other}`")),
@@ -239,14 +265,14 @@ impl<'a> Parser<'a> {
                 self.expect(">")?;
                 Ok(DataType::Vector { double, length })
             }
-            word => SIMPLE
+            lowered => SIMPLE
                 .iter()
-                .find(|(name, _)| *name == word)
+                .find(|(name, _)| *name == lowered)
                 .map(|(_, data_type)| data_type.clone())
                 .ok_or_else(|| {
                     let simple = SIMPLE.map(|(name, _)| name);
                     let foreign = FOREIGN.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-                    let near = foreign.map(|(_, ours)| *ours).or_else(|| Name::nearest(word, simple));
+                    let near = foreign.map(|(_, ours)| *ours).or_else(|| Name::nearest(lowered, simple));
                     let hint = match near {
                         Some(near) => format!("did you mean `{near}`?"),
                         None => format!("the types are {}, {}", simple.join(", "), PARAMETRIC.join(", ")),
@@ -325,6 +351,8 @@ mod tests {
             "date",
             "uuid",
             "json",
+            "uint64",
+            "list<duration>",
             "decimal(38,9)",
             "list<int64>",
             "map<string,list<float32>>",
@@ -338,6 +366,10 @@ mod tests {
             assert_eq!(minicbor::decode::<DataType>(&bytes).expect("decodes"), parsed);
         }
         assert_eq!("list< int64 >".parse::<DataType>().map(|t| t.to_string()), Ok("list<int64>".into()));
+        let shouted = "MAP<String,Vector<FLOAT32,3>>".parse::<DataType>();
+        assert_eq!(shouted.map(|t| t.to_string()), Ok("map<string,vector<float32,3>>".into()));
+        let bytes = [DataType::UInt64, DataType::Duration].map(|t| minicbor::to_vec(t).expect("encodes"));
+        assert_eq!(bytes, [[0x82, 16, 0x80], [0x82, 17, 0x80]]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub struct KeyColumn {
     pub key_type: KeyType,
 }
 
-/// Something that has features. It is identified by one or more keys, in their declared order.
+/// Something that has features. It is identified by its keys, in their declared order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct EntityDefinition {
     /// The project.
@@ -32,7 +32,7 @@ pub struct EntityDefinition {
     /// The name, unique in the project.
     #[n(1)]
     pub name: Name,
-    /// The keys, at least one.
+    /// The keys. Without any, there is only one such thing.
     #[n(2)]
     pub keys: Vec<KeyColumn>,
 }

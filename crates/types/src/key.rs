@@ -18,7 +18,7 @@ pub enum KeyType {
     /// true or false.
     #[n(0)]
     Bool,
-    /// Any integer, as 64 bits.
+    /// Any signed integer, as 64 bits.
     #[n(1)]
     Int64,
     /// Text, compared byte by byte.
@@ -36,6 +36,9 @@ pub enum KeyType {
     /// A UUID.
     #[n(6)]
     Uuid,
+    /// An unsigned integer of 64 bits, such as a hash.
+    #[n(7)]
+    UInt64,
 }
 
 /// One value of a join key; never null.
@@ -49,6 +52,7 @@ pub enum KeyValue<'a> {
     Date(i32),
     Timestamp(TimestampUs),
     Uuid([u8; 16]),
+    UInt64(u64),
 }
 
 /// The canonical bytes of one entity's keys.
@@ -73,8 +77,16 @@ pub enum KeyError {
 
 impl KeyType {
     /// Every type, for tables and tests.
-    pub const ALL: [Self; 7] =
-        [Self::Bool, Self::Int64, Self::String, Self::Bytes, Self::Date, Self::Timestamp, Self::Uuid];
+    pub const ALL: [Self; 8] = [
+        Self::Bool,
+        Self::Int64,
+        Self::String,
+        Self::Bytes,
+        Self::Date,
+        Self::Timestamp,
+        Self::Uuid,
+        Self::UInt64,
+    ];
 
     /// The data type a column of such keys has.
     pub const fn data_type(self) -> DataType {
@@ -86,10 +98,11 @@ impl KeyType {
             Self::Date => DataType::Date,
             Self::Timestamp => DataType::Timestamp,
             Self::Uuid => DataType::Uuid,
+            Self::UInt64 => DataType::UInt64,
         }
     }
 
-    /// The key type for a data type. Integers of any width become `int64`.
+    /// The key type for a data type. Signed integers of any width become `int64`.
     pub fn of(data_type: &DataType) -> Option<Self> {
         match data_type {
             DataType::Int32 => Some(Self::Int64),
@@ -106,6 +119,7 @@ impl KeyType {
             Self::Date => 5,
             Self::Timestamp => 6,
             Self::Uuid => 7,
+            Self::UInt64 => 8,
         }
     }
 }
@@ -127,6 +141,7 @@ impl KeyValue<'_> {
             Self::Date(_) => KeyType::Date,
             Self::Timestamp(_) => KeyType::Timestamp,
             Self::Uuid(_) => KeyType::Uuid,
+            Self::UInt64(_) => KeyType::UInt64,
         }
     }
 }
@@ -136,6 +151,7 @@ impl fmt::Display for KeyValue<'_> {
         match self {
             Self::Bool(value) => value.fmt(f),
             Self::Int64(value) => value.fmt(f),
+            Self::UInt64(value) => value.fmt(f),
             Self::String(value) => f.write_str(value),
             Self::Bytes(value) => f.write_str(&hex::encode(value)),
             Self::Date(days) => write_date(*days, f),
@@ -270,6 +286,7 @@ fn encode_value(value: &KeyValue<'_>, bytes: &mut Vec<u8>) {
         KeyValue::Date(value) => bytes.extend((value.cast_unsigned() ^ (1 << 31)).to_be_bytes()),
         KeyValue::Timestamp(value) => bytes.extend(ordered_i64(value.0)),
         KeyValue::Uuid(value) => bytes.extend(value),
+        KeyValue::UInt64(value) => bytes.extend(value.to_be_bytes()),
     }
 }
 
@@ -307,6 +324,11 @@ fn decode_value<'a>(
         KeyType::Int64 => {
             let (value, rest) = take(bytes)?;
             visit(KeyValue::Int64(unordered_i64(value)));
+            rest
+        }
+        KeyType::UInt64 => {
+            let (value, rest) = take(bytes)?;
+            visit(KeyValue::UInt64(u64::from_be_bytes(value)));
             rest
         }
         KeyType::Timestamp => {
@@ -386,6 +408,7 @@ mod tests {
         Date(i32),
         Timestamp(i64),
         Uuid([u8; 16]),
+        UInt64(u64),
     }
 
     impl Owned {
@@ -398,6 +421,7 @@ mod tests {
                 Self::Date(value) => KeyValue::Date(*value),
                 Self::Timestamp(value) => KeyValue::Timestamp(TimestampUs(*value)),
                 Self::Uuid(value) => KeyValue::Uuid(*value),
+                Self::UInt64(value) => KeyValue::UInt64(*value),
             }
         }
     }
@@ -412,6 +436,7 @@ mod tests {
             any::<i32>().prop_map(Owned::Date),
             any::<i64>().prop_map(Owned::Timestamp),
             any::<[u8; 16]>().prop_map(Owned::Uuid),
+            any::<u64>().prop_map(Owned::UInt64),
         ]
     }
 
@@ -464,6 +489,8 @@ mod tests {
             vec![Owned::Date(15_857)],
             vec![Owned::Timestamp(1_370_088_000_000_000)],
             vec![Owned::Uuid(*b"0123456789abcdef")],
+            vec![Owned::UInt64((1 << 63) + 5)],
+            vec![],
         ];
         let mut lines = String::new();
         for values in vectors {

@@ -46,7 +46,8 @@ impl FromStr for KnownAfter {
     type Err = ParseTimeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let count = |unit: &str| text.strip_suffix(unit)?.parse::<u16>().ok();
+        let lowered = text.to_ascii_lowercase();
+        let count = |unit: &str| lowered.strip_suffix(unit)?.parse::<u16>().ok();
         match count("mo").or_else(|| count("y")?.checked_mul(MONTHS_PER_YEAR)) {
             Some(months) => Ok(Self::Months(months)),
             None => text

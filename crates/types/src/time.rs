@@ -151,10 +151,12 @@ impl FromStr for DurationUs {
                 number.parse().map_err(|_| error("expected a number and a unit (w d h m s ms us)"))?;
             let letters = tail.len() - tail.trim_start_matches(|c: char| c.is_ascii_alphabetic()).len();
             let (unit, tail) = tail.split_at(letters);
+            // `1M` is a month in many programs.
+            let is_unit = |name: &str| name.eq_ignore_ascii_case(unit) && unit != "M";
             let (position, (_, size)) =
-                UNITS.into_iter().enumerate().find(|(_, (name, _))| *name == unit).ok_or_else(
-                    || match unit {
-                        "mo" | "month" | "months" => {
+                UNITS.into_iter().enumerate().find(|(_, (name, _))| is_unit(name)).ok_or_else(
+                    || match unit.to_ascii_lowercase().as_str() {
+                        "m" | "mo" | "month" | "months" => {
                             error("a duration has no months; write `31d` for one (`m` is minutes)")
                         }
                         "" if number == text => error(&format!(
@@ -221,6 +223,7 @@ mod tests {
     #[test]
     fn durations_parse_with_units() {
         assert_eq!("1d12h".parse(), Ok(DurationUs(129_600_000_000)));
+        assert_eq!("1D12H".parse(), Ok(DurationUs(129_600_000_000)));
         assert_eq!("500us".parse(), Ok(DurationUs(500)));
         assert!("1mo".parse::<DurationUs>().is_err_and(|error| error.to_string().contains("`31d`")));
         assert!(
@@ -228,7 +231,7 @@ mod tests {
         );
         assert_eq!("3h".parse::<DurationUs>().map(|d| d.to_string()), Ok("3h".into()));
         assert_eq!("12w6d".parse::<DurationUs>().map(|d| d.to_string()), Ok("90d".into()));
-        for text in ["", "3", "h", "1h1d", "1h1h", "-3h", "1y", "99999999999999w"] {
+        for text in ["", "3", "h", "1h1d", "1h1h", "-3h", "1y", "1M", "99999999999999w"] {
             assert!(text.parse::<DurationUs>().is_err(), "{text}");
         }
     }

@@ -89,7 +89,9 @@ impl Sum {
     pub(crate) fn total(&self, result: &DataType) -> Scalar {
         // Integers have the exponent 0, and it takes 2^64 of them to overflow.
         match result {
-            DataType::Int64 => i64::try_from(self.finite.whole).map_or(Scalar::Null, Scalar::Integer),
+            DataType::Int64 | DataType::Duration => {
+                i64::try_from(self.finite.whole).map_or(Scalar::Null, Scalar::Integer)
+            }
             DataType::Decimal { .. } => Scalar::Decimal(self.finite.whole),
             _ => Scalar::Float64(self.rounded()),
         }

@@ -22,7 +22,7 @@ pub enum Value {
     Null,
     /// An `int32` or a date.
     Int32(i32),
-    /// An `int64` or a timestamp.
+    /// An `int64`, a timestamp or a duration.
     Int64(i64),
     /// A `float32`.
     Float32(f32),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, iter::repeat_n, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, RecordBatch, StringArray},
+    array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray},
     datatypes::{DataType, Field, Schema, TimestampMicrosecondType},
 };
 use axum::{
@@ -152,6 +152,7 @@ impl OnlineRequest {
             let of_request = plan.request_columns().iter().find(|(name, _)| name == column);
             (column, of_request.map(|(_, data_type)| data_type.clone()))
         });
+        let rows = self.entities.values().next().map_or(1, Vec::len);
         let mut columns: Vec<(&str, ArrayRef)> = Vec::new();
         for (needed, data_type) in keys.chain(others) {
             let sent = self.entities.iter().find(|(sent, _)| name(sent) == *needed);
@@ -160,17 +161,16 @@ impl OnlineRequest {
                     let values = decoded(values, data_type.as_ref(), Encoding::Json);
                     values.into_iter().map(text).collect::<Result<_>>()?
                 }
-                None if needed.as_str() == NO_ENTITY => {
-                    let rows = self.entities.values().next().map_or(1, Vec::len);
-                    repeat_n(Some(""), rows).collect()
-                }
+                None if needed.as_str() == NO_ENTITY => repeat_n(Some(""), rows).collect(),
                 // The node says that it is missing.
                 None => continue,
             };
             columns.push((needed.as_str(), Arc::new(texts) as ArrayRef));
         }
         if columns.is_empty() {
-            return Ok(RecordBatch::new_empty(Arc::new(Schema::empty())));
+            let count = RecordBatchOptions::new().with_row_count(Some(rows));
+            let entities = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &count);
+            return Ok(entities.expect("invariant: there are no columns that could differ"));
         }
         RecordBatch::try_from_iter(columns)
             .map_err(|_| Error::Invalid("every key needs one value per entity".to_owned()))

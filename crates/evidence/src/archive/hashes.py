@@ -8,11 +8,11 @@ import pyarrow.compute as pc
 from blake3 import blake3
 
 SIMPLE = "bool int32 int64 float32 float64 string bytes timestamp date uuid json".split()
-KEYS = "bool int64 string bytes date timestamp uuid".split()
+KEYS = "bool int64 string bytes date timestamp uuid uint64".split()
 
 
 def type_text(form: list) -> str:
-    """The text of a type in a definition."""
+    """The text with which a type of a definition is hashed."""
     kind, details = form
     if kind < len(SIMPLE):
         return SIMPLE[kind]
@@ -24,6 +24,8 @@ def type_text(form: list) -> str:
         return f"map<string,{type_text(details[0])}>"
     if kind == 14:
         return "struct<" + ",".join(f"{name}:{type_text(of)}" for name, of in details[0]) + ">"
+    if kind in (16, 17):
+        return "uint64" if kind == 16 else "duration(us)"
     return f"vector<{'float64' if details[0] else 'float32'},{details[1]}>"
 
 

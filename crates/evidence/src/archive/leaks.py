@@ -39,6 +39,7 @@ CONTRACT, VIEW_FIELDS = 2, 16
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
 ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
+ARROW_TYPES["duration(us)"] = pa.duration("us")
 
 
 class Evidence:
@@ -154,9 +155,16 @@ def right(dataset: dict, view: list) -> str:
     return f"no value is from after the time of its label ({why}: assumed known at the event time)"
 
 
+def with_one_key(table: pa.Table, name: str) -> pa.Table:
+    """In a view without keys, all rows are about the same thing."""
+    return table.append_column(name, pa.repeat(0, len(table)))
+
+
 def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa.Table) -> pa.Array:
     """For each label, the number of the row that was known at its time. Null if none was, or if it was deleted or too old."""
     created, time = quoted(view[6]) if view[6] else "NULL::TIMESTAMPTZ", quoted(dataset[5][2])
+    if not keys:
+        labels, rows, keys = with_one_key(labels, "__key"), with_one_key(rows, "__key"), [("__key", "__key")]
     names = ", ".join(quoted(key) for key, _ in keys)
     is_expired = f"event < {time} - to_microseconds({view[7]})" if view[7] is not None else "false"
     same = " AND ".join(f"labels.{quoted(column)} = newest.{quoted(key)}" for key, column in keys)
@@ -223,7 +231,8 @@ class Events:
         events |= {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
         events |= {f"key{place}": rows[self.stored[key]] for place, (key, _) in enumerate(keys)}
         asked = {"time": labels[dataset[5][2]]} | {f"key{place}": labels[column] for place, (_, column) in enumerate(keys)}
-        return windows.timelines(pa.table(events), numbered(pa.table(asked), "number"), KNOWN_SINCE[mode_of(dataset, view)], dataset[7])
+        events, asked = (pa.table(one) if keys else with_one_key(pa.table(one), "key0") for one in (events, asked))
+        return windows.timelines(events, numbered(asked, "number"), KNOWN_SINCE[mode_of(dataset, view)], dataset[7])
 
     def evaluate(self, expression: list, is_only_counted: bool = False) -> pa.Array:
         text, kind, inputs = expression

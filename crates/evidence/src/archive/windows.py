@@ -208,6 +208,8 @@ def aggregate(function: list[Any], values: pa.Array, windows: Windows) -> pa.Arr
 
 def arithmetic(name: str, values: pa.Array, windows: Windows) -> pa.Array:
     kind = values.type
+    if pa.types.is_duration(kind):
+        return arithmetic(name, values.view(pa.int64()), windows).view(kind)
     if pa.types.is_decimal(kind):
         state = Sums(values.to_pylist(), 10**kind.scale)
         sums = windows.results(state, lambda: decimal.Decimal(f"{state.total}e{-kind.scale}"))

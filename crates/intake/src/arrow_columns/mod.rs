@@ -7,6 +7,7 @@
 
 mod casts;
 mod digits;
+mod durations;
 mod layouts;
 mod nested;
 mod text_and_bytes;
@@ -29,6 +30,7 @@ use crate::{
     conversion_error::{ConversionError, type_name},
     dialect::{Change, Dialect, Tolerance},
     notices::{Conversion, Notices},
+    text::duration::SECONDS_ADVICE,
 };
 
 /// How the values of one column are read.
@@ -104,10 +106,23 @@ fn of_values(
     match (wanted, array.data_type()) {
         (_, ArrowType::Null) => Ok(new_null_array(canonical, array.len())),
         (DataType::Bool, ArrowType::Boolean) => Ok(array.clone()),
-        (DataType::Int32 | DataType::Int64, found) if found.is_integer() => {
+        (DataType::Duration, _) => durations::durations(array, options),
+        (
+            DataType::Int32
+            | DataType::Int64
+            | DataType::UInt64
+            | DataType::Float32
+            | DataType::Float64
+            | DataType::Decimal { .. },
+            ArrowType::Duration(_),
+        ) => Err(ConversionError::wrong_type(wanted, format!("durations; {SECONDS_ADVICE}"))),
+        (DataType::Int64, ArrowType::UInt64) => {
+            casts::cast_exactly(array, canonical, "int64; use the type `uint64`")
+        }
+        (DataType::Int32 | DataType::Int64 | DataType::UInt64, found) if found.is_integer() => {
             casts::cast_exactly(array, canonical, wanted)
         }
-        (DataType::Int32 | DataType::Int64, found) if found.is_floating() => {
+        (DataType::Int32 | DataType::Int64 | DataType::UInt64, found) if found.is_floating() => {
             options.converted(Conversion::WholeFloats, wanted);
             casts::whole_floats(array, canonical, wanted)
         }
@@ -136,7 +151,7 @@ fn of_values(
             casts::cast_exactly(array, canonical, wanted)
         }
         (DataType::Decimal { .. }, found) if found.is_decimal() => casts::decimals(array, canonical, wanted),
-        (DataType::Int32 | DataType::Int64, found) if found.is_decimal() => {
+        (DataType::Int32 | DataType::Int64 | DataType::UInt64, found) if found.is_decimal() => {
             options.converted(Conversion::Decimals, wanted);
             casts::decimals(array, canonical, wanted)
         }

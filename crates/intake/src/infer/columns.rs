@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::{
     array::{Array, ArrayRef, AsArray},
     compute::cast,
-    datatypes::{DataType as ArrowType, Field as ArrowField, Float64Type, Int64Type},
+    datatypes::{DataType as ArrowType, Decimal128Type, Field as ArrowField, Float64Type, Int64Type},
 };
 use lineate_segment::schema::DELETED_COLUMN;
 use lineate_types::{DataType, Field, Name, limits};
@@ -138,8 +138,11 @@ impl Column {
 fn both(one: &DataType, two: &DataType) -> Option<DataType> {
     match (one, two) {
         _ if one == two => Some(one.clone()),
-        (DataType::Int64 | DataType::Float32, DataType::Float64)
-        | (DataType::Float64, DataType::Int64 | DataType::Float32) => Some(DataType::Float64),
+        (DataType::Int64 | DataType::UInt64 | DataType::Float32, DataType::Float64)
+        | (DataType::Float64, DataType::Int64 | DataType::UInt64 | DataType::Float32) => {
+            Some(DataType::Float64)
+        }
+        (DataType::Int64, DataType::UInt64) | (DataType::UInt64, DataType::Int64) => Some(DataType::Int64),
         (DataType::Decimal { scale: one, .. }, DataType::Decimal { scale: two, .. }) => {
             Some(DataType::Decimal { precision: DECIMAL_DIGITS, scale: *one.max(two) })
         }
@@ -369,6 +372,8 @@ fn look_at_array(
         }
     } else if array.data_type().is_integer() {
         let numbers = cast(&array, &ArrowType::Int64)?;
+        // Unsigned numbers beyond 63 bits have become null.
+        column.is_epoch &= numbers.null_count() as u64 == nulls;
         for number in numbers.as_primitive::<Int64Type>().iter().flatten() {
             column.is_epoch = column.is_epoch && EpochUnit::of(i128::from(number) * 1_000_000).is_some();
             column.digit_dates.see(Some(number));
@@ -376,6 +381,8 @@ fn look_at_array(
                 text.see(Cell::Field { text: &number.to_string(), is_quoted: false }, dialect);
             }
         }
+    } else if let Some(decimals) = array.as_primitive_opt::<Decimal128Type>() {
+        column.is_short &= decimals.iter().flatten().all(|digits| i64::try_from(digits).is_ok());
     } else if let Some(numbers) = array.as_primitive_opt::<Float64Type>() {
         for number in numbers.iter().flatten() {
             column.digit_dates.see((number.fract() == 0.0).then_some(number as i64));
@@ -389,7 +396,10 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
     let boxed = |field: &ArrowField| type_of(field).map(Box::new);
     Some(match field.data_type() {
         ArrowType::Boolean => DataType::Bool,
+        ArrowType::UInt64 => DataType::UInt64,
         found if found.is_integer() => DataType::Int64,
+        ArrowType::Duration(_) => DataType::Duration,
+        ArrowType::FixedSizeBinary(16) if field.extension_type_name() == Some("arrow.uuid") => DataType::Uuid,
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
         found if found.is_string() && field.extension_type_name() == Some("arrow.json") => DataType::Json,

@@ -90,6 +90,18 @@ pub struct InferredColumn {
     pub not_a_number: Option<String>,
 }
 
+/// Why columns are left out that no caller expects as features.
+const INDEX: &str = "the index of a data frame";
+const LABEL: &str = "the label, from which no model may learn";
+
+impl InferredColumn {
+    /// Why it is left out, unless it is the label or the index of a data frame.
+    pub fn why_missing(&self) -> Option<&str> {
+        let Role::LeftOut(why) = &self.role else { return None };
+        Some(why.as_str()).filter(|why| ![INDEX, LABEL].contains(why))
+    }
+}
+
 /// What a column is in a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Role {
@@ -184,7 +196,7 @@ fn infer_partitioned(
             )));
         }
         if let Some(column) = columns.get_mut(at) {
-            column.found = Found::LeftOut("the label, from which no model may learn".into());
+            column.found = Found::LeftOut(LABEL.into());
             column.is_epoch = false;
             column.digit_dates = DigitDates::default();
             column.is_foreign_date = false;
@@ -206,7 +218,7 @@ fn infer_partitioned(
             _ if position == chosen.event_time => Role::EventTime,
             _ if Some(position) == chosen.created_time => Role::CreatedTime,
             Found::Type(data_type) if chosen.keys.contains(&position) => Role::Key(key_type(data_type)),
-            _ if column.is_index => Role::LeftOut("the index of a data frame".into()),
+            _ if column.is_index => Role::LeftOut(INDEX.into()),
             Found::Type(data_type) => Role::Feature(data_type.clone()),
             Found::NoValues => Role::LeftOut("has no values".into()),
             Found::LeftOut(why) => Role::LeftOut(why.clone()),
@@ -250,10 +262,12 @@ fn infer_partitioned(
     Ok((inferred, findings))
 }
 
-/// Returns the type of a key column, given the type of its values. Floats become integers.
+/// Returns the type of a key column, given the type of its values. Floats, and decimals without a fraction, become integers.
 fn key_type(data_type: &DataType) -> DataType {
     match data_type {
-        DataType::Int32 | DataType::Float32 | DataType::Float64 => DataType::Int64,
+        DataType::Int32 | DataType::Float32 | DataType::Float64 | DataType::Decimal { scale: 0, .. } => {
+            DataType::Int64
+        }
         other => other.clone(),
     }
 }

@@ -133,11 +133,13 @@ fn key_candidates(columns: &[Column], is_time: impl Fn(usize) -> bool) -> Vec<us
             && !names::is_time_part(&column.name);
         let rank = match data_type {
             _ if !may_be => None,
-            DataType::Int64 | DataType::String | DataType::Uuid if by_name => Some(0),
+            DataType::Int64 | DataType::UInt64 | DataType::String | DataType::Uuid if by_name => Some(0),
+            // Warehouses export all whole numbers as such decimals.
+            DataType::Decimal { scale: 0, .. } if by_name => Some(0),
             // Data frames turn the keys of a column with gaps into floats. A load checks that they are whole.
             DataType::Float64 if by_name => Some(1),
             DataType::String | DataType::Uuid => Some(2),
-            DataType::Int64 => Some(3),
+            DataType::Int64 | DataType::UInt64 | DataType::Decimal { scale: 0, .. } => Some(3),
             _ => None,
         }?;
         Some((rank, position))

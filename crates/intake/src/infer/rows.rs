@@ -7,7 +7,7 @@ use std::{
 
 use arrow::{
     array::{ArrayRef, AsArray},
-    datatypes::{Int64Type, TimestampMicrosecondType},
+    datatypes::{Int64Type, TimestampMicrosecondType, UInt64Type},
 };
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{
@@ -89,6 +89,9 @@ pub(super) fn count(
                 counted.keys.entry(*at).or_default().extend(hashes(column, *key_type)?);
                 if *key_type == KeyType::Int64 {
                     let numbers = column.as_primitive::<Int64Type>().values().iter();
+                    counted.numbers.entry(*at).or_default().extend(numbers);
+                } else if let Some(unsigned) = column.as_primitive_opt::<UInt64Type>() {
+                    let numbers = unsigned.values().iter().map(|number| number.cast_signed());
                     counted.numbers.entry(*at).or_default().extend(numbers);
                 }
             }

@@ -4,6 +4,7 @@ use serde_json::value::RawValue;
 
 use super::{
     builder::{Builder, Column, ValueError},
+    duration::duration,
     value,
 };
 use crate::conversion_error::excerpt;
@@ -21,6 +22,8 @@ impl Builder {
             Column::Bool(values) => values.append_value(value::bool(text)?),
             Column::Int32(values) => values.append_value(options.integer(text, "int32")?),
             Column::Int64(values) => values.append_value(options.integer(text, "int64")?),
+            Column::UInt64(values) => values.append_value(options.integer(text, "uint64")?),
+            Column::Duration(values) => values.append_value(duration(text)?),
             Column::Float32(values) => values.append_value(options.float(text, "float32")?),
             Column::Float64(values) => values.append_value(options.float(text, "float64")?),
             Column::String(values) => values.append_value(text),

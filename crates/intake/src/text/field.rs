@@ -62,7 +62,9 @@ impl Builder {
     /// Whether the column has whole numbers. `None` if it has no numbers.
     pub(super) fn is_integer(&self) -> Option<bool> {
         match self.column {
-            Column::Int32(_) | Column::Int64(_) | Column::Decimal { scale: 0, .. } => Some(true),
+            Column::Int32(_) | Column::Int64(_) | Column::UInt64(_) | Column::Decimal { scale: 0, .. } => {
+                Some(true)
+            }
             Column::Float32(_) | Column::Float64(_) | Column::Decimal { .. } => Some(false),
             _ => None,
         }

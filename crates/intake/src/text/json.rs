@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{
     builder::{Builder, Column, ValueError},
+    duration::duration,
     ndjson::{Raw, visit_object},
     typed::Json,
     value,
@@ -48,6 +49,13 @@ impl Builder {
             },
             Column::Int32(values) => values.append_value(options.integer(number(text, "int32")?, "int32")?),
             Column::Int64(values) => values.append_value(options.integer(number(text, "int64")?, "int64")?),
+            Column::UInt64(values) => {
+                values.append_value(options.integer(number(text, "uint64")?, "uint64")?)
+            }
+            // For a number, the error says that it has no unit.
+            Column::Duration(values) => {
+                values.append_value(duration(&string(text, "").unwrap_or(text.into()))?)
+            }
             Column::Float32(values) => {
                 values.append_value(options.float(float(text, "float32")?, "float32")?)
             }

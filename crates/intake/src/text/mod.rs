@@ -13,6 +13,7 @@ mod builder;
 mod cell;
 mod cells;
 mod csv;
+pub(crate) mod duration;
 mod field;
 mod guess;
 mod infer;

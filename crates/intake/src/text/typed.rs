@@ -1,7 +1,7 @@
 //! Typed JSON: values of a programming language, which have kinds that JSON lacks (`docs/formats/typed-lines.md`).
 //!
 //! In a file, a string stands for everything that JSON has no syntax for. Here a string is text, so it means what text means in an Arrow
-//! column, and bytes, decimals, NaN and infinities have tags. All other values are read as in any JSON.
+//! column, and bytes, decimals, durations, NaN and infinities have tags. All other values are read as in any JSON.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,7 @@ use lineate_types::DataType;
 
 use super::{
     builder::{Builder, Column, ValueError},
+    duration::SECONDS_ADVICE,
     json::{string, unlike},
     value,
 };
@@ -72,6 +73,8 @@ enum Tagged<'a> {
     Bytes(&'a str),
     /// Its digits.
     Decimal(&'a str),
+    /// As text.
+    Duration(&'a str),
     /// NaN or an infinity.
     Float(f64),
 }
@@ -145,7 +148,11 @@ impl Builder {
                 let wrong = |_| format!("expected the 16 bytes of a uuid, found {}", bytes.len());
                 values.append_value(&bytes).map_err(wrong)?;
             }
-            (Tagged::Decimal(digits), Column::Int32(_) | Column::Int64(_)) => {
+            (Tagged::Duration(text), Column::Duration(_)) => return self.push_cell(text, true),
+            (Tagged::Duration(_), column) => {
+                return Err(format!("expected {}, found durations; {SECONDS_ADVICE}", column.kind()).into());
+            }
+            (Tagged::Decimal(digits), Column::Int32(_) | Column::Int64(_) | Column::UInt64(_)) => {
                 // Unlike a float, a decimal is exact at any size.
                 let whole = value::decimal(digits, 38, 0).map(|whole| whole.to_string());
                 return self.push_cell(whole.as_deref().unwrap_or(digits), true);
@@ -183,6 +190,8 @@ impl Column {
             Self::Bool(_) => "bool",
             Self::Int32(_) => "int32",
             Self::Int64(_) => "int64",
+            Self::UInt64(_) => "uint64",
+            Self::Duration(_) => "duration",
             Self::Float32(_) => "float32",
             Self::Float64(_) => "float64",
             Self::String(_) => "string",
@@ -209,6 +218,7 @@ impl<'a> Tagged<'a> {
             Some(("decimal", digits)) if !digits.is_empty() && digits.bytes().all(is_digit) => {
                 Some(Self::Decimal(digits))
             }
+            Some(("duration", text)) if !text.is_empty() => Some(Self::Duration(text)),
             Some(("float", bits)) => {
                 let float = u64::from_str_radix(bits, 16).ok().map(f64::from_bits);
                 float.filter(|float| !float.is_finite()).map(Self::Float)
@@ -223,6 +233,7 @@ impl std::fmt::Display for Tagged<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Bytes(_) => f.write_str("bytes"),
+            Self::Duration(_) => f.write_str("a duration"),
             Self::Decimal(digits) => write!(f, "the decimal {}", excerpt(digits)),
             Self::Float(float) => write!(f, "the float `{float}`"),
         }

@@ -31,7 +31,7 @@ A file:
   entities: [{name: airport, keys: [{name: origin, type: string}]}]
   views:
     - name: weather
-      entity: airport
+      entity: airport                    # without one, a row is an answer for every entity
       event_time: event_timestamp
       created_time: created_timestamp    # optional: when it became known, or event_timestamp + 1d
       ttl: 3h                            # optional: lookups and labels ignore rows that are older
@@ -48,7 +48,7 @@ A file:
       request: [{name: wanted, type: float64}]    # optional: sent with the keys, for `on_demand`
       on_demand: [{name: missing, expression: wanted - weather__temp}]    # in SQL
 
-Types: bool int32 int64 float32 float64 string bytes timestamp date uuid json decimal(38,9) \
+Types: bool int32 int64 uint64 float32 float64 string bytes timestamp date duration uuid json decimal(38,9) \
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
 A view keeps its rows if features are added or renamed (`was: OLD_NAME`), or if `ttl`, `retention`, `from` or \
@@ -177,24 +177,42 @@ fn question(plan: &Plan) -> Option<&'static str> {
 
 fn read(path: PathBuf) -> Result<DefinitionFile, Error> {
     let failed = |path: &PathBuf, source| Error::File { action: "read", path: path.clone(), source };
+    let most = limits::DEFINITION_BYTES;
     if path.as_os_str() == "-" {
-        let mut yaml = String::new();
-        // One byte more than is allowed, which the server refuses.
-        let limit = limits::DEFINITION_BYTES as u64 + 1;
-        std::io::stdin().take(limit).read_to_string(&mut yaml).map_err(|cause| failed(&path, cause))?;
+        let mut bytes = Vec::new();
+        std::io::stdin()
+            .take(most as u64 + 1)
+            .read_to_end(&mut bytes)
+            .map_err(|cause| failed(&path, cause))?;
+        if bytes.len() > most {
+            return Err(Error::Usage(format!(
+                "standard input is too long; the limit for definitions is {most} bytes"
+            )));
+        }
+        let yaml = decode(&bytes).map_err(|cause| failed(&path, cause))?;
         return Ok(DefinitionFile { name: "standard input".to_owned(), yaml });
     }
     check_input(&path)?;
     let bytes = std::fs::metadata(&path).map_err(|cause| failed(&path, cause))?.len();
-    if bytes > limits::DEFINITION_BYTES as u64 {
+    if bytes > most as u64 {
         return Err(Error::Usage(format!(
-            "`{}` has {bytes} bytes; the limit for definitions is {}",
-            path.display(),
-            limits::DEFINITION_BYTES
+            "`{}` has {bytes} bytes; the limit for definitions is {most}",
+            path.display()
         )));
     }
-    let yaml = std::fs::read_to_string(&path).map_err(|cause| failed(&path, cause))?;
+    let yaml = std::fs::read(&path).and_then(|bytes| decode(&bytes)).map_err(|cause| failed(&path, cause))?;
     Ok(DefinitionFile { name: path.display().to_string(), yaml })
+}
+
+/// Decodes UTF-8, or what a byte order mark says. PowerShell writes UTF-16 for `>`.
+fn decode(bytes: &[u8]) -> std::io::Result<String> {
+    match encoding_rs::UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => {
+            let why = format!("it is not valid {}; save it as UTF-8", encoding.name());
+            Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why))
+        }
+    }
 }
 
 impl Report for Plan {

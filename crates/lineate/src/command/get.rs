@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use console::{StyledObject, style};
-use lineate_client::{Answer, Client, v1::FeatureStatus};
+use lineate_client::{
+    Answer, Client,
+    v1::{FeatureStatus, definition::Definition},
+};
 use lineate_intake::values;
 use lineate_types::{DurationUs, MatchMode, PastTime, TimestampUs};
 use serde_json::{Map, Value, json};
@@ -50,12 +53,12 @@ Without --output, it is printed as NDJSON.";
 /// Looks up the features of a service for one or more entities
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group = ArgGroup::new("whose").required(true))]
+#[command(group = ArgGroup::new("whose"))]
 pub(crate) struct Arguments {
     /// The service: [project/]name[@vN], or model:[PROJECT/]NAME[@ALIAS]
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// The keys of an entity; can be repeated
+    /// The keys of an entity, if the service has any; can be repeated
     #[arg(long = "entity", value_name = "KEY=VALUE,...", group = "whose")]
     #[arg(conflicts_with_all = ["output", "escape_formulas"])]
     entities: Vec<Entity>,
@@ -98,7 +101,7 @@ pub(crate) async fn run(
     let columns = entity::columns(&arguments.entities)?;
     let stale = arguments.stale.map_or(Duration::ZERO, |stale| Duration::from_micros(stale.0.unsigned_abs()));
     let reader = client.clone().reading_within(stale);
-    let Arguments { service, entities, table, at, mode, .. } = arguments;
+    let Arguments { service, mut entities, table, at, mode, .. } = arguments;
     let at = at.map(|time| PastTime { time, mode: mode.map(MatchMode::from) });
     let (model, service) = match service.starts_with("model:") {
         true => {
@@ -108,13 +111,33 @@ pub(crate) async fn run(
         }
         false => (None, service),
     };
-    if entities.is_empty() {
+    if table.is_wanted() {
         get_batch::run(table, Wanted { model, service, at }, &reader, output).await?;
         return Ok(Outcome::Done);
+    }
+    if entities.is_empty() {
+        check_without_keys(&reader, &service).await?;
+        entities.push(Entity(Vec::new()));
     }
     let answer = reader.get_features(&service, columns, at).await?;
     output.report(&Features { model, entities, at, answer })?;
     Ok(Outcome::Done)
+}
+
+/// Checks that a service needs no entity.
+async fn check_without_keys(client: &Client, service: &str) -> Result<(), Error> {
+    let Some(Definition::Service(described)) =
+        client.describe(&format!("service:{service}")).await?.definition
+    else {
+        return Ok(());
+    };
+    let needed = described.keys.iter().chain(&described.request);
+    match needed.map(|column| format!("{}=VALUE", column.name)).collect::<Vec<_>>().join(",").as_str() {
+        "" => Ok(()),
+        keys => Err(Error::Usage(format!(
+            "name an entity with `--entity {keys}`, or use --entities FILE or --all"
+        ))),
+    }
 }
 
 /// An answer with the entities that were asked for.
@@ -150,7 +173,9 @@ impl Report for Features {
         for (row, Entity(keys)) in self.entities.iter().enumerate() {
             let keys: Vec<String> = keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
             page.gap();
-            page.styled(&style(plain(&keys.join("  "))).cyan().bold().to_string());
+            if !keys.is_empty() {
+                page.styled(&style(plain(&keys.join("  "))).cyan().bold().to_string());
+            }
             let mut table = Table::new([
                 ("FEATURE", Side::Left),
                 ("VALUE", Side::Right),

@@ -33,7 +33,7 @@ use crate::{
 
 /// Which entities are in the table, and where it is written.
 #[derive(Debug, Args)]
-#[group(id = "table")]
+#[group(id = "table", requires = "whose")]
 pub(super) struct TableArguments {
     /// A table of the entities in this file: Parquet, CSV, NDJSON or Arrow
     #[arg(long = "entities", value_name = "FILE", group = "whose")]
@@ -45,6 +45,13 @@ pub(super) struct TableArguments {
     output: file::Destination,
     #[command(flatten)]
     formulas: FormulaOption,
+}
+
+impl TableArguments {
+    /// Whether a table was asked for.
+    pub(super) const fn is_wanted(&self) -> bool {
+        self.all || self.list.is_some()
+    }
 }
 
 /// What to look up.

@@ -80,6 +80,11 @@ pub(crate) async fn run(
     let inferred = reading.await?.map_err(|cause| Error::Data(Box::new(cause)))?;
     let definition = Definition { project, view, inferred, files: names };
     output.report(&definition)?;
+    for column in &definition.inferred.columns {
+        if let Some(why) = column.why_missing() {
+            failure::warn(&format!("column `{}` is left out: {why}", column.source), output.format());
+        }
+    }
     if let Some((period, created_time)) = definition.known_late() {
         // Also warn, because the comments are not seen if the output is piped.
         failure::warn(

@@ -309,7 +309,7 @@ fn a_wrong_command_line_exits_with_2_and_touches_nothing() {
     for line in [
         "",
         "frobnicate",
-        "get s",
+        "get s --output all.csv",
         "get s --entity nonsense",
         "get s --entity a=1 --at yesterday",
         "get s --entity a=1 --data-dir store --addr 127.0.0.1:1",

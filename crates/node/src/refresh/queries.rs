@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use arrow::datatypes::{DataType as ArrowType, Field};
+use arrow::datatypes::{DataType as ArrowType, Field, TimeUnit};
 use lineate_segment::schema::lineate_type;
 use lineate_state::{
     Error as StateError,
@@ -50,9 +50,16 @@ fn query_plan(planned: &PlannedQuery, views: &[ViewDefinition], found: &FoundInp
     let source = |(view, column): &(ViewId, String)| {
         Some((inputs.iter().position(|input| input.id == *view)?, column.clone()))
     };
+    // Functions such as `row_number` return unsigned integers, too. They are stored as `int64`.
+    let is_unsigned = |(view, column): &(ViewId, String)| {
+        let stored =
+            inputs.iter().find(|input| input.id == *view).and_then(|input| input.stored_column(column));
+        stored.is_some_and(|(_, data_type)| data_type.contains(&DataType::UInt64))
+    };
+    let keeps_unsigned = |position: usize| found.sources.get(position).into_iter().flatten().any(is_unsigned);
     let columns = planned.columns.fields().iter().enumerate().map(|(position, field)| QueryColumn {
         name: field.name().clone(),
-        data_type: feature_type(field).ok_or_else(|| field.data_type().to_string()),
+        data_type: feature_type(field, keeps_unsigned(position)).ok_or_else(|| field.data_type().to_string()),
         sources: found
             .sources
             .get(position)
@@ -65,9 +72,11 @@ fn query_plan(planned: &PlannedQuery, views: &[ViewDefinition], found: &FoundInp
 }
 
 /// The type of the feature that stores a column of a result. `None` if there is none.
-fn feature_type(field: &Field) -> Option<DataType> {
+fn feature_type(field: &Field, keeps_unsigned: bool) -> Option<DataType> {
     Some(match field.data_type() {
         ArrowType::Int8 | ArrowType::Int16 | ArrowType::UInt8 | ArrowType::UInt16 => DataType::Int32,
+        ArrowType::UInt64 if keeps_unsigned => DataType::UInt64,
+        ArrowType::Duration(TimeUnit::Second | TimeUnit::Millisecond) => DataType::Duration,
         ArrowType::UInt32 | ArrowType::UInt64 => DataType::Int64,
         ArrowType::Float16 => DataType::Float32,
         ArrowType::LargeUtf8 => DataType::String,
@@ -75,7 +84,9 @@ fn feature_type(field: &Field) -> Option<DataType> {
         ArrowType::FixedSizeBinary(16) => DataType::Uuid,
         ArrowType::Timestamp(..) => DataType::Timestamp,
         ArrowType::Date64 => DataType::Date,
-        ArrowType::List(item) | ArrowType::LargeList(item) => DataType::List(Box::new(feature_type(item)?)),
+        ArrowType::List(item) | ArrowType::LargeList(item) => {
+            DataType::List(Box::new(feature_type(item, keeps_unsigned)?))
+        }
         _ => lineate_type(field)?,
     })
 }

@@ -88,10 +88,10 @@ impl RefreshRows {
             // The key is not in the message, which is logged and shown to others.
             if !self.returned.insert(key) {
                 let keys: Vec<&str> = self.step.view.keys.iter().map(|key| key.name.as_str()).collect();
-                return Err(Error::Invalid(format!(
-                    "its query returns several rows for one key; return one, as `GROUP BY {}` does",
-                    keys.join(", ")
-                )));
+                return Err(Error::Invalid(match keys.join(", ").as_str() {
+                    "" => "its query returns several rows, but the view has no keys; return one, or name an `entity`".to_owned(),
+                    keys => format!("its query returns several rows for one key; return one, as `GROUP BY {keys}` does"),
+                }));
             }
         }
         if self.returned.len() > KEYS {

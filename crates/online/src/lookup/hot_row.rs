@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, FixedSizeBinaryArray, Int64Array, RecordBatch,
-    StringArray, TimestampMicrosecondArray,
+    StringArray, TimestampMicrosecondArray, UInt64Array,
 };
 use lineate_replica::{Error, Result, read::history_schema};
 use lineate_segment::{
@@ -92,6 +92,7 @@ fn key_column(value: KeyValue<'_>) -> ArrayRef {
     match value {
         KeyValue::Bool(value) => Arc::new(BooleanArray::from(vec![value])),
         KeyValue::Int64(value) => Arc::new(Int64Array::from(vec![value])),
+        KeyValue::UInt64(value) => Arc::new(UInt64Array::from(vec![value])),
         KeyValue::String(value) => Arc::new(StringArray::from(vec![value])),
         KeyValue::Bytes(value) => Arc::new(BinaryArray::from_vec(vec![value])),
         KeyValue::Date(days) => Arc::new(Date32Array::from(vec![days])),

@@ -128,7 +128,11 @@ impl CellKind {
         Ok(match field.data_type() {
             ArrowType::Boolean => Self::Bool,
             ArrowType::Int32 | ArrowType::Float32 | ArrowType::Date32 => Self::Four,
-            ArrowType::Int64 | ArrowType::Float64 | ArrowType::Timestamp(..) => Self::Eight,
+            ArrowType::Int64
+            | ArrowType::UInt64
+            | ArrowType::Float64
+            | ArrowType::Timestamp(..)
+            | ArrowType::Duration(_) => Self::Eight,
             ArrowType::Decimal128(..) | ArrowType::FixedSizeBinary(16) => Self::Sixteen,
             ArrowType::Utf8 | ArrowType::Binary => Self::Varying,
             ArrowType::FixedSizeList(element, length) => {

@@ -3,8 +3,8 @@
 use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
     datatypes::{
-        DataType as ArrowType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type,
-        TimestampMicrosecondType,
+        DataType as ArrowType, Date32Type, Decimal128Type, DurationMicrosecondType, Float32Type, Float64Type,
+        Int32Type, Int64Type, TimestampMicrosecondType, UInt64Type,
     },
 };
 use lineate_replica::{Error, Result};
@@ -124,6 +124,10 @@ fn values_of(column: &ArrayRef) -> Result<&[u8]> {
     Ok(match column.data_type() {
         ArrowType::Int32 => column.as_primitive::<Int32Type>().values().inner().as_slice(),
         ArrowType::Int64 => column.as_primitive::<Int64Type>().values().inner().as_slice(),
+        ArrowType::UInt64 => column.as_primitive::<UInt64Type>().values().inner().as_slice(),
+        ArrowType::Duration(_) => {
+            column.as_primitive::<DurationMicrosecondType>().values().inner().as_slice()
+        }
         ArrowType::Float32 => column.as_primitive::<Float32Type>().values().inner().as_slice(),
         ArrowType::Float64 => column.as_primitive::<Float64Type>().values().inner().as_slice(),
         ArrowType::Date32 => column.as_primitive::<Date32Type>().values().inner().as_slice(),

@@ -14,7 +14,9 @@ use datafusion::{
 use lineate_node::sql::{CATALOG, SYSTEM};
 
 use super::{Setup, asof, host::Host, memory::SharedPool, null_subqueries::NullSubqueries};
-use crate::{Error, Result, separate_lists::SeparateLists, statement, type_limits::TypeLimits};
+use crate::{
+    Error, Result, durations::DaysAsHours, separate_lists::SeparateLists, statement, type_limits::TypeLimits,
+};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -58,6 +60,7 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
     functions.retain(|function| !LEFT_OUT.contains(&function.name()));
     let mut rules = Optimizer::new().rules;
     rules.insert(0, Arc::new(SeparateLists));
+    rules.insert(1, Arc::new(DaysAsHours));
     rules.insert(0, Arc::new(NullSubqueries));
     let state = SessionStateBuilder::new()
         .with_config(config)

@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
-    datatypes::{DataType as ArrowType, SchemaRef},
+    datatypes::{DataType as ArrowType, SchemaRef, TimeUnit},
 };
 use datafusion::{
     common::{
@@ -17,18 +17,19 @@ use datafusion::{
         tree_node::{TreeNode, TreeNodeRecursion},
     },
     execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
-    logical_expr::{Expr, Volatility, simplify::SimplifyContext},
+    logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, Volatility, simplify::SimplifyContext},
     optimizer::simplify_expressions::ExprSimplifier,
     physical_expr::{PhysicalExpr, expressions::cast},
     sql::sqlparser::ast::ExprWithAlias,
 };
 use lineate_node::expressions::{CompiledExpression, Expression};
-use lineate_segment::schema::{arrow_type, lineate_type_of};
+use lineate_segment::schema::{arrow_type, lineate_type, lineate_type_of};
 use lineate_types::DataType;
 pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
     Error, Result,
+    durations::{days_as_hours, has_computed_interval},
     plan_checks::{check_constants, check_size},
     separate_lists::separate_lists,
     statement,
@@ -74,11 +75,27 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let simplifier = ExprSimplifier::new(context.build());
     let typed = separate_lists(simplifier.coerce(planned, &schema)?)?.data;
     // Some functions exist only until they are simplified.
-    let simplified = simplifier.simplify(typed)?;
+    let mut simplified = simplifier.simplify(typed)?;
+    // Expressions without these types keep the types and values that they have in stored training sets.
+    let uses = |wanted: &DataType| {
+        columns.fields().iter().filter_map(|field| lineate_type(field)).any(|input| input.contains(wanted))
+    };
+    let keeps_unsigned = uses(&DataType::UInt64);
+    if keeps_unsigned {
+        check_unsigned(&simplified, &schema)?;
+    }
+    if uses(&DataType::Duration) {
+        simplified = days_as_hours(simplified, &schema)?.data;
+        if has_computed_interval(&simplified, &schema)? {
+            return Err(Error::Invalid(
+                "it computes with durations and intervals, which is not exact; compare a duration with a constant interval, or take its microseconds with `CAST(... AS BIGINT)`".into(),
+            ));
+        }
+    }
     check_constants(&simplified)?;
     let computed = ENGINE.create_physical_expr(simplified, &schema)?;
     let found = computed.data_type(&columns)?;
-    let data_type = type_of(&found).ok_or_else(|| {
+    let data_type = type_of(&found, keeps_unsigned).ok_or_else(|| {
         Error::Invalid(format!(
             "its values are of type {found}, but they must be numbers, text, times or other single values; use CAST"
         ))
@@ -100,6 +117,23 @@ fn check(expression: &Expr) -> Result<()> {
         Ok(if refused.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     refused.map_or(Ok(()), |why| Err(Error::Invalid(why)))
+}
+
+/// Refuses arithmetic on unsigned integers, in which a negative result would become a huge one.
+fn check_unsigned(expression: &Expr, schema: &DFSchema) -> Result<()> {
+    let wraps = |part: &Expr| {
+        matches!(
+            part,
+            Expr::BinaryExpr(BinaryExpr { op: Operator::Plus | Operator::Minus | Operator::Multiply, .. })
+        ) && matches!(part.get_type(schema), Ok(ArrowType::UInt64))
+    };
+    match expression.exists(|part| Ok(wraps(part)))? {
+        true => Err(Error::Invalid(
+            "sums, differences and products of uint64 can wrap around; use `CAST(... AS DECIMAL(20, 0))`"
+                .into(),
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Why a part of an expression is not allowed.
@@ -140,9 +174,11 @@ fn refusal(part: &Expr) -> Option<String> {
 }
 
 /// The type of a feature with the values of an expression. `None` for lists and other nested values.
-fn type_of(found: &ArrowType) -> Option<DataType> {
+fn type_of(found: &ArrowType, keeps_unsigned: bool) -> Option<DataType> {
     Some(match found {
         ArrowType::Int8 | ArrowType::Int16 | ArrowType::UInt8 | ArrowType::UInt16 => DataType::Int32,
+        ArrowType::UInt64 if keeps_unsigned => DataType::UInt64,
+        ArrowType::Duration(TimeUnit::Second | TimeUnit::Millisecond) => DataType::Duration,
         ArrowType::UInt32 | ArrowType::UInt64 => DataType::Int64,
         ArrowType::Float16 => DataType::Float32,
         ArrowType::LargeUtf8 | ArrowType::Utf8View => DataType::String,
@@ -150,7 +186,7 @@ fn type_of(found: &ArrowType) -> Option<DataType> {
         ArrowType::FixedSizeBinary(16) => DataType::Uuid,
         ArrowType::Timestamp(..) => DataType::Timestamp,
         ArrowType::Date64 => DataType::Date,
-        ArrowType::Dictionary(_, values) => type_of(values)?,
+        ArrowType::Dictionary(_, values) => type_of(values, keeps_unsigned)?,
         found if found.is_nested() => return None,
         found => lineate_type_of(found)?,
     })

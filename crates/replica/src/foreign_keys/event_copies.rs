@@ -24,7 +24,7 @@ pub(super) fn foreign_keys(
     let (own, mut keys) = (key_of(view), Vec::new());
     let others = versions().flat_map(|version| second_keys.iter().filter_map(|key| key.in_version(version)));
     for key in versions().take(1).chain(copies).map(key_of).chain(others) {
-        if key != own && !keys.contains(&key) {
+        if key != own && !key.columns.is_empty() && !keys.contains(&key) {
             keys.push(key);
         }
     }

@@ -130,7 +130,8 @@ fn read_as(
     };
     let is_text = matches!(values, ArrowType::Utf8 | ArrowType::LargeUtf8 | ArrowType::Utf8View);
     let is_exact = *values == wanted
-        || (matches!(key_type, KeyType::Int64 | KeyType::String) && (is_text || values.is_integer()));
+        || (matches!(key_type, KeyType::Int64 | KeyType::UInt64 | KeyType::String)
+            && (is_text || values.is_integer()));
     Ok(is_exact.then(|| cast(column, &wanted)).transpose()?)
 }
 

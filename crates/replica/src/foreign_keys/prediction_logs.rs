@@ -132,7 +132,7 @@ impl<'a> LoggedService<'a> {
             let Some(columns) = parts.collect::<Option<Vec<(FieldRef, KeyType)>>>() else { continue };
             let (project, entity) = (view.project.clone(), view.entity.clone());
             let key = ForeignKey { project, entity, columns, condition: None };
-            if !keys.contains(&key) {
+            if !key.columns.is_empty() && !keys.contains(&key) {
                 keys.push(key);
             }
         }

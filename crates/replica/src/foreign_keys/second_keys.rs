@@ -35,7 +35,7 @@ impl SecondKey {
             }
         };
         let mut keys = Vec::new();
-        for key in catalog.every_copy().map(of_copy) {
+        for key in catalog.every_copy().filter(|copy| !copy.keys.is_empty()).map(of_copy) {
             if !keys.contains(&key) {
                 keys.push(key);
             }

@@ -278,7 +278,7 @@ impl ViewPlan {
             })?;
             columns.push((column, key.key_type));
         }
-        let keys = EntityKeys::new(&columns)?;
+        let keys = EntityKeys::of_rows(&columns, rows.num_rows())?;
         let key = |row| match keys.key(row) {
             Err(_) if !features.is_empty() => Ok(None),
             key => Ok(key?),

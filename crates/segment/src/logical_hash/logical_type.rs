@@ -1,6 +1,6 @@
 //! The logical type of an Arrow field. Its text is part of every hash.
 //!
-//! For feature types, the text is that of [`lineate_types::DataType`]. All other types can only occur in spines.
+//! For feature types, the text is that of [`lineate_types::DataType`], but `duration(us)` has its unit. All other types can only occur in spines.
 
 use std::fmt;
 

@@ -111,6 +111,16 @@ impl SpineKeys {
         Ok(Self { distinct, rows })
     }
 
+    /// The keys of some rows for an entity without key columns. They are all the same.
+    ///
+    /// # Errors
+    /// There are more than `u32::MAX` rows.
+    pub fn without_columns(rows: usize) -> Result<Self> {
+        let (key, mut keys) = (EntityKey::encode(&[])?, Self::default());
+        (0..rows).try_for_each(|_| keys.push_key(Some(key.as_bytes())))?;
+        Ok(keys)
+    }
+
     /// Adds the next row, given the canonical bytes of its key. `None` is a null key.
     ///
     /// # Errors

@@ -115,7 +115,7 @@ impl EncodedKeys {
 pub(super) fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<EntityKeys<'a>> {
     let columns: Vec<_> =
         batch.columns().iter().zip(schema.keys()).map(|(column, key)| (column, key.key_type)).collect();
-    EntityKeys::new(&columns)
+    EntityKeys::of_rows(&columns, batch.num_rows())
 }
 
 /// Appends the key of a row to `bytes`.

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use arrow::datatypes::{DataType as ArrowType, Field as ArrowField, Fields};
+use arrow::datatypes::{DataType as ArrowType, Field as ArrowField, Fields, TimeUnit};
 use lineate_types::{DataType, Field, Name};
 
 use super::view_schema::timestamp_type;
@@ -25,6 +25,8 @@ pub fn arrow_type(data_type: &DataType) -> ArrowType {
         DataType::Bool => ArrowType::Boolean,
         DataType::Int32 => ArrowType::Int32,
         DataType::Int64 => ArrowType::Int64,
+        DataType::UInt64 => ArrowType::UInt64,
+        DataType::Duration => ArrowType::Duration(TimeUnit::Microsecond),
         DataType::Float32 => ArrowType::Float32,
         DataType::Float64 => ArrowType::Float64,
         DataType::String | DataType::Json => ArrowType::Utf8,
@@ -99,6 +101,8 @@ pub fn lineate_type_of(data_type: &ArrowType) -> Option<DataType> {
         ArrowType::Boolean => DataType::Bool,
         ArrowType::Int32 => DataType::Int32,
         ArrowType::Int64 => DataType::Int64,
+        ArrowType::UInt64 => DataType::UInt64,
+        ArrowType::Duration(TimeUnit::Microsecond) => DataType::Duration,
         ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
         ArrowType::Utf8 => DataType::String,
@@ -156,6 +160,8 @@ mod tests {
             "uuid",
             "json",
             "decimal(38,9)",
+            "uint64",
+            "list<duration>",
             "list<uuid>",
             "map<string,list<json>>",
             "struct<a:int64,b:struct<c:uuid>>",

@@ -3,7 +3,7 @@
 use arrow::{
     array::ArrayRef,
     array::{Array, AsArray, BinaryArray, BooleanArray, FixedSizeBinaryArray, PrimitiveArray, StringArray},
-    datatypes::{Date32Type, Int64Type, TimestampMicrosecondType},
+    datatypes::{Date32Type, Int64Type, TimestampMicrosecondType, UInt64Type},
 };
 use lineate_types::{EntityKey, KeyType, KeyValue, TimestampUs};
 
@@ -20,6 +20,7 @@ pub struct EntityKeys<'a> {
 enum Column<'a> {
     Bool(&'a BooleanArray),
     Int64(&'a PrimitiveArray<Int64Type>),
+    UInt64(&'a PrimitiveArray<UInt64Type>),
     String(&'a StringArray),
     Bytes(&'a BinaryArray),
     Date(&'a PrimitiveArray<Date32Type>),
@@ -33,7 +34,14 @@ impl<'a> EntityKeys<'a> {
     /// # Errors
     /// A column has another type, or the lengths differ.
     pub fn new(columns: &[(&'a ArrayRef, KeyType)]) -> Result<Self> {
-        let rows = columns.first().map_or(0, |(array, _)| array.len());
+        Self::of_rows(columns, columns.first().map_or(0, |(array, _)| array.len()))
+    }
+
+    /// Like [`Self::new`], for an entity that may have no keys. Then all rows have the same key.
+    ///
+    /// # Errors
+    /// A column has another type or length.
+    pub fn of_rows(columns: &[(&'a ArrayRef, KeyType)], rows: usize) -> Result<Self> {
         let wrong = |array: &ArrayRef, key_type: KeyType| {
             Error::Invalid(format!("a key of type {key_type} cannot come from {}", array.data_type()))
         };
@@ -114,6 +122,7 @@ impl<'a> Column<'a> {
         match key_type {
             KeyType::Bool => array.as_boolean_opt().map(Self::Bool),
             KeyType::Int64 => array.as_primitive_opt().map(Self::Int64),
+            KeyType::UInt64 => array.as_primitive_opt().map(Self::UInt64),
             KeyType::String => array.as_string_opt().map(Self::String),
             KeyType::Bytes => array.as_binary_opt().map(Self::Bytes),
             KeyType::Date => array.as_primitive_opt().map(Self::Date),
@@ -129,6 +138,7 @@ impl<'a> Column<'a> {
         match self {
             Self::Bool(array) => array.is_null(row),
             Self::Int64(array) => array.is_null(row),
+            Self::UInt64(array) => array.is_null(row),
             Self::String(array) => array.is_null(row),
             Self::Bytes(array) => array.is_null(row),
             Self::Date(array) => array.is_null(row),
@@ -142,6 +152,7 @@ impl<'a> Column<'a> {
         match self {
             Self::Bool(array) => KeyValue::Bool(array.value(row)),
             Self::Int64(array) => KeyValue::Int64(array.value(row)),
+            Self::UInt64(array) => KeyValue::UInt64(array.value(row)),
             Self::String(array) => KeyValue::String(array.value(row)),
             Self::Bytes(array) => KeyValue::Bytes(array.value(row)),
             Self::Date(array) => KeyValue::Date(array.value(row)),

@@ -33,7 +33,7 @@ pub(super) fn split(key: &[u8]) -> Result<(&str, &str)> {
     let text = std::str::from_utf8(key).map_err(|_| Error::Invalid("a key is not UTF-8 text".to_owned()))?;
     text.split_once(':').ok_or_else(|| {
         Error::Invalid(format!(
-            "`{text}` is not a key; write SERVICE:KEY, or SERVICE:KEY1:KEY2 if an entity has two keys"
+            "`{text}` is not a key; write SERVICE:KEY, or SERVICE:KEY1:KEY2 if an entity has two keys, or SERVICE: if it has none"
         ))
     })
 }
@@ -60,7 +60,14 @@ impl<'a> SentKeys<'a> {
     /// The number of values is not what the service needs.
     pub(super) fn add(&mut self, text: &'a str) -> Result<()> {
         let keys = self.plan.key_columns()?;
-        if text.split(':').count() != keys.len() + self.others.len() {
+        let width = keys.len() + self.others.len();
+        if width == 0 && !text.is_empty() {
+            return Err(Error::Invalid(format!(
+                "the service has no keys; write nothing after its colon, and not `{text}`"
+            )));
+        }
+        // Without columns, the empty text stands for the entity.
+        if text.split(':').count() != width.max(1) {
             let names: Vec<&str> = self.names(keys).map(Name::as_str).collect();
             return Err(Error::Invalid(format!(
                 "expected {} after the service, found `{text}`; write a colon inside a key as %3A",

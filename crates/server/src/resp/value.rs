@@ -19,6 +19,7 @@ pub(super) fn write(out: &mut Vec<u8>, field: &Field, value: FeatureValue<'_>) {
         FeatureValue::Bool(value) => string(out, if value { "true" } else { "false" }),
         FeatureValue::Int32(value) => string(out, itoa::Buffer::new().format(value)),
         FeatureValue::Int64(value) => string(out, itoa::Buffer::new().format(value)),
+        FeatureValue::UInt64(value) => string(out, itoa::Buffer::new().format(value)),
         FeatureValue::Float32(value) => float(out, value),
         FeatureValue::Float64(value) => float(out, value),
         FeatureValue::Bytes(bytes) | FeatureValue::Vector(bytes) => string(out, bytes),

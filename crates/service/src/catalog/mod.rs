@@ -1,5 +1,6 @@
 //! Definitions: applying, listing and resolving them.
 
+mod any_case;
 mod events;
 mod resolve;
 mod yaml;

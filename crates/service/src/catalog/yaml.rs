@@ -4,6 +4,7 @@ use lineate_proto::v1::DefinitionFile;
 use lineate_state::catalog::authored::Definitions;
 use lineate_types::limits;
 
+use super::any_case::AnyCase;
 use crate::{Error, Result};
 
 /// Parses files and merges them in order. All must belong to the same project.
@@ -41,7 +42,8 @@ fn parse(file: &DefinitionFile) -> Result<Definitions> {
             limits::DEFINITION_BYTES
         )));
     }
-    serde_saphyr::from_str(&file.yaml).map_err(|cause| {
+    let yaml = file.yaml.strip_prefix('\u{feff}').unwrap_or(&file.yaml);
+    serde_saphyr::from_str(yaml).map(|AnyCase(definitions)| definitions).map_err(|cause| {
         let why = cause.to_string();
         Error::Invalid(format!("{}: {}", file.name, why.strip_prefix("error: ").unwrap_or(&why)))
     })
@@ -67,6 +69,18 @@ mod tests {
         let all = read(&files).expect("valid");
         assert_eq!((all.entities.len(), all.services.len()), (1, 1));
         assert_eq!(all.services.first().map(|service| service.features.len()), Some(3));
+    }
+
+    #[test]
+    fn fixed_words_have_any_letter_case() {
+        let shouted = "\u{feff}PROJECT: p\nViews:\n- {NAME: v, Event_Time: t, naive_times: UTC, identity: Row, features: [], tags: {Team: A}}\n\
+                       - {name: w, events: v, aggregates: [{name: n, SUM: x, Over: [1h]}]}\nservices: [{name: s, features: [{VIEW: v}]}]";
+        let plain = shouted.to_lowercase().replace("team: a", "Team: A");
+        let [shouted, plain] = [shouted, &plain].map(|yaml| read(&[file("a.yaml", yaml)]).expect("valid"));
+        assert_eq!(shouted, plain);
+        assert_eq!(shouted.views.first().and_then(|view| view.tags.get("Team")), Some(&"A".to_owned()));
+        let twice = read(&[file("a.yaml", "project: p\nProject: q\n")]).expect_err("is ambiguous");
+        assert!(twice.to_string().contains("duplicate field"), "{twice}");
     }
 
     #[test]

@@ -72,6 +72,11 @@ fn entity_key(app: &App, sent: &Sent) -> Result<((Name, Name), EntityKey)> {
         let meta = app.node().meta().read();
         meta.catalog().entity(&meta.catalog().project(project.as_ref())?, &name)?.clone()
     };
+    if entity.keys.is_empty() {
+        return Err(Error::Invalid(format!(
+            "entity {name} has no keys, so its rows are not about a person; withdraw them, or remove their view"
+        )));
+    }
     if entity.keys.len() != sent.values.len() {
         let names: Vec<&str> = entity.keys.iter().map(|key| key.name.as_str()).collect();
         return Err(Error::Invalid(format!(

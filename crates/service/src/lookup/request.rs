@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, StringArray},
+    array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, RecordBatchOptions, StringArray},
     datatypes::{FieldRef, Schema},
 };
 use lineate_node::{EncodedFeatures, FoundRows, LookupKeys, LookupPlan};
@@ -72,6 +72,7 @@ pub(super) fn entity_rows(plan: &LookupPlan, entities: Option<Entities>) -> Resu
             Ok(batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))
         }
         Some(Entities::Columns(columns)) => from_columns(with_own_names(plan, columns), &needed(plan)?),
+        None if needed(plan)?.is_empty() => from_columns(EntityColumns::default(), &[]),
         None => Err(Error::Invalid("no entities were given".into())),
     }
 }
@@ -124,7 +125,8 @@ fn keys_as_they_are(plan: &LookupPlan, columns: &EntityColumns) -> Result<Option
         Values::Integers(integers) => integers.values.len(),
         Values::Blobs(blobs) => blobs.values.len(),
     };
-    let entities = values.first().copied().map_or(0, length);
+    // Without keys, there is one entity.
+    let entities = values.first().copied().map_or(1, length);
     if columns.len() != key_columns.len() || values.iter().copied().any(|values| length(values) != entities) {
         return Ok(None);
     }
@@ -176,7 +178,9 @@ fn from_columns(columns: EntityColumns, needed: &[(&Name, ErrorCode)]) -> Result
         named.push((name, array));
     }
     if named.is_empty() {
-        return Ok(RecordBatch::new_empty(Arc::new(Schema::empty())));
+        let rows = RecordBatchOptions::new().with_row_count(Some(usize::from(needed.is_empty())));
+        let entities = RecordBatch::try_new_with_options(Arc::new(Schema::empty()), Vec::new(), &rows);
+        return Ok(entities.expect("invariant: there are no columns that could differ"));
     }
     RecordBatch::try_from_iter(named)
         .map_err(|_| Error::Invalid("every key needs one value per entity".into()))
@@ -190,7 +194,7 @@ fn not_a_key(column: &str, columns: &EntityColumns, needed: &[(&Name, ErrorCode)
     Error::NotAKey {
         column: column.to_owned(),
         hint: near.map_or(String::new(), |near| format!("; did you mean `{near}`?")),
-        needed: names.join(", "),
+        needed: if names.is_empty() { "none".to_owned() } else { names.join(", ") },
         missing: missing.map(|(name, code)| (*code, name.to_string())),
     }
 }

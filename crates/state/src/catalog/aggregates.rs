@@ -132,6 +132,10 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
         let name = function.as_str();
         let instead = match data_type {
             DataType::Decimal { .. } => format!("write `{name}: CAST({text} AS DOUBLE)`"),
+            DataType::UInt64 => {
+                format!("write `{name}: CAST({text} AS DOUBLE)`, or `AS BIGINT` if the values are below 2^63")
+            }
+            DataType::Duration => format!("for microseconds, write `{name}: CAST({text} AS BIGINT)`"),
             DataType::Bool => format!("to count where it is true, write `count: \"*\", where: {text}`"),
             DataType::List(_) | DataType::Map(_) | DataType::Struct(_) | DataType::Vector { .. } => {
                 "write an expression that returns a single value".to_owned()
@@ -225,6 +229,7 @@ fn bucket_value(
         (DataType::String, Text(text)) => text.clone(),
         (DataType::Int64, Integer(number)) => number.to_string(),
         (DataType::Int32, Integer(number)) if i32::try_from(*number).is_ok() => number.to_string(),
+        (DataType::UInt64, _) => return Err(format!("`{column}` has type uint64; use `where`")),
         (DataType::Bool, Bool(value)) => value.to_string(),
         // YAML reads `no` and `007` as other types, so their text is lost.
         (DataType::String, _) => return Err(format!("`{column}` has text; put its values in quotes")),
@@ -255,7 +260,8 @@ fn feature_name(aggregate: &Name, bucket: &[BucketValue], window: &str) -> Resul
         }
         name = format!("{name}_{}", words.join("_"));
     }
-    Name::new(format!("{name}_{window}")).map_err(|cause| format!("the feature {cause}"))
+    Name::new(format!("{name}_{}", window.to_ascii_lowercase()))
+        .map_err(|cause| format!("the feature {cause}"))
 }
 
 /// The keys, times and features of a view.

@@ -30,7 +30,7 @@ pub fn copy_rows(rows: &RecordBatch, copy: &ViewSchema) -> lineate_segment::Resu
     let mut columns: Vec<ArrayRef> = copy.arrow().fields().iter().map(column).collect();
     let parts: Vec<(&ArrayRef, KeyType)> =
         columns.iter().zip(copy.keys().iter().map(|key| key.key_type)).collect();
-    let (keys, mut key) = (EntityKeys::new(&parts)?, Vec::new());
+    let (keys, mut key) = (EntityKeys::of_rows(&parts, rows.num_rows())?, Vec::new());
     let has_key = |row: usize| {
         key.clear();
         matches!(keys.encode_into(row, &mut key), Ok(true))

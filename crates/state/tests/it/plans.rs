@@ -4,6 +4,7 @@ use expect_test::{Expect, expect};
 use lineate_state::{
     catalog::{Catalog, Plan, authored::Definitions},
     command::{AssertionDraft, Command, Define, Reply},
+    level::Level,
 };
 use lineate_types::{Hash, MatchMode, ViewId};
 use serde_json::{Value, json};
@@ -425,6 +426,25 @@ fn descriptions_of_features_are_notes_and_those_of_entities_are_not() {
 }
 
 #[test]
+fn new_types_and_views_without_keys_need_level_4() {
+    let catalog = Host::default().store.meta.catalog().clone();
+    let level = |file: &Definitions| catalog.plan(file).expect("is valid").resolved.level();
+    assert_eq!(level(&read(base())), Level::FIRST);
+    for (pointer, value) in [
+        ("/views/0/features/0/type", json!("uint64")),
+        ("/views/0/features/0/type", json!("map<string,struct<a:list<duration>>>")),
+        ("/entities/1/keys/0/type", json!("uint64")),
+        ("/entities/1/keys", json!([])),
+    ] {
+        assert_eq!(level(&with(pointer, value)), Level::FILES, "{pointer}");
+    }
+    let mut file = json!({"project": "p", "views": [{"name": "fx", "event_time": "t", "features": []}]});
+    assert_eq!(level(&read(file.clone())), Level::FILES);
+    file["entities"] = json!([{"name": "global", "keys": [{"name": "k", "type": "int64"}]}]);
+    assert!(catalog.plan(&read(file)).expect_err("has keys").to_string().contains("`keys: []`"));
+}
+
+#[test]
 fn errors_of_definitions_suggest_a_fix() {
     let catalog = applied(&base());
     let cases = [
@@ -454,7 +474,7 @@ fn errors_of_definitions_suggest_a_fix() {
         /entities/0/keys/0/type = "int64"
             entity `airport`: its keys are (origin string) and cannot change, but the file has (origin int64); define an entity with another name
         /entities/0/keys/0/type = "float64"
-            entity `airport`: key `origin`: a key cannot be float64; it can be bool, int64, string, bytes, date, timestamp, uuid
+            entity `airport`: key `origin`: a key cannot be float64; it can be bool, int64, string, bytes, date, timestamp, uuid, uint64
         /views/0/entity = "airprot"
             view `weather`: entity `flights/airprot` does not exist; did you mean `airport`?
         /views/0/features/0/type = "flaot64"

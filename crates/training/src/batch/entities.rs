@@ -44,6 +44,9 @@ impl AllEntities {
         if let Some(column) = request.find(|name| keys.iter().all(|(key, _)| key != *name)) {
             return Err(cannot(format!("it needs `{column}` beside the keys")));
         }
+        if keys.is_empty() {
+            return Err(Error::Invalid(format!("{} has no keys; look it up without entities", plan.service)));
+        }
         let names: Vec<&Name> = keys.iter().map(|(name, _)| name).collect();
         let listing = plan.views.iter().filter_map(|view| Some((view, positions(view, &names)?)));
         let listing: Vec<(&ViewPlan, Vec<usize>)> = listing.collect();

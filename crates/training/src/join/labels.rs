@@ -147,6 +147,9 @@ fn encode(sets: &[KeySet<'_>], labels: &[RecordBatch]) -> Result<Vec<SpineKeys>>
         }
     }
     let keys = sets.iter().map(|set| {
+        if set.columns.is_empty() {
+            return Ok(SpineKeys::without_columns(labels.iter().map(RecordBatch::num_rows).sum())?);
+        }
         let columns = set.columns.iter().filter_map(|column| numbered.get(column));
         Ok(SpineKeys::of(&columns.collect::<Vec<_>>())?)
     });

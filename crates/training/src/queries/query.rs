@@ -151,13 +151,12 @@ impl Literal {
     /// What it can mean as a value of a type. Databases convert between strings and other types, so quotes do not matter.
     fn values(&self, key_type: KeyType) -> Vec<KeyValue<'_>> {
         let (text, bytes) = (self.text.as_str(), self.bytes.as_deref());
+        let whole = text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
+        let digits = whole.map_or(text, |(whole, _)| whole);
         let value = match key_type {
             KeyType::Bool => text.to_lowercase().parse().ok().map(KeyValue::Bool),
-            KeyType::Int64 => {
-                let whole =
-                    text.split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
-                whole.map_or(text, |(whole, _)| whole).parse().ok().map(KeyValue::Int64)
-            }
+            KeyType::Int64 => digits.parse().ok().map(KeyValue::Int64),
+            KeyType::UInt64 => digits.parse().ok().map(KeyValue::UInt64),
             KeyType::String => Some(KeyValue::String(text)),
             KeyType::Bytes => {
                 return [text.as_bytes()].into_iter().chain(bytes).map(KeyValue::Bytes).collect();

@@ -227,13 +227,13 @@ fn all_entities(views: &[ViewDefinition], period: EventTimes) -> Result<String> 
         // The name in the source is that in Feast, unless a field mapping has renamed it.
         let in_source = first.source_of(&key.name).filter(|in_source| name(in_source) == key.name);
         let shown = quoted(in_source.unwrap_or(key.name.as_str()));
-        selected.push(format!("{} AS {shown}", quoted(key.name.as_str())));
+        selected.push(format!("{} AS {shown}, ", quoted(key.name.as_str())));
         order.push(shown);
     }
     let of_view = |view: &ViewDefinition| {
         format!(
-            "SELECT {}, {} AS {TIME_COLUMN} FROM {} WHERE NOT {DELETED_COLUMN} AND {}",
-            selected.join(", "),
+            "SELECT {}{} AS {TIME_COLUMN} FROM {} WHERE NOT {DELETED_COLUMN} AND {}",
+            selected.concat(),
             quoted(view.event_time.as_str()),
             quoted(&format!("{view}__history")),
             period.condition(view.event_time.as_str()),

@@ -149,7 +149,10 @@ impl LastRows {
             None => batch,
         };
         let shared: Vec<ArrayRef> = rows.columns().iter().take(self.shared).cloned().collect();
-        let mut groups = partition(&shared)?.ranges();
+        let mut groups = match shared.is_empty() {
+            true => Some(0..rows.num_rows()).filter(|all| !all.is_empty()).into_iter().collect(),
+            false => partition(&shared)?.ranges(),
+        };
         self.pending = groups.pop().map(|group| rows.slice(group.end - 1, 1));
         let last = UInt64Array::from_iter_values(groups.iter().map(|group| group.end as u64 - 1));
         self.answer(&take_record_batch(&rows, &last)?)

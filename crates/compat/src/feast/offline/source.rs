@@ -150,6 +150,8 @@ fn type_name(data_type: &DataType) -> String {
         DataType::Bool => "bool".to_owned(),
         DataType::Int32 => "int32".to_owned(),
         DataType::Int64 => "int64".to_owned(),
+        DataType::UInt64 => "uint64".to_owned(),
+        DataType::Duration => "duration[us]".to_owned(),
         DataType::Float32 => "float".to_owned(),
         DataType::Float64 => "double".to_owned(),
         DataType::String => "string".to_owned(),

@@ -1,7 +1,7 @@
 // Reads the definitions of views and services (docs/formats/command.md, definition hashes).
 
 const TYPES = ['bool', 'int32', 'int64', 'float32', 'float64', 'string', 'bytes', 'timestamp', 'date', 'uuid', 'json'];
-const KEY_TYPES = ['bool', 'int64', 'string', 'bytes', 'date', 'timestamp', 'uuid'];
+const KEY_TYPES = ['bool', 'int64', 'string', 'bytes', 'date', 'timestamp', 'uuid', 'uint64'];
 
 function typeName([number, [first, second]]) {
   switch (number) {
@@ -10,6 +10,8 @@ function typeName([number, [first, second]]) {
     case 13: return `map<string,${typeName(first)}>`;
     case 14: return `struct<${first.map(([name, type]) => `${name}:${typeName(type)}`).join(',')}>`;
     case 15: return `vector<${first ? 'float64' : 'float32'},${second}>`;
+    case 16: return 'uint64';
+    case 17: return 'duration';
     default: return TYPES[number] ?? 'unknown';
   }
 }

@@ -95,7 +95,7 @@ impl<'a> CopyWriter<'a> {
     fn rows_by_range(&self, columns: &[ArrayRef], rows: usize) -> Result<BTreeMap<BucketRange, Vec<u32>>> {
         let key_types = self.target.schema.keys().iter().map(|key| key.key_type);
         let parts: Vec<_> = columns.iter().zip(key_types).collect();
-        let (keys, mut key) = (EntityKeys::new(&parts)?, Vec::new());
+        let (keys, mut key) = (EntityKeys::of_rows(&parts, rows)?, Vec::new());
         let mut ranges: BTreeMap<BucketRange, Vec<u32>> = BTreeMap::new();
         for (number, row) in (0_u32..).zip(0..rows) {
             key.clear();

@@ -105,7 +105,7 @@ impl<'de> Visitor<'de> for IdentityVisitor {
     }
 
     fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Identity, E> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "row" => Ok(Identity::Row),
             _ => Err(E::custom(format!(
                 "identity is a list of features, or `row`; write `identity: [{text}]`"

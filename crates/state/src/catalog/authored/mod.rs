@@ -40,6 +40,7 @@ pub struct Entity {
     /// The name.
     pub name: Name,
     /// The keys, in order.
+    #[serde(default)]
     pub keys: Vec<TypedName>,
     /// A description for people.
     pub description: Option<String>,
@@ -87,7 +88,7 @@ impl TryFrom<String> for NaiveTimes {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        match text.as_str() {
+        match text.to_ascii_lowercase().as_str() {
             "utc" => Ok(Self::Utc),
             _ => Err(format!(
                 "naive_times can only be `utc`, and not `{text}`; give local times their zone before they are loaded, in pandas \
@@ -128,8 +129,8 @@ impl TryFrom<String> for CreatedTime {
 pub struct View {
     /// The name.
     pub name: Name,
-    /// The entity.
-    pub entity: Name,
+    /// The entity. Without one, the view has no keys.
+    pub entity: Option<Name>,
     /// The column of the event time.
     pub event_time: Name,
     /// When a row became known, if that is not its event time.

@@ -16,7 +16,7 @@ const EVENT_TIME: &str = "event_time";
 #[serde(deny_unknown_fields)]
 pub(super) struct ViewFields {
     name: Name,
-    entity: Name,
+    entity: Option<Name>,
     event_time: Option<Name>,
     created_time: Option<CreatedTime>,
     ttl: Option<String>,

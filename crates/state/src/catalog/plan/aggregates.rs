@@ -5,7 +5,7 @@ use lineate_types::{
     VersionedName, ViewDefinition, limits,
 };
 
-use super::{ChangeKind, Planner, check_limit, check_unique, count};
+use super::{ChangeKind, Planner, check_limit, check_unique, summary};
 use crate::{
     Error,
     catalog::{aggregates, authored},
@@ -17,7 +17,7 @@ impl Planner<'_> {
         authored: &authored::View,
         of: &authored::Aggregates,
     ) -> Result<(), Error> {
-        let entity = self.catalog.entity(&self.project, &authored.entity)?.clone();
+        let entity = self.entity_of(authored)?.clone();
         let events = self.events(authored, of)?;
         let (mut features, mut functions, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
         for aggregate in &of.aggregates {
@@ -101,11 +101,7 @@ impl Planner<'_> {
                 (ChangeKind::Changed, self.differences(present, &view), self.users_of(present))
             }
             Err(_) => {
-                let summary = format!(
-                    "{} of entity {}, from the events of {events}",
-                    count(&view.features),
-                    view.entity
-                );
+                let summary = format!("{}, from the events of {events}", summary(&view));
                 (ChangeKind::New, vec![summary], Vec::new())
             }
         };

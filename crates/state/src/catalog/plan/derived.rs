@@ -8,8 +8,9 @@ use lineate_types::{
 };
 
 use super::{
-    ChangeKind, Planner, check_limit, count,
+    ChangeKind, Planner, check_limit,
     queries::cycle,
+    summary,
     view::duration,
     view_change::{differences, surprising_ttl},
 };
@@ -37,7 +38,7 @@ impl Planner<'_> {
         let versions: Vec<&ViewDefinition> = self.catalog.views().filter(same_name).collect();
         let Some(present) = versions.last().copied() else {
             let inputs = self.input_names(&view);
-            let summary = format!("{} of entity {}, from {inputs}", count(&view.features), view.entity);
+            let summary = format!("{}, from {inputs}", summary(&view));
             let breaks = vec![starts_empty(&view)];
             self.add_derived(ChangeKind::New, view, vec![summary], breaks);
             return Ok(());
@@ -70,7 +71,7 @@ impl Planner<'_> {
         authored: &authored::View,
         of: &authored::Derived,
     ) -> Result<ViewDefinition, Error> {
-        let entity = self.catalog.entity(&self.project, &authored.entity)?;
+        let entity = self.entity_of(authored)?;
         let ttl = duration("ttl", authored.ttl.as_deref())?;
         let kept_for = duration("retention", authored.retention.as_deref())?;
         retention::check(kept_for, ttl)?;
@@ -242,7 +243,8 @@ fn features(entity: &EntityDefinition, plan: &QueryPlan, times: [&Name; 2]) -> R
                 entity.name
             ))
         })?;
-        let is_integer = |data_type: &DataType| matches!(data_type, DataType::Int32 | DataType::Int64);
+        let is_integer =
+            |data_type: &DataType| matches!(data_type, DataType::Int32 | DataType::Int64 | DataType::UInt64);
         if found.data_type != wanted && !(is_integer(&found.data_type) && is_integer(&wanted)) {
             return Err(Error::Invalid(format!(
                 "`{name}` has type {}, but {wanted} as a key of entity `{}`; use CAST",

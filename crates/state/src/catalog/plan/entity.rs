@@ -1,11 +1,31 @@
 //! Plans an entity. Its keys never change.
 
-use lineate_types::{DataType, EntityDefinition, KeyColumn, KeyType, limits};
+use lineate_types::{DataType, EntityDefinition, KeyColumn, KeyType, Name, limits};
 
 use super::{Change, ChangeKind, Planner, check_limit, check_unique};
 use crate::{Error, catalog::authored};
 
+/// The entity of views that name none. It has no keys, and is defined with the first of them.
+const GLOBAL: &str = "global";
+
 impl Planner<'_> {
+    /// Defines [`GLOBAL`] if a view of the file needs it.
+    pub(super) fn global_entity(&mut self) -> Result<(), Error> {
+        let Some(view) = self.file.views.iter().find(|view| view.entity.is_none()) else { return Ok(()) };
+        match self.catalog.entity(&self.project, &global()) {
+            Ok(present) if present.keys.is_empty() => Ok(()),
+            Ok(_) => Err(Error::Invalid(format!(
+                "view `{}`: without an `entity`, it belongs to `{GLOBAL}`, but that has keys here; name its entity, which can have `keys: []`",
+                view.name
+            ))),
+            Err(_) => self.entity(&authored::Entity { name: global(), keys: Vec::new(), description: None }),
+        }
+    }
+
+    pub(super) fn entity_of(&self, view: &authored::View) -> Result<&EntityDefinition, Error> {
+        self.catalog.entity(&self.project, &view.entity.clone().unwrap_or_else(global))
+    }
+
     pub(super) fn entity(&mut self, authored: &authored::Entity) -> Result<(), Error> {
         let within = |error: Error| error.within(&format!("entity `{}`", authored.name));
         let entity = EntityDefinition {
@@ -31,7 +51,10 @@ impl Planner<'_> {
             }
             Err(_) => ChangeKind::New,
         };
-        let mut details = vec![format!("keys {}", show_keys(&entity.keys))];
+        let mut details = vec![match entity.keys.is_empty() {
+            true => "no keys".to_owned(),
+            false => format!("keys {}", show_keys(&entity.keys)),
+        }];
         if authored.description.is_some() || authored.keys.iter().any(|key| key.description.is_some()) {
             details.push("the descriptions of an entity and its keys are not stored".into());
         }
@@ -50,10 +73,11 @@ impl Planner<'_> {
     }
 }
 
+fn global() -> Name {
+    Name::new(GLOBAL).expect("invariant: lower-case letters are a name")
+}
+
 fn resolve_keys(keys: &[authored::TypedName]) -> Result<Vec<KeyColumn>, Error> {
-    if keys.is_empty() {
-        return Err(Error::Invalid("it has no keys; an entity needs at least one".into()));
-    }
     check_limit("keys", keys.len(), limits::KEY_COLUMNS)?;
     check_unique("key", keys.iter().map(|key| &key.name))?;
     let mut columns = Vec::with_capacity(keys.len());
@@ -70,5 +94,8 @@ fn resolve_keys(keys: &[authored::TypedName]) -> Result<Vec<KeyColumn>, Error> {
 }
 
 pub(super) fn show_keys(keys: &[KeyColumn]) -> String {
+    if keys.is_empty() {
+        return "none".to_owned();
+    }
     keys.iter().map(|key| format!("{} {}", key.name, key.key_type)).collect::<Vec<_>>().join(", ")
 }

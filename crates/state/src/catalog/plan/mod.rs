@@ -14,7 +14,9 @@ use std::{
     fmt,
 };
 
-use lineate_types::{EntityDefinition, Name, NodeKind, ServiceDefinition, VersionedName, ViewDefinition};
+use lineate_types::{
+    DataType, EntityDefinition, KeyType, Name, NodeKind, ServiceDefinition, VersionedName, ViewDefinition,
+};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -65,6 +67,9 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
+        if self.has_types_of_files() {
+            return Level::FILES;
+        }
         let is_computed = |view: &ViewDefinition| view.identity.is_some() || view.computation.is_some();
         match self.views.iter().any(is_computed)
             || self.services.iter().any(ServiceDefinition::has_key_features)
@@ -72,6 +77,26 @@ impl Resolved {
             true => Level::COMPUTED_FEATURES,
             false => Level::FIRST,
         }
+    }
+
+    /// Whether they have `uint64`, `duration` or an entity without keys.
+    fn has_types_of_files(&self) -> bool {
+        let has_new_keys = |entity: &EntityDefinition| {
+            entity.keys.is_empty() || entity.keys.iter().any(|key| key.key_type == KeyType::UInt64)
+        };
+        let features = self.views.iter().flat_map(|view| &view.features).map(|feature| &feature.data_type);
+        let aggregates =
+            self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
+        let aggregated = aggregates.filter_map(|aggregate| Some(&aggregate.value.as_ref()?.data_type));
+        let sent =
+            self.services.iter().flat_map(ServiceDefinition::request_columns).map(|column| &column.data_type);
+        let computed = self.services.iter().flat_map(ServiceDefinition::on_demand_features);
+        let mut types =
+            features.chain(aggregated).chain(sent).chain(computed.map(|feature| &feature.data_type));
+        self.entities.iter().any(has_new_keys)
+            || types.any(|data_type| {
+                data_type.contains(&DataType::UInt64) || data_type.contains(&DataType::Duration)
+            })
     }
 }
 
@@ -217,6 +242,7 @@ impl<'a> Planner<'a> {
         for entity in &file.entities {
             planner.entity(entity)?;
         }
+        planner.global_entity()?;
         Ok(planner)
     }
 }
@@ -294,6 +320,14 @@ impl Planner<'_> {
         let text = column_descriptions::to_text(columns);
         let note = text.map(|text| Note { kind, name: name.clone(), predicate: COLUMN_DESCRIPTIONS, text });
         self.notes.extend(note);
+    }
+}
+
+/// `2 features of entity airport`.
+fn summary(view: &ViewDefinition) -> String {
+    match view.keys.is_empty() {
+        true => format!("{} without keys, the same for every entity", count(&view.features)),
+        false => format!("{} of entity {}", count(&view.features), view.entity),
     }
 }
 

@@ -8,7 +8,7 @@ use lineate_types::{
 };
 
 use super::{
-    ChangeKind, Planner, check_limit, check_unique, count,
+    ChangeKind, Planner, check_limit, check_unique, summary,
     view_change::{differences, early_expiry, likely_renames, never_filled, new_columns, surprising_ttl},
 };
 use crate::{
@@ -31,7 +31,7 @@ impl Planner<'_> {
         let features = features.map(|feature| (&feature.name, feature.description.as_deref()));
         self.note_columns(NodeKind::View, &authored.name, features);
         let Some(present) = present else {
-            let details = vec![format!("{} of entity {}", count(&view.features), view.entity)];
+            let details = vec![summary(&view)];
             let breaks = history::fill_after_rename(self.before, self.file, &view).into_iter().collect();
             self.add_view(ChangeKind::New, view, details, breaks);
             return Ok(());
@@ -102,7 +102,7 @@ impl Planner<'_> {
     }
 
     fn resolve_view(&self, authored: &authored::View) -> Result<ViewDefinition, Error> {
-        let entity = self.catalog.entity(&self.project, &authored.entity)?;
+        let entity = self.entity_of(authored)?;
         let ttl = duration("ttl", authored.ttl.as_deref())?;
         let kept_for = duration("retention", authored.retention.as_deref())?;
         // Windows bound how long events count, so these need no TTL.
