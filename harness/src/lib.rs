@@ -8,6 +8,7 @@
 //! - [`Tmpfs`] is a disk that can be filled, and [`ReservedPorts`] are ports that no other test takes.
 //! - [`eventually!`] and [`Deadline`] wait for a state, and [`Serial`] lets one test of a cluster run at a time.
 //! - [`BackgroundCluster`] is what `cargo xtask cluster` runs.
+//! - [`fuzz`] feeds parsers with random input.
 //!
 //! Invariants: no program outlives its handle, not even if a test panics, nor a tool that runs [`until_stopped`]; every
 //! wait has a deadline; an error about a program ends with the last lines that it printed. Only a cluster in the background
@@ -19,6 +20,7 @@ mod background;
 mod cluster;
 mod deadline;
 mod detached;
+pub mod fuzz;
 mod hosts;
 mod network;
 mod node;

@@ -5,7 +5,7 @@
 use std::{path::Path, process::ExitCode};
 
 use xtask::{
-    explore,
+    explore, fuzz,
     gate::{self, Context, STEPS, Step},
     picture, programs, tidy, tree, wheel,
 };
@@ -16,6 +16,7 @@ fn main() -> ExitCode {
         Some(("demo-picture", rest)) => return draw(rest.first().map(String::as_str)),
         Some(("cluster", rest)) => return run_cluster(rest),
         Some(("explore", rest)) => return run_explore(rest),
+        Some(("fuzz", rest)) => return run_fuzz(rest),
         Some(("wheel", rest)) => return pack(rest),
         _ => {}
     }
@@ -73,6 +74,26 @@ fn run_explore(arguments: &[String]) -> ExitCode {
         return ExitCode::from(2);
     };
     match explore::run(&tree::root(), rounds) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{}", gate::explain(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Fuzzes parsers.
+fn run_fuzz(arguments: &[String]) -> ExitCode {
+    let root = tree::root();
+    let done = match tree::Tree::read(&root).map(|tree| fuzz::Request::parse(&tree, arguments)) {
+        Ok(Ok(request)) => request.run(&root),
+        Ok(Err(usage)) => {
+            eprintln!("{usage}");
+            return ExitCode::from(2);
+        }
+        Err(error) => Err(error),
+    };
+    match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{}", gate::explain(&error));
@@ -153,6 +174,7 @@ The tasks of this repository.
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
+  cargo xtask fuzz [TARGET] [--minutes N]       fuzz each parser for N minutes of processor time
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
   cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`
 

@@ -68,7 +68,7 @@ pub(crate) fn open(settings: ObjectSettings) -> Result<Option<ObjectOptions>, Er
     }
     let prefix = Path::parse(prefix).map_err(|_| wrong())?;
     let retries = RetryConfig { max_retries: 3, retry_timeout: RETRIES, ..RetryConfig::default() };
-    let store = match scheme {
+    let store = match scheme.to_ascii_lowercase().as_str() {
         "s3" => shared(AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries).build()),
         "az" => {
             shared(MicrosoftAzureBuilder::from_env().with_container_name(bucket).with_retry(retries).build())

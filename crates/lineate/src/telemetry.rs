@@ -34,6 +34,24 @@ const INCLUDED_TARGETS: &[(&str, &str)] = &[
     ("lineate_server::gate", "lineate_server::middleware::gate"),
     ("lineate_server::peer", "lineate_server::cluster"),
 ];
+/// How the names of the crates that log begin.
+const CRATES: &[&str] = &[
+    "lineate",
+    "axum",
+    "datafusion",
+    "h2",
+    "hyper",
+    "object_store",
+    "opentelemetry",
+    "raft",
+    "reqwest",
+    "rustls",
+    "sled",
+    "sqlparser",
+    "tokio",
+    "tonic",
+    "tower",
+];
 /// How long a server waits for the collector during shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,6 +79,25 @@ pub(crate) fn quiet() {
     let logs = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi());
     // A second subscriber in one process is of no use.
     let _ = registry().with(logs.with_filter(filter)).try_init();
+}
+
+/// Checks the words that stand alone in a log filter. The library takes each that is no level for a module, and then logs nothing else.
+///
+/// # Errors
+/// One is neither a level nor a module.
+pub(crate) fn check_levels(filter: &str) -> Result<(), Error> {
+    let is_module = |word: &str| {
+        let is_path = word.chars().all(|next| next.is_ascii_alphanumeric() || "_:-".contains(next));
+        is_path && (word.contains("::") || CRATES.iter().any(|name| word.starts_with(name)))
+    };
+    let mut words = filter.split(',').map(str::trim).filter(|word| !word.contains(['=', '[', ']']));
+    match words.find(|word| word.parse::<LevelFilter>().is_err() && !is_module(word)) {
+        None => Ok(()),
+        Some(word) => Err(Error::Usage(format!(
+            "unknown log level `{word}` in telemetry.log (LINEATE_LOG); write off, error, warn, info, debug or trace, \
+             and for a module MODULE=LEVEL, as in `info,lineate_node=debug`"
+        ))),
+    }
 }
 
 /// Logging and telemetry of a server. Must be called in the runtime that the exporters run on.
@@ -146,6 +183,20 @@ fn with_lower_crates(filter: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_word_in_a_filter_is_a_level_or_a_module() {
+        for filter in
+            ["", "INFO", "3", "warn,", "lineate_node", "info,h2", "a::b", "any=debug,off", "[request]"]
+        {
+            assert!(check_levels(filter).is_ok(), "{filter}");
+        }
+        for filter in
+            ["info.", "warning", "verbose", "lineate_node=debug,inof", "info debug", "lineate_node."]
+        {
+            assert!(check_levels(filter).is_err(), "{filter}");
+        }
+    }
 
     #[test]
     fn a_filter_for_the_node_includes_its_lower_crates() {

@@ -20,6 +20,7 @@ mod executor;
 mod expression;
 mod host;
 mod once;
+mod optional_seconds;
 mod plan_checks;
 mod protocol;
 mod separate_lists;

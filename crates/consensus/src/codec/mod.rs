@@ -4,6 +4,8 @@
 //! unknown data is rejected.
 
 pub(crate) mod envelope;
+#[cfg(test)]
+mod fuzz;
 mod members;
 pub(crate) mod message;
 mod reader;

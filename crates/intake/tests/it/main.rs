@@ -6,6 +6,7 @@ mod dialects;
 mod events;
 mod exactness;
 mod files;
+mod fuzz;
 mod hostile;
 mod infer_progress;
 mod infer_times;

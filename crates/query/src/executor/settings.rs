@@ -15,7 +15,8 @@ use lineate_node::sql::{CATALOG, SYSTEM};
 
 use super::{Setup, asof, host::Host, memory::SharedPool, null_subqueries::NullSubqueries};
 use crate::{
-    Error, Result, durations::DaysAsHours, separate_lists::SeparateLists, statement, type_limits::TypeLimits,
+    Error, Result, durations::DaysAsHours, optional_seconds::OptionalSeconds, separate_lists::SeparateLists,
+    statement, type_limits::StatementTypes,
 };
 
 /// Functions that are left out. They make any type, also those that clients do not know.
@@ -62,12 +63,13 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
     rules.insert(0, Arc::new(SeparateLists));
     rules.insert(1, Arc::new(DaysAsHours));
     rules.insert(0, Arc::new(NullSubqueries));
+    rules.insert(0, Arc::new(OptionalSeconds));
     let state = SessionStateBuilder::new()
         .with_config(config)
         .with_optimizer_rules(rules)
         .with_runtime_env(runtime.build_arc()?)
         .with_query_planner(Arc::new(asof::Planner))
-        .with_type_planner(Arc::new(TypeLimits))
+        .with_type_planner(Arc::new(StatementTypes))
         .with_expr_planners(SessionStateDefaults::default_expr_planners())
         .with_scalar_functions(functions)
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())

@@ -22,7 +22,7 @@ use expansion::{Expansion, expansion};
 use lineate_types::limits;
 pub(crate) use selection::Selection;
 
-use crate::{BATCH_ROWS, Error, Result};
+use crate::{BATCH_ROWS, Error, Result, optional_seconds::add_seconds};
 
 /// The schema of the SQL standard that lists all others.
 pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";
@@ -77,6 +77,7 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
         return Err(Error::Invalid(why.to_owned()));
     }
     nest_asof_joins(&mut parsed.statement);
+    add_seconds(&mut parsed.statement);
     Ok(parsed)
 }
 

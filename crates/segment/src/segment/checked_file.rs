@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lineate_storage::blob::BlobFile;
+use lineate_storage::{blob::BlobFile, catch_panic};
 use lineate_types::Hash;
 use parquet::{
     errors::ParquetError,
@@ -48,9 +48,22 @@ impl CheckedFile {
         Self { failure: Arc::default(), ..self.clone() }
     }
 
+    /// Runs a decoder that reads this file. The Parquet library panics on some invalid bytes, which checksums do not rule out.
+    ///
+    /// # Errors
+    /// The file cannot be read or is damaged. The decoder must not be used again.
+    pub(super) fn decoding<T, E: std::error::Error>(
+        &self,
+        decode: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T> {
+        // The message of a panic can contain values.
+        let decoded = catch_panic(decode).map_err(|_| self.corrupt("it is not valid Parquet"))?;
+        decoded.map_err(|cause| self.failure(&cause))
+    }
+
     /// Returns the cause of a decoder failure: the first error of this file. If there is none, the checksums are valid
     /// but the data cannot be decoded.
-    pub(super) fn failure(&self, decoder_says: &dyn std::error::Error) -> Error {
+    fn failure(&self, decoder_says: &dyn std::error::Error) -> Error {
         let kept = self.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
         kept.unwrap_or_else(|| self.corrupt(decoder_says.to_string()))
     }

@@ -27,7 +27,7 @@ use parquet::{
             ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder, RowSelection,
         },
     },
-    file::metadata::PageIndexPolicy,
+    file::metadata::{PageIndexPolicy, ParquetMetaData},
 };
 
 use super::{
@@ -92,8 +92,8 @@ impl Segment {
             .with_offset_index_policy(PageIndexPolicy::Required)
             .with_column_index_policy(PageIndexPolicy::Skip);
         let reading = file.for_one_read();
-        let metadata =
-            ArrowReaderMetadata::load(&reading, options).map_err(|cause| reading.failure(&cause))?;
+        let metadata = reading.decoding(|| ArrowReaderMetadata::load(&reading, options))?;
+        check_layout(metadata.metadata()).map_err(|why| file.corrupt(why))?;
         let mut row_group_starts = vec![0];
         let mut rows = 0_u64;
         for row_group in metadata.metadata().row_groups() {
@@ -296,17 +296,15 @@ impl Segment {
         };
         let projection = ProjectionMask::roots(self.metadata.parquet_schema(), roots);
         let file = ReadAhead::new(&reading, in_turn);
-        let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
+        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
             .with_projection(projection)
             .with_row_groups(row_groups)
             .with_row_selection(selection)
-            .with_batch_size(rows.clamp(1, rows_at_once))
-            .build()
-            .map_err(|cause| reading.failure(&cause))?;
+            .with_batch_size(rows.clamp(1, rows_at_once));
+        let mut reader = reading.decoding(|| builder.build())?;
         let mut batches = Vec::new();
         let mut column_bytes = vec![0; decoded.fields().len()];
-        for batch in reader {
-            let batch = batch.map_err(|cause| reading.failure(&cause))?;
+        while let Some(batch) = reading.decoding(|| reader.next().transpose())? {
             check_column_bytes(&mut column_bytes, &batch)?;
             batches.push(batch);
         }
@@ -465,7 +463,7 @@ impl RowSource for Segment {
         let columns = schema.fields().iter().map(|field| match fixed(field) {
             Some(column) => {
                 let reading = self.file.for_one_read();
-                column.take(&reading, rows).map_err(|cause| reading.failure(&cause))
+                reading.decoding(|| column.take(&reading, rows))
             }
             None => Ok(decoded.next().expect("invariant: a column is either of fixed width, or was decoded")),
         });
@@ -492,6 +490,18 @@ fn check_column_bytes(before: &mut [usize], batch: &RecordBatch) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Checks what readers take for granted: each row group has a number of rows, and pages for each column.
+fn check_layout(metadata: &ParquetMetaData) -> Result<(), &'static str> {
+    let columns = metadata.file_metadata().schema_descr().num_columns();
+    let pages = metadata.offset_index().map(Vec::as_slice).unwrap_or_default();
+    let mut groups = metadata.row_groups().iter().zip(pages);
+    let fits = pages.len() == metadata.num_row_groups()
+        && groups.all(|(group, pages)| {
+            group.num_rows() >= 0 && group.num_columns() == columns && pages.len() == columns
+        });
+    if fits { Ok(()) } else { Err("its row groups do not match its columns") }
 }
 
 /// Returns the fields of the event time and the created time. The metadata of the file contains their names.

@@ -16,6 +16,8 @@ mod auth;
 mod client;
 mod commands;
 mod connection;
+#[cfg(test)]
+mod fuzz;
 mod keys;
 mod parser;
 mod prepared_lookup;

@@ -33,8 +33,10 @@ impl FromStr for ListenAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let address = match text.strip_prefix(UNIX) {
-            Some(path) if !path.is_empty() => Some(Self::Unix(path.into())),
+        let address = match text.split_at_checked(UNIX.len()) {
+            Some((scheme, path)) if scheme.eq_ignore_ascii_case(UNIX) && !path.is_empty() => {
+                Some(Self::Unix(path.into()))
+            }
             _ => text.parse().ok().map(Self::Tcp),
         };
         address.ok_or_else(|| {

@@ -100,10 +100,14 @@ pub(super) fn resolve(
         cache_bytes: objects.cache_bytes.map(|ByteSize(bytes)| bytes as u64),
     };
     let json = match variable("LINEATE_LOG_FORMAT").or(telemetry.log_format).as_deref() {
-        None | Some("text") => false,
-        Some("json") => true,
+        None => false,
+        Some(format) if format.eq_ignore_ascii_case("text") => false,
+        Some(format) if format.eq_ignore_ascii_case("json") => true,
         Some(other) => return Err(Error::Usage(format!("the log format is text or json, not `{other}`"))),
     };
+    let log =
+        variable("LINEATE_LOG").or(telemetry.log).unwrap_or_else(|| telemetry::DEFAULT_FILTER.to_owned());
+    telemetry::check_levels(&log)?;
     Ok(Settings {
         election_timeout: election_timeout(environment, cluster.election_timeout)?,
         keep_for_backups: parsed("LINEATE_KEEP_FOR_BACKUPS", environment)?
@@ -127,9 +131,7 @@ pub(super) fn resolve(
         has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {
             endpoint: variable("OTEL_EXPORTER_OTLP_ENDPOINT").or(telemetry.endpoint),
-            log: variable("LINEATE_LOG")
-                .or(telemetry.log)
-                .unwrap_or_else(|| telemetry::DEFAULT_FILTER.to_owned()),
+            log,
             json,
         },
     })
@@ -330,6 +332,28 @@ mod tests {
     }
 
     #[test]
+    fn a_file_can_be_in_utf16_and_in_any_letter_case() {
+        let text = "\u{feff}data_dir: Zürich\r\nlisten: UNIX:Socket\r\ninsecure: TRUE\r\ncache_bytes: 64mib\r\n\
+                    bounds: {drain_timeout: 5s}\r\ntelemetry: {log: WARN, log_format: JSON}\r\n";
+        let load = |bytes: &[u8]| {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            std::fs::write(&file, bytes).expect("writes");
+            settings(&format!("lineate serve --config {}", file.path().display()), &[])
+        };
+        let utf16 = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<u8>>();
+        let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+        for bytes in [text.as_bytes(), &little, &big, &little[2..], &big[2..]] {
+            let Settings { serve, telemetry, .. } = load(bytes).expect("loads");
+            assert_eq!((serve.data_dir, serve.listen.to_string()), ("Zürich".into(), "unix:Socket".into()));
+            assert_eq!((serve.cache_bytes, serve.bounds.drain_timeout.as_secs()), (Some(64 << 20), 5));
+            assert!(serve.insecure && telemetry.json);
+        }
+        for damaged in [&b"data_dir: Z\xfcrich\n"[..], &little[..little.len() - 1]] {
+            assert!(load(damaged).expect_err("no text").to_string().contains("save it as UTF-8"));
+        }
+    }
+
+    #[test]
     fn the_port_for_clients_of_redis_has_a_default() {
         let resp = |line: &str, variables: &[(&str, &str)]| {
             settings(line, variables).expect(line).serve.resp.map(|address| address.to_string())
@@ -470,6 +494,7 @@ mod tests {
                 "without scheme and port",
             ),
             ("lineate serve --data-dir d", &[("LINEATE_LOG_FORMAT", "xml")], "text or json"),
+            ("lineate serve --data-dir d", &[("LINEATE_LOG", "info.")], "unknown log level `info.`"),
             ("lineate serve --data-dir d --config /nowhere/x.yaml", &[], "cannot read /nowhere/x.yaml"),
         ] {
             let error = settings(line, variables).expect_err(line).to_string();

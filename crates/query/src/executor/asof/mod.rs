@@ -40,6 +40,8 @@ use crate::{Error, error::passed_on};
 /// The name of the operator in a plan.
 pub(crate) const OPERATOR: &str = "AsofJoinExec";
 
+const USAGE: &str = "write `a ASOF JOIN b MATCH_CONDITION (a.time >= b.time) ON a.key = b.key`";
+
 /// Plans these joins. The parser has put each of them in parentheses.
 #[derive(Debug)]
 pub(crate) struct AsofJoins;
@@ -85,20 +87,30 @@ fn plan(
 ) -> EngineResult<LogicalPlan> {
     let both = left.schema().join(right.schema())?;
     let of_left = left.schema().fields().len();
-    let (operator, times) = compared(planner.sql_to_expr(condition, &both)?, &left, &right)?;
-    if !matches!(operator, Operator::Gt | Operator::GtEq | Operator::Lt | Operator::LtEq) {
-        return Err(misused());
-    }
+    let condition = planner.sql_to_expr(condition, &both)?;
+    let (operator, times) = match compared(&condition, &left, &right) {
+        Some((operator @ (Operator::Gt | Operator::GtEq | Operator::Lt | Operator::LtEq), times)) => {
+            (operator, comparable(times, &left, &right)?)
+        }
+        _ => {
+            return Err(unsupported(
+                &condition,
+                "`MATCH_CONDITION` is one comparison of both tables, with >=, >, <= or <",
+            ));
+        }
+    };
     let (mut keys, mut shared) = (Vec::new(), Vec::new());
     match constraint {
         JoinConstraint::None => {}
         JoinConstraint::On(condition) => {
             for condition in split_conjunction_owned(planner.sql_to_expr(condition, &both)?) {
-                let (operator, key) = compared(condition, &left, &right)?;
-                if operator != Operator::Eq {
-                    return Err(misused());
-                }
-                keys.push(key);
+                let Some((Operator::Eq, key)) = compared(&condition, &left, &right) else {
+                    return Err(unsupported(
+                        &condition,
+                        "`ON` only says which columns of both tables are equal",
+                    ));
+                };
+                keys.push(comparable(key, &left, &right)?);
             }
         }
         JoinConstraint::Using(names) => {
@@ -129,25 +141,20 @@ fn plan(
     LogicalPlanBuilder::from(joined).project(columns)?.build()
 }
 
-/// A comparison of both tables, written with the left one on the left.
-fn compared(
-    condition: Expr,
-    left: &LogicalPlan,
-    right: &LogicalPlan,
-) -> EngineResult<(Operator, (Expr, Expr))> {
-    let Expr::BinaryExpr(BinaryExpr { left: one, op, right: other }) = condition else {
-        return Err(misused());
+/// A comparison of both tables, written with the left one on the left. `None` for any other condition.
+fn compared(condition: &Expr, left: &LogicalPlan, right: &LogicalPlan) -> Option<(Operator, (Expr, Expr))> {
+    let Expr::BinaryExpr(BinaryExpr { left: one, op, right: other }) = condition.clone() else {
+        return None;
     };
     let is_of = |expression: &Expr, schema: &DFSchema| {
         let columns = expression.column_refs();
         !columns.is_empty() && columns.into_iter().all(|column| schema.is_column_from_schema(column))
     };
-    let (operator, pair) = match (left.schema(), right.schema()) {
-        (left, right) if is_of(&one, left) && is_of(&other, right) => (Some(op), (*one, *other)),
-        (left, right) if is_of(&one, right) && is_of(&other, left) => (op.swap(), (*other, *one)),
-        _ => return Err(misused()),
-    };
-    Ok((operator.ok_or_else(misused)?, comparable(pair, left, right)?))
+    match (left.schema(), right.schema()) {
+        (left, right) if is_of(&one, left) && is_of(&other, right) => Some((op, (*one, *other))),
+        (left, right) if is_of(&one, right) && is_of(&other, left) => Some((op.swap()?, (*other, *one))),
+        _ => None,
+    }
 }
 
 /// Converts two values to a type that both can have.
@@ -167,8 +174,16 @@ fn comparable(
 }
 
 fn misused() -> DataFusionError {
-    let usage = "write `a ASOF JOIN b MATCH_CONDITION (a.time >= b.time) ON a.key = b.key`, with >=, >, <= or < in the first condition";
-    passed_on(Error::Invalid(usage.to_owned()))
+    passed_on(Error::Invalid(format!("{USAGE}, with >=, >, <= or < in the first condition")))
+}
+
+/// The error for a condition that breaks a rule.
+fn unsupported(condition: &Expr, rule: &str) -> DataFusionError {
+    passed_on(Error::Invalid(format!(
+        "`{}` cannot be a condition of an ASOF JOIN: {rule}; {USAGE}. To match only some rows, use a subquery: \
+         `ASOF JOIN (SELECT * FROM b WHERE …) AS b`. To filter the result, use `WHERE`",
+        condition.human_display()
+    )))
 }
 
 /// Plans statements as the query engine does, and these joins.

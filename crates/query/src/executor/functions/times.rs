@@ -23,6 +23,7 @@ use crate::{
     Error, Result,
     error::passed_on,
     executor::{session::Session, table::Table},
+    optional_seconds::with_seconds,
     protocol::{TableRef, Time},
 };
 
@@ -77,7 +78,8 @@ impl TableAt {
             }
             _ => return Err(self.misused()),
         };
-        match value.cast_to(&timestamp_type()) {
+        let complete = value.try_as_str().flatten().and_then(with_seconds).map(ScalarValue::from);
+        match complete.as_ref().unwrap_or(value).cast_to(&timestamp_type()) {
             Ok(ScalarValue::TimestampMicrosecond(Some(micros), _)) if !is_number(&value.data_type()) => {
                 Ok(TimestampUs(micros))
             }

@@ -75,16 +75,14 @@ impl Segment {
         let most_rows = if varying <= COLUMN_BYTES as u64 { rows.len() } else { SAFE_ROWS };
         let reading = self.file.for_one_read();
         let file = ReadAhead::side_by_side(&reading, pages_of(metadata, rows, roots));
-        let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
+        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
             .with_projection(ProjectionMask::roots(self.metadata.parquet_schema(), roots.iter().copied()))
             .with_row_groups(row_groups)
             .with_row_selection(selection)
-            .with_batch_size(batch_rows.min(most_rows))
-            .build()
-            .map_err(|cause| reading.failure(&cause))?;
+            .with_batch_size(batch_rows.min(most_rows));
+        let mut reader = reading.decoding(|| builder.build())?;
         let mut decoded = 0;
-        for stored in reader {
-            let stored = stored.map_err(|cause| reading.failure(&cause))?;
+        while let Some(stored) = reading.decoding(|| reader.next().transpose())? {
             decoded += stored.num_rows();
             take(&self.with_columns(schema, &stored, stored.num_rows())?)?;
         }

@@ -4,6 +4,7 @@ mod bucket_ranges;
 mod consecutive;
 mod damage;
 mod full_disk;
+mod fuzz;
 mod kept;
 mod key_index;
 mod wide;
