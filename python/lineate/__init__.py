@@ -54,6 +54,7 @@ from .errors import (
     WrongTypeError,
 )
 from .features import Features
+from .files import FileOptions
 from .lineage import Diff, Lineage
 from .loads import IngestPlan, LiveModel
 from .models import Model
@@ -83,6 +84,7 @@ __all__ = [
     "Feature",
     "FeatureBatch",
     "Features",
+    "FileOptions",
     "IngestPlan",
     "InternalError",
     "InvalidError",

@@ -13,6 +13,7 @@ from ._connection import Access, Connection, Retry
 from ._progress import Progress
 from ._upload import Source, Uploaded, holding_uploads, upload_patiently
 from .errors import LineateError, in_python, unexpected
+from .files import FileOptions, _message
 
 
 class DataWarning(UserWarning):
@@ -33,6 +34,14 @@ class Client:
         self.connection = Connection(address, access, project, timeout_s, address_now)
         self.sessions = Sessions(self.connection)
         self.project = project
+
+    def file_options(self, files: FileOptions | None, *, needs_release: bool = False) -> Any:
+        """The options for a request, after checking that all nodes know them. Older ones would ignore them, as they
+        would several files of labels and `allow_absent`, for which `needs_release` is set."""
+        options = _message(files)
+        if options is not None or needs_release:
+            self.connection.read("Store.CheckFileOptions", _wire.FileOptions() if options is None else options)
+        return options
 
     def upload(self, source: Source, on_progress: Progress | None = None) -> Uploaded:
         """Uploads a file or rows for a later change."""

@@ -27,6 +27,7 @@ from .definitions import (
     View,
 )
 from .errors import UnsupportedError
+from .files import _of_message
 
 _FUNCTIONS = {one._FUNCTION: one for one in (Count, Sum, Avg, Min, Max, Variance, Distinct, Percentile, LastK)}
 
@@ -58,6 +59,7 @@ def view_of(found: Any) -> View:
         created_time=created_time,
         naive_times="utc" if found.naive_times_are_utc else None,
         sources=sources,
+        files=_of_message(found.file_options) if found.HasField("file_options") else None,
         **common,
     )
 

@@ -10,10 +10,11 @@ from pathlib import Path
 from . import _program
 from ._client import warn
 from ._frames import has_unnamed_times, named_index
+from ._paths import is_stream, paths_of, read_stream, sources_of
 from ._rows import Data, sample_source
-from ._upload import file_source
 from .definitions import Entity, Feature, Service, View
 from .errors import InvalidError, LineateError
+from .files import FileOptions, _words
 
 _NO_TIME = "no column says when its row happened"
 """What the program says if it finds no time."""
@@ -22,11 +23,17 @@ _ALSO = "; also, "
 
 
 def infer(
-    data: Data, name: str, *, keys: str | Sequence[str] = (), time: str | None = None, label: str | None = None
+    data: Data,
+    name: str,
+    *,
+    keys: str | Sequence[str] = (),
+    time: str | None = None,
+    label: str | None = None,
+    files: FileOptions | None = None,
 ) -> tuple[View, Service]:
     """Finds keys, times, types and a time to live in data, and returns a view and a service with all its features.
 
-    `data` is the same as that of `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
+    `data` and `files` are as in `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
     become a feature. Print the view, and use `dataclasses.replace` to change it.
 
@@ -36,14 +43,14 @@ def infer(
     words = [word for key in ([keys] if isinstance(keys, str) else keys) for word in ("--key", key)]
     words += ["--time", time] if time else []
     words += ["--label", label] if label else []
+    words += _words(files)
     with tempfile.TemporaryDirectory(prefix="lineate-") as directory:
-        if isinstance(data, str | os.PathLike):
-            path = file_source(data).path
-        else:
-            path = Path(directory, name)
-            path.write_bytes(b"".join(sample_source(data).chunks()))
+        paths = [_readable(path, Path(directory, str(number))) for number, path in enumerate(paths_of(data))]
+        if not paths:
+            paths = [str(Path(directory, name))]
+            Path(paths[0]).write_bytes(b"".join(sample_source(data).chunks()))
         try:
-            document, warnings = _program.run("infer", str(path), "--view", name, *words)
+            document, warnings = _program.run("infer", *paths, "--view", name, *words)
         except LineateError as error:
             if _NO_TIME in error.message and has_unnamed_times(data):
                 advice = f"{named_index('date')}, or name another one with `time`"
@@ -62,5 +69,16 @@ def infer(
         ttl=view.get("ttl"),
         naive_times=view.get("naive_times"),
         sources=view.get("from", {}),
+        files=FileOptions(**view["files"]) if "files" in view else None,
     )
     return found, Service(service["name"], [found])
+
+
+def _readable(path: str | os.PathLike[str], copy: Path) -> str:
+    """A path as an argument of the program. What only this process can read is copied."""
+    if is_stream(path):
+        copy.write_bytes(read_stream(path).content)
+        return str(copy)
+    sources_of([path])  # It raises the same errors as for a load.
+    text = os.fspath(path)
+    return f"./{text}" if text.startswith("-") else text

@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 from . import _html
 from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
+from .files import FileOptions, _stated
 
 Duration = str | datetime.timedelta
 """`3h`, `1d12h`, or a `timedelta`."""
@@ -119,6 +120,8 @@ class View(_Usable):
     """Makes it a derived view, whose rows and features are those of this query. It returns one row for each key."""
     refresh: Duration | Mapping[str, Duration | TimeLike] | None = None
     """How often the query runs: `"1d"`, or `{"every": "1d", "since": "2026-01-01"}`. Also see `Store.refresh`."""
+    files: FileOptions | None = None
+    """How its files are read."""
 
     def __post_init__(self) -> None:
         _check_types(f"features of view `{self.name}`", self.features, or_feature=True)
@@ -139,6 +142,7 @@ class View(_Usable):
             "ttl": duration_text(self.ttl),
             "retention": duration_text(self.retention),
             "naive_times": self.naive_times,
+            "files": _stated(self.files),
             "from": dict(self.sources),
             "owner": self.owner,
             "description": self.description,

@@ -173,7 +173,17 @@ _CLASSES: dict[str, type[LineateError]] = {
 
 _IN_PYTHON = [
     (re.compile(r"`--column ([^`=]+)=([^`]+)`"), r'`columns={"\1": "\2"}`'),
-    (re.compile(r"`?--(time|label)\b`?"), r"`\1`"),
+    (re.compile(r"`--null-text ([^`]+)`"), r'`files=FileOptions(nulls=["\1"])`'),
+    (re.compile(r"`?--null-text\b`?"), "`FileOptions.nulls`"),
+    (re.compile(r"`--time-format '?([^`']+)'?`"), r'`files=FileOptions(time_formats=["\1"])`'),
+    (re.compile(r"`?--time-format\b`?"), "`FileOptions.time_formats`"),
+    (re.compile(r"`--skip-rows (\w+)`"), r"`files=FileOptions(skip_rows=\1)`"),
+    (re.compile(r"`--separator '?([^`']+)'?`"), r'`files=FileOptions(separator="\1")`'),
+    (re.compile(r"`--(decimal|date|time)-(mark|order|zone) ([^`]+)`"), r'`files=FileOptions(\1_\2="\3")`'),
+    (re.compile(r"`--(decimal|date|time|skip)-(mark|order|zone|rows)`"), r"`FileOptions.\1_\2`"),
+    (re.compile(r"`--separator`"), "`FileOptions.separator`"),
+    (re.compile(r"`?--allow-absent\b`?"), "`allow_absent=True`"),
+    (re.compile(r"`?--(time|label)\b(?!-)`?"), r"`\1`"),
     (re.compile(r"`?--key\b`?"), "`keys`"),
     (re.compile(r"`lineate apply --yes`"), "`yes=True`"),
     (re.compile(r"`lineate apply FILE`"), "`store.apply`"),

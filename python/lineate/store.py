@@ -21,6 +21,7 @@ from ._described import aggregates_of, view_of
 from ._frames import advising
 from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
+from ._paths import paths_of, sources_of
 from ._program import Server
 from ._progress import Progress
 from ._push import Push, Pushed
@@ -43,6 +44,7 @@ from .errors import (
 )
 from .features import Features, column_names, read_schema, typed_columns
 from .features import request as features_request
+from .files import FileOptions
 from .loads import IngestPlan, _log_readers, _plan_of, _send_files, _unmatched
 from .models import Model
 from .plan import Plan, is_confirmed
@@ -223,12 +225,14 @@ class Store:
         reason: str = "",
         yes: bool = False,
         name: str | None = None,
+        files: FileOptions | None = None,
         on_progress: Progress | None = None,
     ) -> int:
         """Loads rows into a view as one atomic change, and returns their number.
 
         `data` is a table of pandas, Polars, PyArrow, DuckDB or another library that exports Arrow; one dictionary or a
-        list of them; or the path of a Parquet, CSV, NDJSON or Arrow file, or several paths. Data that the view has
+        list of them; or paths of Parquet, CSV, JSON or Arrow files, of directories, or patterns such as `2024/**/*.csv`.
+        `files` says how they are read, if their content and the view do not. Data that the view has
         already is skipped, unless `again` is set. Columns that are not in the view are left out, or refused if `strict`
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls
         data without a file. `replace` names a load that is withdrawn in the same step, as by `withdraw`.
@@ -243,6 +247,7 @@ class Store:
             again=bool(again),
             columns=columns,
             strict=bool(strict),
+            file_options=self._client.file_options(files),
         )
         if replace:
             request.replace, request.reason = self._client.node(replace), reason
@@ -272,13 +277,16 @@ class Store:
         columns: Mapping[str, str] | None = None,
         strict: bool = False,
         again: bool = False,
+        files: FileOptions | None = None,
         on_progress: Progress | None = None,
     ) -> IngestPlan:
         """What `ingest` would do: how many current values would change, and which live models read them. Writes
         nothing."""
         _check_columns(columns)
-        reference = self._client.reference(_name(view))
-        request = _wire.IngestRequest(view=reference, again=bool(again), columns=columns, strict=bool(strict))
+        reference, options = self._client.reference(_name(view)), self._client.file_options(files)
+        request = _wire.IngestRequest(
+            view=reference, again=bool(again), columns=columns, strict=bool(strict), file_options=options
+        )
         sources = _sources(data, None)
         with advising(data):
             plan = _send_files(self._client, "Store.PlanIngest", request, sources, on_progress)
@@ -286,16 +294,30 @@ class Store:
         return _plan_of(plan)
 
     def push(
-        self, view: str | View, rows: RowsLike, *, columns: Mapping[str, str] | None = None, strict: bool = False
+        self,
+        view: str | View,
+        rows: RowsLike,
+        *,
+        columns: Mapping[str, str] | None = None,
+        strict: bool = False,
+        allow_absent: bool = False,
+        files: FileOptions | None = None,
     ) -> int:
         """Writes rows at once, and returns their number. Takes one dictionary, or the same as `ingest` except for
         files.
 
         Batches of up to 10,000 rows are atomic. Rows have every column of the view; events can leave out their created
-        time. A row with `__deleted` removes the event that has its other values.
+        time, and with `allow_absent`, features that they lack are null. A row with `__deleted` removes the event that
+        has its other values. `files` says how times and numbers are read that are text.
         """
         _check_columns(columns)
-        opening = _wire.PushOpen(view=self._client.reference(_name(view)), columns=columns, strict=bool(strict))
+        opening = _wire.PushOpen(
+            view=self._client.reference(_name(view)),
+            columns=columns,
+            strict=bool(strict),
+            allow_absent=bool(allow_absent),
+            file_options=self._client.file_options(files, needs_release=bool(allow_absent)),
+        )
         with advising(rows):
             pushed: Pushed = Push(self._client, opening).run(rows)
         warn(pushed.notices)
@@ -310,6 +332,7 @@ class Store:
         columns: Mapping[str, str] | None = None,
         strict: bool = False,
         name: str | None = None,
+        files: FileOptions | None = None,
         on_progress: Progress | None = None,
     ) -> int:
         """Loads rows that only earlier versions of a view have into its newest one, and returns their number.
@@ -318,7 +341,7 @@ class Store:
         another name.
 
         `values` sets features in the rows that the view has instead, such as a new feature for the past. It is data as
-        for `ingest`, with `columns`, `strict` and `name`, but has only the keys, the event time and these features.
+        for `ingest`, with `columns`, `strict`, `name` and `files`, but has only keys, event time and these features.
         Rows with equal keys and times get its values, and a warning reports those without a match.
         """
         if values is not None:
@@ -327,7 +350,8 @@ class Store:
             check_texts(name=name)
             _check_columns(columns)
             reference, sources = self._client.reference(_name(view)), _sources(values, name)
-            wanted = _wire.FillValuesRequest(view=reference, columns=columns, strict=bool(strict))
+            options = self._client.file_options(files)
+            wanted = _wire.FillValuesRequest(view=reference, columns=columns, strict=bool(strict), file_options=options)
             wanted.run = self._run_of(values, reference)
             with advising(values):
                 filled = _send_files(self._client, "Store.FillValues", wanted, sources, on_progress)
@@ -336,6 +360,8 @@ class Store:
             return int(filled.rows)
         if columns or strict or name:
             raise InvalidError("`columns`, `strict` and `name` describe `values`; pass these, too")
+        if files:
+            raise InvalidError("`files` describes `values`; pass these, too")
         other = _name(from_view) if from_view else ""
         request = _wire.FillRequest(view=self._client.reference(_name(view)), from_view=other)
         # Rows that it has are left out, so the request can be repeated.
@@ -454,12 +480,13 @@ class Store:
         mode: str | None = None,
         snapshot: TimeLike | None = None,
         split: str | None = None,
+        files: FileOptions | None = None,
         on_progress: Progress | None = None,
     ) -> TrainingSet:
         """Adds to each label the features that were known at its time, and keeps the result as a new version of a
         training set.
 
-        `labels` is a table, a query or one file, as for `ingest`, with the keys of the service, and a time in the column `time`
+        `labels` is a table, a query or files, as for `ingest`, with the keys of the service, and a time in the column `time`
         (default `event_timestamp`, or else the one with the name of a view's event time). The order, the duplicates and
         all columns of the labels stay. Without a name, the set is called like the service.
 
@@ -471,28 +498,31 @@ class Store:
         describe = functools.cache(lambda: self._describe("service", _name(service)).service)
         is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
         source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
-        spine, *others = _sources(labels, None if _queries.query_of(labels) else "labels", source_of)
-        if others:
-            raise InvalidError(f"the labels are in {len(others) + 1} files; read them into one table")
-        uploads = [self._client.upload(spine, on_progress)]
+        sources = _sources(labels, None if _queries.query_of(labels) else "labels", source_of)
         service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
             name=self._client.reference(name or service_name.partition("@")[0]),
             service=service_name,
-            spine_upload_id=uploads[0].hash,
             time_column=time or "",
             mode=mode or "",
             snapshot_us=to_us(snapshot),
             split=split or "",
-            spine_name=spine.name,
-            run=self._run_of(labels, name if name and "/" in name else service_name),
+            spine_name=sources[0].name,
+            file_options=self._client.file_options(files, needs_release=len(sources) > 1),
         )
 
         def fill(request: Any, sent: list[Uploaded]) -> None:
             request.spine_upload_id = sent[0].upload_id
+            for file, upload in zip(request.further_spines, sent[1:], strict=True):
+                file.upload_id = upload.upload_id
 
         try:
-            with advising(labels):
+            with self._client.uploads(sources, on_progress) as uploads, advising(labels):
+                request.spine_upload_id = uploads[0].hash
+                request.further_spines.extend(
+                    _wire.SpineFile(upload_id=sent.hash, name=sent.source.name) for sent in uploads[1:]
+                )
+                request.run = self._run_of(labels, name if name and "/" in name else service_name)
                 made = self._client.change(
                     "Datasets.Create", request, uploads=uploads, fill=fill, on_progress=on_progress
                 )
@@ -795,10 +825,8 @@ def _definition_file(definition: str | os.PathLike[str]) -> Any:
 
 def _sources(data: Data, name: str | None, in_memory: Callable[..., Source] = source) -> list[Source]:
     """Files, or rows in memory."""
-    if isinstance(data, str | os.PathLike):
-        return [file_source(data)]
-    if isinstance(data, list | tuple) and data and all(isinstance(one, str | os.PathLike) for one in data):
-        return [file_source(one) for one in data]
+    if paths := paths_of(data):
+        return sources_of(paths)
     rows = stored_rows(data)
     return [in_memory(data, name) if rows is None else _queries.RowsSource.of(rows, name)]
 

@@ -243,7 +243,7 @@ def test_values_of_a_day_and_local_times_are_warned_of(opened):
     local = rain.assign(date=dates.tz_localize(None), station="t")
     opened.apply(dataclasses.replace(view, name="local", naive_times="utc"), quiet=True)
     assert opened.ingest("local", local) == opened.push("local", local) == len(local)
-    with pytest.warns(lineate.DataWarning, match="times in `date` have no zone.*tz_localize"):
+    with pytest.warns(lineate.DataWarning, match="times in `date` have no zone.*time_zone"):
         lineate.infer(local.assign(date=local["date"] + pd.Timedelta("9h")), "local")
     mixed = [dates[0].tz_convert("US/Eastern"), *local["date"][1:]]
     with pytest.raises(lineate.WrongTypeError, match="11 of 12 times in `date` have no zone"):

@@ -13,8 +13,8 @@ use arrow::{
 use arrow_flight::{FlightDescriptor, FlightEndpoint, FlightInfo};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_proto::v1::{
-    CreateDatasetRequest, Dataset, DatasetListing, ListDatasetsRequest, Progress, ShowDatasetRequest,
-    VerifyDatasetRequest, VerifyReport,
+    CreateDatasetRequest, Dataset, DatasetListing, FileOptions, ListDatasetsRequest, Progress,
+    ShowDatasetRequest, SpineFile, VerifyDatasetRequest, VerifyReport,
 };
 use lineate_types::SPLIT_COLUMN;
 use tokio::task::{JoinHandle, coop};
@@ -67,22 +67,35 @@ impl Client {
     /// The spine does not fit the service, or the server is unavailable.
     pub async fn create_dataset(
         &self,
-        mut request: CreateDatasetRequest,
+        request: CreateDatasetRequest,
         spine: Uploaded,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Dataset> {
+        self.create_dataset_of_files(request, vec![spine], on_progress).await
+    }
+
+    /// As [`Self::create_dataset`], for labels in one or more files, which are read as one table.
+    ///
+    /// # Errors
+    /// Those of [`Self::create_dataset`], or there are several files and a node runs an earlier release.
+    pub async fn create_dataset_of_files(
+        &self,
+        mut request: CreateDatasetRequest,
+        mut spine: Vec<Uploaded>,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Dataset> {
+        let of_several = (spine.len() > 1).then(FileOptions::default);
+        self.check_file_options(request.file_options.as_ref().or(of_several.as_ref())).await?;
         // If either name has a project, it applies to both.
         if !request.name.contains('/') {
             request.service = self.reference(&request.service);
         }
         request.run = self.run(&request.run);
-        request.spine_name = spine.source.name();
-        request.spine_upload_id.clone_from(&spine.hash);
+        name_spine(&mut request, &spine, |file| &file.hash);
         let mut change = Change::new(self, "create", &request)?.streamed();
-        let mut spine = [spine];
         loop {
             request.position = change.position().await?;
-            request.spine_upload_id = spine.iter().map(|file| file.upload_id.as_str()).collect();
+            name_spine(&mut request, &spine, |file| &file.upload_id);
             match self.create(request.clone(), &mut on_progress).await {
                 // An older server ignores the field.
                 Ok(Dataset { name, version, split, .. }) if split.is_empty() && !request.split.is_empty() => {
@@ -217,6 +230,15 @@ impl Client {
         let schema = info.clone().try_decode_schema().map_err(|cause| Error::answer(cause.to_string()))?;
         Ok((SchemaRef::new(schema), info))
     }
+}
+
+/// Puts the files of the labels into a request. `id` returns what stands for an upload.
+fn name_spine(request: &mut CreateDatasetRequest, spine: &[Uploaded], id: impl Fn(&Uploaded) -> &String) {
+    let mut files =
+        spine.iter().map(|file| SpineFile { upload_id: id(file).clone(), name: file.source.name() });
+    let first = files.next().unwrap_or_default();
+    (request.spine_upload_id, request.spine_name) = (first.upload_id, first.name);
+    request.further_spines = files.collect();
 }
 
 /// Parts of a training set that are read at the same time.

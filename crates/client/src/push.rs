@@ -5,7 +5,8 @@ use std::{collections::VecDeque, io, pin::Pin};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use lineate_proto::v1::{
-    Notice, PushAck, PushBatch, PushOpen, PushRequest, Session, push_batch, push_request::Request,
+    FileOptions, Notice, PushAck, PushBatch, PushOpen, PushRequest, Session, push_batch,
+    push_request::Request,
 };
 use lineate_types::{Fingerprint, limits};
 use tokio::sync::mpsc;
@@ -82,6 +83,22 @@ impl Client {
         batches: impl Stream<Item = io::Result<Rows>>,
         on_ack: impl FnMut(&PushAck),
     ) -> Result<PushSummary> {
+        let IntoView { view, columns, strict } = into.into();
+        self.push_with(PushOpen { view, columns, strict, ..PushOpen::default() }, batches, on_ack).await
+    }
+
+    /// As [`Self::push`], with all that its first message can say. Fills in the session.
+    ///
+    /// # Errors
+    /// Those of [`Self::push`], or a node runs a release that would ignore an option.
+    pub async fn push_with(
+        &self,
+        open: PushOpen,
+        batches: impl Stream<Item = io::Result<Rows>>,
+        on_ack: impl FnMut(&PushAck),
+    ) -> Result<PushSummary> {
+        let of_absent = open.allow_absent.then(FileOptions::default);
+        self.check_file_options(open.file_options.as_ref().or(of_absent.as_ref())).await?;
         let session = self.open_session(None).await?;
         let summary = PushSummary {
             session,
@@ -93,7 +110,7 @@ impl Client {
         };
         let mut push = Push {
             client: self,
-            into: into.into(),
+            open: PushOpen { view: self.reference(&open.view), session: Some(session), ..open },
             unanswered: VecDeque::new(),
             next_sequence: 1,
             secret: self.sessions().secret()?,
@@ -108,7 +125,7 @@ impl Client {
 
 struct Push<'a, OnAck> {
     client: &'a Client,
-    into: IntoView,
+    open: PushOpen,
     /// Unanswered batches, oldest first; at most [`WINDOW`].
     unanswered: VecDeque<PushBatch>,
     next_sequence: u64,
@@ -186,10 +203,7 @@ impl<'a, OnAck: FnMut(&PushAck)> Push<'a, OnAck> {
     /// Opens a stream and resends unanswered batches. Ends the stream if no more batches will follow.
     async fn connect(&self, exhausted: bool) -> Result<Connection<'a>> {
         let (requests, receiver) = mpsc::channel(WINDOW + 1);
-        let IntoView { view, columns, strict } = self.into.clone();
-        let (view, session) = (self.client.reference(&view), Some(self.summary.session));
-        let open = PushOpen { view, session, columns, strict };
-        let opening = std::iter::once(PushRequest { request: Some(Request::Open(open)) });
+        let opening = std::iter::once(PushRequest { request: Some(Request::Open(self.open.clone())) });
         for message in opening.chain(self.unanswered.iter().cloned().map(request)) {
             requests.try_send(message).map_err(|_| Error::answer("the queue of a push overflowed"))?;
         }

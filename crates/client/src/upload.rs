@@ -13,9 +13,9 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
-    FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest, IngestFile, IngestPlan,
-    IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshReport, RefreshRequest, Session,
-    UploadHold, UploadRequest,
+    FileOptions, FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest,
+    IngestFile, IngestPlan, IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshReport,
+    RefreshRequest, Session, UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -30,7 +30,7 @@ use crate::{
     change::Change,
     check_input,
     connect::service,
-    retry::Retry,
+    retry::{Attempt, Retry},
     v1,
     work::{follow, follow_again},
 };
@@ -134,6 +134,16 @@ impl Client {
         Ok(client)
     }
 
+    /// Checks options about files, and that all nodes know them. Older ones would ignore them.
+    pub(crate) async fn check_file_options(&self, options: Option<&FileOptions>) -> Result<()> {
+        let Some(options) = options else { return Ok(()) };
+        let checking = |attempt: Attempt| {
+            let (mut store, options) = (service!(attempt, store_client::StoreClient), options.clone());
+            async move { store.check_file_options(options).await }
+        };
+        self.retry().read(checking).await.map(drop)
+    }
+
     /// Begins a hold. Returns its id and its stream.
     async fn hold_uploads(&self) -> Option<(String, Streaming<UploadHold>)> {
         let mut store = service!(self.bulk(), store_client::StoreClient);
@@ -231,6 +241,7 @@ impl Client {
         mut files: Vec<Uploaded>,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<LoadReport> {
+        self.check_file_options(request.file_options.as_ref()).await?;
         request.files =
             files.iter().map(|file| IngestFile { upload_id: String::new(), ..named(file) }).collect();
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
@@ -270,6 +281,7 @@ impl Client {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<IngestPlan> {
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
+        self.check_file_options(request.file_options.as_ref()).await?;
         let mut attempts = Change::new(self, "plan", &request)?.streamed().planned(true);
         loop {
             request.files = files.iter().map(named).collect();
@@ -293,6 +305,7 @@ impl Client {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<FillValuesReport> {
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
+        self.check_file_options(request.file_options.as_ref()).await?;
         let mut attempts = Change::new(self, "fill", &request)?.streamed().idempotent();
         loop {
             request.files = files.iter().map(named).collect();

@@ -14,6 +14,9 @@ pub(crate) enum Error {
     /// The command line is inconsistent, or names something that cannot be used.
     #[error("{0}")]
     Usage(String),
+    /// A path does not stand for files with rows.
+    #[error("{0}")]
+    Input(String),
     /// A cluster, or a node of it, does not work as it should.
     #[error("{0}")]
     Cluster(String),
@@ -111,6 +114,12 @@ pub(crate) enum Error {
     Output(#[from] io::Error),
 }
 
+impl From<lineate_intake::Error> for Error {
+    fn from(cause: lineate_intake::Error) -> Self {
+        Self::Data(Box::new(cause))
+    }
+}
+
 impl Error {
     /// 2 for an invalid command line or configuration, 130 for an interrupt, 1 for everything else.
     pub(crate) fn exit_code(&self) -> u8 {
@@ -134,7 +143,7 @@ impl Error {
             Self::Client(error) => error.detail(),
             Self::Push { written, source } => {
                 let mut detail = source.detail();
-                if written.lines > 0 || refuses_a_line(source) {
+                if written.lines > 0 || written.rows > 0 || refuses_a_line(source) {
                     detail.message = format!("{}; {written}", detail.message);
                 }
                 detail.details.extend(written.figures());
@@ -193,7 +202,7 @@ fn refuses_a_line(error: &lineate_client::Error) -> bool {
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Usage(_) | Self::Rows { .. } => ErrorKind::Invalid,
+            Self::Usage(_) | Self::Input(_) | Self::Rows { .. } => ErrorKind::Invalid,
             Self::Exists { .. } => ErrorKind::AlreadyExists,
             Self::WriteProtected { .. } => ErrorKind::PermissionDenied,
             Self::Record { .. } => ErrorKind::Corrupt,

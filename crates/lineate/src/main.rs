@@ -19,6 +19,7 @@ mod command;
 mod connection;
 mod entity;
 mod error;
+mod inputs;
 mod objects;
 mod output;
 mod rows;

@@ -1,8 +1,11 @@
 //! Conversions between message fields and the types of `lineate-types`.
 
-use lineate_types::{Hash, MatchMode};
+use lineate_types::{FileOptionError, FileOptions, Hash, MatchMode};
 
-use crate::{Error, v1::FeatureStatus};
+use crate::{
+    Error,
+    v1::{self, FeatureStatus},
+};
 
 /// The content hash in a text field.
 ///
@@ -42,6 +45,44 @@ pub fn cell_status(byte: u8) -> Result<FeatureStatus, Error> {
     }
 }
 
+/// The options in a message; none are stated if it is absent.
+///
+/// # Errors
+/// The separator, the decimal mark or the order of dates is not one.
+pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions, Error> {
+    let v1::FileOptions { separator, nulls, decimal_mark, date_order, time_formats, time_zone, skip_rows } =
+        message.unwrap_or_default();
+    let mut options = FileOptions::default();
+    options.separator = stated("separator", &separator, FileOptions::parse_separator)?;
+    options.decimal_mark = stated("decimal_mark", &decimal_mark, str::parse)?;
+    options.date_order = stated("date_order", &date_order, str::parse)?;
+    options.time_zone = Some(time_zone).filter(|zone| !zone.is_empty());
+    (options.nulls, options.time_formats, options.skip_rows) = (nulls, time_formats, skip_rows);
+    Ok(options)
+}
+
+fn stated<T>(
+    field: &'static str,
+    text: &str,
+    parse: impl FnOnce(&str) -> Result<T, FileOptionError>,
+) -> Result<Option<T>, Error> {
+    (!text.is_empty()).then(|| parse(text)).transpose().map_err(|cause| Error::field(field, cause))
+}
+
+impl From<&FileOptions> for v1::FileOptions {
+    fn from(options: &FileOptions) -> Self {
+        Self {
+            separator: options.separator.map(String::from).unwrap_or_default(),
+            nulls: options.nulls.clone(),
+            decimal_mark: options.decimal_mark.map(|mark| mark.to_string()).unwrap_or_default(),
+            date_order: options.date_order.map(|order| order.to_string()).unwrap_or_default(),
+            time_formats: options.time_formats.clone(),
+            time_zone: options.time_zone.clone().unwrap_or_default(),
+            skip_rows: options.skip_rows,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -53,6 +94,22 @@ mod tests {
         }
         assert_eq!(match_mode("mode", ""), Ok(None));
         assert!(match_mode("mode", "Known").is_err());
+    }
+
+    #[test]
+    fn file_options_come_back_as_they_were_sent() {
+        let message = v1::FileOptions {
+            separator: "\t".into(),
+            nulls: vec!["-".into()],
+            decimal_mark: "comma".into(),
+            date_order: "dmy".into(),
+            time_formats: vec!["%d %b %Y".into()],
+            time_zone: "Europe/Berlin".into(),
+            skip_rows: Some(0),
+        };
+        assert_eq!(file_options(Some(message.clone())).map(|options| (&options).into()), Ok(message.clone()));
+        assert_eq!(file_options(None), Ok(FileOptions::default()));
+        assert!(file_options(Some(v1::FileOptions { date_order: "ymd".into(), ..message })).is_err());
     }
 
     #[test]

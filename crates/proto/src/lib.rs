@@ -15,7 +15,7 @@ pub mod reference;
 pub mod status;
 pub mod v1;
 
-pub use convert::{cell_status, hash, match_mode};
+pub use convert::{cell_status, file_options, hash, match_mode};
 pub use error::Error;
 pub use reference::Reference;
 

@@ -171,6 +171,7 @@ fn view() -> Result<ViewDefinition> {
         retention: None,
         identity: None,
         computation: None,
+        files: None,
         naive_times_are_utc: false,
         sources: None,
         features: (0..5).map(feature).collect::<Result<_>>()?,

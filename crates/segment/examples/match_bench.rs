@@ -156,6 +156,7 @@ fn view() -> Result<ViewDefinition, Box<dyn Error>> {
         retention: None,
         identity: None,
         computation: None,
+        files: None,
         naive_times_are_utc: false,
         sources: None,
         features: (0..4)

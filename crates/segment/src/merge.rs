@@ -271,6 +271,7 @@ mod tests {
             retention: None,
             identity: None,
             computation: None,
+            files: None,
             naive_times_are_utc: false,
             sources: None,
             features: vec![Feature::new(name("text"), "string".parse().expect("a type"))],

@@ -80,6 +80,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Runs/List",
     "/lineate.v1.Runs/RecordEvent",
     "/lineate.v1.Runs/Start",
+    "/lineate.v1.Store/CheckFileOptions",
     "/lineate.v1.Store/CountRows",
     "/lineate.v1.Store/Fill",
     "/lineate.v1.Store/FillValues",

@@ -140,6 +140,8 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         format: "csv".into(),
         path: commitment(number, 0),
         hashes: commitment(number, 1),
+        read_as: None,
+        identity: None,
     };
     let load = Load {
         view,
@@ -180,6 +182,7 @@ fn train(name: Name, snapshot: TimestampUs, number: u64) -> Result<Work> {
         hashes: commitment(number, 0),
         source: None,
         run: None,
+        further_sources: None,
     };
     Ok(Work { command: Command::CreateDataset(draft), files: vec![spine, output] })
 }

@@ -6,6 +6,7 @@ mod objects;
 mod reply;
 mod reports;
 mod row_erasure;
+mod source;
 mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RowErasureStep};
+pub use source::SourceDraft;
 pub use withdraw::{Withdraw, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
@@ -303,7 +305,7 @@ impl Request {
             Command::LoadAll(loads) => loads.iter().flat_map(Load::commitments).collect(),
             Command::Seal(seal) => vec![seal.hashes],
             Command::CreateDataset(create) => {
-                create.source.iter().flat_map(SourceDraft::commitments).chain([create.hashes]).collect()
+                create.sources().flatten().flat_map(SourceDraft::commitments).chain([create.hashes]).collect()
             }
             Command::RegisterModel(register) => {
                 let values = register.parameters.iter().map(|(_, value)| *value);
@@ -452,35 +454,6 @@ pub struct AssertionDraft {
     pub replaces: Option<Hash>,
 }
 
-/// An input file of a load or a training set.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct SourceDraft {
-    /// The BLAKE3 hash of its bytes.
-    #[n(0)]
-    pub physical: Hash,
-    /// The size in bytes.
-    #[n(1)]
-    pub bytes: u64,
-    /// The number of rows.
-    #[n(2)]
-    pub rows: u64,
-    /// `parquet`, `csv`, `ndjson` or `arrow`.
-    #[n(3)]
-    pub format: String,
-    /// The commitment to its path.
-    #[n(4)]
-    pub path: Hash,
-    /// The commitment to `physical`. The record of the file contains it.
-    #[n(5)]
-    pub hashes: Hash,
-}
-
-impl SourceDraft {
-    fn commitments(&self) -> [Hash; 2] {
-        [self.path, self.hashes]
-    }
-}
-
 /// Files, or the rows of an earlier version of the view, became segments.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Load {
@@ -577,6 +550,16 @@ pub struct CreateDataset {
     /// The record of the run that makes it.
     #[n(13)]
     pub run: Option<Hash>,
+    /// The files of the labels after the first one, if there are any. In the state, one is `None` once its hash is erased. Since level 4.
+    #[n(14)]
+    pub further_sources: Option<Vec<Option<SourceDraft>>>,
+}
+
+impl CreateDataset {
+    /// The files of the labels, in order.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = Option<&SourceDraft>> {
+        [&self.source].into_iter().chain(self.further_sources.iter().flatten()).map(Option::as_ref)
+    }
 }
 
 /// The result of a join for one view. The remaining rows of the spine have nulls: no row of their key was visible, the

@@ -5,13 +5,14 @@ use std::{collections::BTreeSet, sync::Arc};
 use lineate_intake::{ForeignFile, SpineIntake};
 use lineate_ledger::document::ContentHashes;
 use lineate_node::{
-    Cancellation, NewBlobs, Node, ServicePlan, Upload,
+    Cancellation, NewBlobs, Node, ServicePlan,
     api::{Notice, OnProgress, Progress, Versioned},
     notice_of_erased, removed_rows,
 };
 use lineate_state::{
     Refusal,
     command::{ColumnDraft, Command, CreateDataset, FileDraft, SourceDraft, ViewMatches},
+    level::Level,
 };
 use lineate_types::{
     Hash, HistoryId, MatchMode, Name, Requester, RunRef, TimestampUs, VersionedName, limits,
@@ -24,6 +25,7 @@ use crate::{
     event_times::assumed_known,
     files::OutputFiles,
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
+    label_files::{LabelFiles, LabelOptions},
     missing_values::missing_values,
     row_erasure::erased_keys_for,
     spine::{LabelRules, NewSpine, WindowSize, store_spine},
@@ -97,6 +99,20 @@ pub async fn create_split(
     split: Option<String>,
     progress: OnProgress,
 ) -> Result<DatasetReport> {
+    create_with(node, requester, request, LabelOptions { split, ..LabelOptions::default() }, progress).await
+}
+
+/// Like [`create`], with further files, options about them, or a split.
+///
+/// # Errors
+/// Those of [`create`], or an option or the rule is invalid.
+pub async fn create_with(
+    node: &Node,
+    requester: impl Into<Requester>,
+    request: DatasetRequest,
+    labels: LabelOptions,
+    progress: OnProgress,
+) -> Result<DatasetReport> {
     let project = node.meta().read().catalog().project(request.project.as_ref()).ok();
     let progress =
         node.tasks().list_work("training set", project, request.name.to_string()).following(progress);
@@ -104,7 +120,7 @@ pub async fn create_split(
     let making = |cancellation| async move {
         let (versioned, costs) = match maker.records().version_if_repeated(&requester).await? {
             Some(versioned) => (versioned, Vec::new()),
-            None => make(&maker, &requester, request, split, progress, cancellation).await?,
+            None => make(&maker, &requester, request, labels, progress, cancellation).await?,
         };
         report(&maker, versioned, costs)
     };
@@ -123,24 +139,22 @@ async fn make(
     node: &Node,
     requester: &Requester,
     mut request: DatasetRequest,
-    split: Option<String>,
+    labels: LabelOptions,
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
     let plan = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
-    let upload = node.writes().uploads().take(request.spine)?;
-    let split = split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
+    let files = LabelFiles::take(node, &request, &labels).await?;
+    let split = labels.split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
     if split.is_some() {
         node.records().require_splits().await?;
     }
-    let mut inputs = Inputs { plan, run, upload, split, chosen_time: None };
+    let mut inputs = Inputs { plan, run, files, split, chosen_time: None };
     if request.time_column.is_empty() {
-        let (plan, upload, name) = (inputs.plan.clone(), inputs.upload.clone(), request.spine_path.clone());
-        let choosing = tokio::task::spawn_blocking(move || {
-            time_column::choose(&plan, &ForeignFile::open_as(upload.path(), &name)?)
-        });
+        let (plan, files) = (inputs.plan.clone(), inputs.files.clone());
+        let choosing = tokio::task::spawn_blocking(move || time_column::choose(&plan, &files));
         (request.time_column, inputs.chosen_time) = choosing.await??;
     }
     loop {
@@ -158,7 +172,7 @@ async fn make(
 struct Inputs {
     plan: Arc<ServicePlan>,
     run: Option<Hash>,
-    upload: Arc<Upload>,
+    files: LabelFiles,
     split: Option<Split>,
     /// Says which time column was chosen, unless the caller named it or it is the usual one.
     chosen_time: Option<Notice>,
@@ -172,9 +186,9 @@ async fn make_of(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let Inputs { plan, run, upload, split, chosen_time } = inputs;
-    let intake = spine_intake(&plan, &request.time_column)?;
-    let (notices, spine_path) = (intake.notices().clone(), request.spine_path.clone());
+    let Inputs { plan, run, files, split, chosen_time } = inputs;
+    let intake = spine_intake(&plan, &request.time_column)?.with_file_options(files.options.clone());
+    let (notices, spine_path) = (intake.notices().clone(), files.only_path().to_owned());
     progress(Progress { phase: "taking a snapshot", done: 0, total: None, unit: "", rows: 0 });
     let erased = erased_keys_for(node, &plan).await?;
     let snapshot = node.reads().snapshot(request.snapshot, &histories(&plan)).await?;
@@ -185,26 +199,19 @@ async fn make_of(
         Worker { node, plan, snapshot, mode, corrections, is_verification: false, progress, cancellation };
     let working = tokio::task::spawn_blocking(move || {
         let blobs = worker.node.files().lease_blobs();
-        let draft =
-            worker.draft(request, &intake, &upload, labels, &worker.node.files().new_blobs(&blobs))?;
+        let draft = worker.draft(request, &intake, &files, labels, &worker.node.files().new_blobs(&blobs))?;
         Ok::<_, Error>((draft, blobs, worker))
     });
     let (draft, blobs, worker) = working.await??;
     worker.cancellation.check()?;
     (worker.progress)(Progress { phase: "recording", done: 0, total: None, unit: "", rows: 0 });
-    let Drafted {
-        mut draft,
-        hashes,
-        source,
-        path,
-        earliest,
-        left_out,
-        costs,
-        with_values,
-        unanswered,
-        assumed,
-    } = draft;
-    let (hashes, of_source) = (hashes.encode(), ContentHashes::new([source.physical]).encode());
+    let Drafted { mut draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, assumed } =
+        draft;
+    let of_sources = sources.iter();
+    let of_sources = of_sources.flat_map(|(path, source)| {
+        [ContentHashes::new([source.physical]).encode(), path.clone().into_bytes()]
+    });
+    let texts: Vec<Vec<u8>> = [hashes.encode()].into_iter().chain(of_sources).collect();
     let mut noticed = notices.of_file(&spine_path);
     noticed.extend(chosen_time);
     noticed.extend(notice_of_erased(&spine_path, left_out));
@@ -216,15 +223,20 @@ async fn make_of(
         noticed.extend(split.empty_parts(found));
     }
     let command = |commitments: &[Hash]| {
-        let [hashes, of_source, path] =
-            *commitments.first_chunk().expect("invariant: every text has a commitment");
+        let (&hashes, of_sources) =
+            commitments.split_first().expect("invariant: every text has a commitment");
         worker.node.writes().notices().keep(hashes, noticed);
         draft.hashes = hashes;
         draft.run = run;
-        draft.source = Some(SourceDraft { hashes: of_source, path, ..source });
+        let sources = sources.into_iter().zip(of_sources.as_chunks().0);
+        let mut sources =
+            sources.map(|((_, source), &[hashes, path])| SourceDraft { hashes, path, ..source });
+        draft.source = sources.next();
+        draft.further_sources =
+            Some(sources.map(Some).collect::<Vec<_>>()).filter(|further| !further.is_empty());
         Command::CreateDataset(draft)
     };
-    let texts = [&hashes[..], &of_source, path.as_bytes()];
+    let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
     Ok((worker.node.records().make_version(requester, &texts, command, &blobs, &erased).await?, costs))
 }
 
@@ -242,10 +254,8 @@ struct Drafted {
     /// Without commitments, and without its run.
     draft: CreateDataset,
     hashes: ContentHashes,
-    /// The file of the labels, without commitments.
-    source: SourceDraft,
-    /// Its path.
-    path: String,
+    /// The files of the labels with their paths, without commitments.
+    sources: Vec<(String, SourceDraft)>,
     /// The time of the earliest label.
     earliest: TimestampUs,
     /// The number of labels of erased entities, which are not stored.
@@ -281,32 +291,25 @@ impl Worker {
         &self,
         request: DatasetRequest,
         intake: &SpineIntake,
-        upload: &Upload,
+        label_files: &LabelFiles,
         rules: LabelRules,
         blobs: &NewBlobs,
     ) -> Result<Drafted> {
-        let file = ForeignFile::open_as(upload.path(), &request.spine_path)?;
+        let opened = label_files.open()?;
         let size = WindowSize {
             labels: request.window_rows.clamp(1, limits::TRAINING_WINDOW_ROWS),
             feature_bytes: label_bytes(self)?,
         };
-        let (labels, bytes) = (intake.open(&file)?, upload.info.bytes);
+        let (labels, bytes) = (intake.open_all(&opened)?, label_files.bytes());
         let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
+        let sources = self.sources(label_files, &opened, &stored)?;
         let Output { columns, hashes, files, matches, costs, with_values, unanswered, assumed } =
             self.store_output(stored, blobs)?;
         let of_files = files.iter().map(|file| file.physical);
         let hashes = ContentHashes::new(hashes.into_iter().chain([spine.physical]).chain(of_files));
         // The commitments are set when the texts are sealed.
         let sealed_later = spine.physical;
-        let source = SourceDraft {
-            physical: upload.info.hash,
-            bytes: upload.info.bytes,
-            rows: spine.rows,
-            format: file.format()?.family().to_owned(),
-            path: sealed_later,
-            hashes: sealed_later,
-        };
         let draft = CreateDataset {
             project: self.plan.service.project.clone(),
             name: request.name,
@@ -322,20 +325,38 @@ impl Worker {
             hashes: sealed_later,
             source: None,
             run: None,
+            further_sources: None,
         };
-        let path = request.spine_path;
-        Ok(Drafted {
-            draft,
-            hashes,
-            source,
-            path,
-            earliest,
-            left_out,
-            costs,
-            with_values,
-            unanswered,
-            assumed,
-        })
+        Ok(Drafted { draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, assumed })
+    }
+
+    /// Describes the files of the labels. They were read as one table, so all have the same facts.
+    fn sources(
+        &self,
+        files: &LabelFiles,
+        opened: &[ForeignFile],
+        spine: &NewSpine,
+    ) -> Result<Vec<(String, SourceDraft)>> {
+        let read_as = SourceDraft::recorded_facts(spine.read_as.clone(), opened.len());
+        let read_as = read_as.filter(|_| self.node.meta().read().level() >= Level::FILES);
+        // An only file counts the labels that are stored, without those of erased entities.
+        let rows = if opened.len() == 1 { &[spine.draft.rows][..] } else { &spine.file_rows };
+        let sources = files.uploads.iter().zip(opened).zip(rows).map(|(((path, upload), file), rows)| {
+            let (physical, bytes) = (upload.info.hash, upload.info.bytes);
+            let (format, sealed_later) = (file.format()?.family().to_owned(), spine.draft.physical);
+            let source = SourceDraft {
+                physical,
+                bytes,
+                rows: *rows,
+                format,
+                path: sealed_later,
+                hashes: sealed_later,
+                read_as: read_as.clone(),
+                identity: None,
+            };
+            Ok((path.clone(), source))
+        });
+        sources.collect()
     }
 
     /// Joins the labels, and stores the output.

@@ -19,6 +19,7 @@ mod error;
 mod event_times;
 mod files;
 mod join;
+mod label_files;
 mod label_search;
 mod missing_values;
 mod queries;
@@ -35,9 +36,10 @@ mod worker;
 
 pub use batch::{AllEntities, BatchJoin, BatchLabels, BatchTime};
 pub use compare::{LabelChanges, compare_labels};
-pub use create::{DatasetReport, DatasetRequest, create, create_split};
+pub use create::{DatasetReport, DatasetRequest, create, create_split, create_with};
 pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
+pub use label_files::LabelOptions;
 pub use recall::{ChangedDataset, Corrections, Recall, recall};
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use arrow::datatypes::DataType;
-use lineate_intake::{ForeignFile, columns_among};
+use lineate_intake::columns_among_with;
 use lineate_node::{
     ServicePlan,
     api::{Notice, NoticeKind},
 };
 
-use crate::{Error, Result, columns::spine_intake};
+use crate::{Error, Result, columns::spine_intake, label_files::LabelFiles};
 
 /// The column that is chosen if the labels have it.
 const USUAL: &str = "event_timestamp";
@@ -18,10 +18,15 @@ const USUAL: &str = "event_timestamp";
 ///
 /// # Errors
 /// The file cannot be read, or it has several such columns, or other times besides.
-pub(crate) fn choose(plan: &ServicePlan, labels: &ForeignFile) -> Result<(String, Option<Notice>)> {
+pub(crate) fn choose(plan: &ServicePlan, labels: &LabelFiles) -> Result<(String, Option<Notice>)> {
     let event_times = plan.views.iter().map(|view| view.view.event_time.as_str());
     let wanted: BTreeSet<&str> = event_times.chain([USUAL]).collect();
-    let found = if wanted.len() > 1 { columns_among(labels, &wanted)? } else { Vec::new() };
+    let files = if wanted.len() > 1 { labels.open()? } else { Vec::new() };
+    // Parts without rows can be empty files.
+    let found = match files.iter().find(|file| file.bytes() > 0).or(files.first()) {
+        Some(first) => columns_among_with(first, &labels.options, &wanted)?,
+        None => Vec::new(),
+    };
     if found.is_empty() || found.contains(&USUAL) {
         return Ok((USUAL.to_owned(), None));
     }
@@ -33,7 +38,11 @@ pub(crate) fn choose(plan: &ServicePlan, labels: &ForeignFile) -> Result<(String
         )));
     };
     // With two times, one is often that of the outcome. Joining at it would leak the future.
-    let schema = spine_intake(plan, only)?.open(labels)?.schema().clone();
+    let schema = spine_intake(plan, only)?
+        .with_file_options(labels.options.clone())
+        .open_all(&files)?
+        .schema()
+        .clone();
     let is_time = |data_type: &DataType| {
         matches!(data_type, DataType::Timestamp(..) | DataType::Date32 | DataType::Date64)
     };

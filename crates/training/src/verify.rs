@@ -303,6 +303,7 @@ mod tests {
             hashes: Hash::of(b"hashes"),
             source: None,
             run: None,
+            further_sources: None,
         };
         let (version, created, record) = (3, TimestampUs(0), Hash::of(b"record"));
         let mut dataset =

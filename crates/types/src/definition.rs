@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, fmt};
 use minicbor::{Decode, Encode};
 
 use crate::{
-    Aggregate, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy, EventIdentity, HistoryId,
-    KeyType, KnownAfter, Name, ViewId,
+    Aggregate, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy, EventIdentity, FileOptions,
+    HistoryId, KeyType, KnownAfter, Name, ViewId,
 };
 
 /// One join key of an entity.
@@ -145,6 +145,9 @@ pub struct ViewDefinition {
     /// How the store computes the rows. `None` if callers write them.
     #[n(15)]
     pub computation: Option<Computation>,
+    /// How its files are read; `None` if nothing is stated. Since level 4.
+    #[n(16)]
+    pub files: Option<FileOptions>,
 }
 
 impl ViewDefinition {
@@ -251,6 +254,11 @@ impl ViewDefinition {
             Some(known_after) => Some(Self::after(&self.event_time, known_after)),
             None => self.created_time.as_ref().map(Name::to_string),
         }
+    }
+
+    /// The options of a request, with those of the view for what it does not state.
+    pub fn file_options(&self, requested: &FileOptions) -> FileOptions {
+        self.files.iter().fold(requested.clone(), FileOptions::or)
     }
 
     /// The name that a column has in the data, if it differs.

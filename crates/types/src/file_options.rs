@@ -87,6 +87,40 @@ impl FileOptions {
     }
 }
 
+/// As in a definition, which is YAML: `{separator: ";", date_order: dmy}`.
+impl fmt::Display for FileOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |texts: &[String]| {
+            let texts: Vec<String> = texts.iter().map(|text| quoted(text)).collect();
+            (!texts.is_empty()).then(|| format!("[{}]", texts.join(", ")))
+        };
+        let fields = [
+            ("separator", self.separator.map(|mark| quoted(&mark.to_string()))),
+            ("nulls", list(&self.nulls)),
+            ("decimal_mark", self.decimal_mark.map(|mark| mark.to_string())),
+            ("date_order", self.date_order.map(|order| order.to_string())),
+            ("time_formats", list(&self.time_formats)),
+            ("time_zone", self.time_zone.as_deref().map(quoted)),
+            ("skip_rows", self.skip_rows.map(|rows| rows.to_string())),
+        ];
+        let stated: Vec<String> =
+            fields.into_iter().filter_map(|(name, value)| Some(format!("{name}: {}", value?))).collect();
+        write!(f, "{{{}}}", stated.join(", "))
+    }
+}
+
+/// A text as a string of YAML, without what a terminal would not show.
+fn quoted(text: &str) -> String {
+    let escaped = text.chars().map(|character| match character {
+        '"' | '\\' | '\t' => character.escape_default().to_string(),
+        ' '..='~' => character.to_string(),
+        _ if character.is_alphanumeric() => character.to_string(),
+        ..='\u{ffff}' => format!("\\u{:04x}", u32::from(character)),
+        _ => format!("\\U{:08x}", u32::from(character)),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
+
 /// The most null texts, and the most formats of times.
 const MOST_TEXTS: usize = 32;
 /// The most bytes of one.

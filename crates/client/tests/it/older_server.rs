@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures::stream::BoxStream;
-use lineate_client::v1::{self, lineage_server::Lineage};
+use lineate_client::{
+    UploadSource, Uploaded,
+    v1::{self, lineage_server::Lineage},
+};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
@@ -125,4 +128,29 @@ async fn a_removal_without_progress_has_the_whole_timeout() {
         Duration::from_millis(store.timeouts.lock().expect("not poisoned").last().expect("a request") + 1);
     let since_attempt = ATTEMPT_ENDED.get().expect("an attempt").elapsed();
     assert!(left + since_attempt >= TIMEOUT, "the first attempt was counted: {left:?} were left");
+}
+
+#[tokio::test]
+async fn what_an_older_server_would_ignore_is_not_sent() {
+    let client = FakeStore::default().client();
+    let file_options = Some(v1::FileOptions { date_order: "dmy".into(), ..Default::default() });
+    let source = UploadSource::File("labels.csv".into());
+    let file = Uploaded { source, upload_id: "1".into(), hash: String::new(), bytes: 0 };
+    let load = v1::IngestRequest { file_options: file_options.clone(), ..Default::default() };
+    let values = v1::FillValuesRequest { file_options, ..Default::default() };
+    let push = v1::PushOpen { allow_absent: true, ..Default::default() };
+    let labels = vec![file.clone(), file];
+    let refusals = [
+        client.load_files(load.clone(), Vec::new(), drop).await.err(),
+        client.plan_ingest(load, Vec::new(), drop).await.err(),
+        client.fill_values(values, Vec::new(), drop).await.err(),
+        client.push_with(push, futures::stream::empty(), |_| ()).await.err(),
+        client.create_dataset_of_files(v1::CreateDatasetRequest::default(), labels, drop).await.err(),
+    ];
+    for refusal in refusals {
+        assert_eq!(
+            refusal.expect("refused").to_string(),
+            "the server is too old for this request; upgrade it"
+        );
+    }
 }

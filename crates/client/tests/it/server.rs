@@ -214,6 +214,13 @@ impl store_server::Store for FakeStore {
         Err(Status::unimplemented("no test links tables"))
     }
 
+    async fn check_file_options(
+        &self,
+        _: Request<v1::FileOptions>,
+    ) -> Result<Response<v1::CheckFileOptionsReply>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn open_session(
         &self,
         request: Request<v1::OpenSessionRequest>,

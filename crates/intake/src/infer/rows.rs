@@ -156,6 +156,7 @@ fn view(
         retention: None,
         identity: None,
         computation: None,
+        files: None,
         naive_times_are_utc: true,
         sources: Some(used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<_>>()?),
         features: candidates.keys.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,

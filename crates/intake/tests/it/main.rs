@@ -54,6 +54,7 @@ fn weather(features: &[(&str, &str)]) -> ViewDefinition {
         retention: None,
         identity: None,
         computation: None,
+        files: None,
         naive_times_are_utc: false,
         sources: None,
         features: features

@@ -6,7 +6,7 @@ use lineate_types::{SPLIT_COLUMN, limits};
 
 use super::{
     Artifact, Assertion, Collection, Dataset, Erasure, Evaluation, Foreign, Link, Load, MetricValue, Model,
-    Record, Run, RunEvent, Seal, Service, SigningKey,
+    Record, Run, RunEvent, Seal, Service, SigningKey, Source,
 };
 use crate::{Error, Result};
 
@@ -21,6 +21,13 @@ pub(super) fn record(record: &Record) -> Result<()> {
     }
     within(record.kind().as_str(), "bytes", record.encode().len(), limits::RECORD_BYTES)?;
     match record {
+        Record::Source(Source { read_as: Some(facts), .. }) => {
+            if facts.is_empty() || !facts.is_sorted_by(|left, right| left < right) {
+                return invalid("its `read_as` is empty or not ascending".to_owned());
+            }
+            let mut texts = facts.iter().flat_map(|(subject, value)| [subject, value]);
+            texts.try_for_each(|text| label("fact about a file", text))?;
+        }
         Record::Service(Service { views, .. }) => {
             edges("service", views.len())?;
             if views.is_empty() {
@@ -116,7 +123,11 @@ fn check_metrics(metrics: &BTreeMap<String, MetricValue>) -> Result<()> {
 
 fn check_dataset(dataset: &Dataset) -> Result<()> {
     let invalid = |why: String| Err(Error::InvalidRecord { record: "dataset", why });
-    edges("dataset", dataset.views.len() + dataset.inputs.len())?;
+    let further = dataset.spine.further_sources.as_ref().map(Vec::len);
+    edges("dataset", dataset.views.len() + dataset.inputs.len() + further.unwrap_or(0))?;
+    if further.is_some_and(|further| further == 0 || dataset.spine.source.is_none()) {
+        return invalid("its further sources are empty, or there is no first one".to_owned());
+    }
     dataset.columns.iter().try_for_each(|column| label("name of a column", &column.name))?;
     let Some(spine) = dataset.columns.get(..dataset.spine.columns as usize) else {
         let (of_spine, all) = (dataset.spine.columns, dataset.columns.len());

@@ -23,6 +23,16 @@ pub struct Spine {
     /// The rule by which the last of the columns splits the labels into parts, if they are split. Since level 3.
     #[n(3)]
     pub split: Option<String>,
+    /// The records of the files after the first one, in order, if there are any. Since level 4.
+    #[n(4)]
+    pub further_sources: Option<Vec<Hash>>,
+}
+
+impl Spine {
+    /// The records of all files with the labels, in order.
+    pub fn sources(&self) -> impl Iterator<Item = Hash> {
+        self.source.iter().chain(self.further_sources.iter().flatten()).copied()
+    }
 }
 
 /// A column of the training set.

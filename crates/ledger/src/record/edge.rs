@@ -159,7 +159,7 @@ pub(super) fn of(record: &Record) -> Vec<Edge> {
         Record::Dataset(Dataset { service, views, spine, inputs, run, .. }) => {
             add(Role::HadPlan, *service);
             views.iter().for_each(|view| add(Role::HadPlan, *view));
-            spine.source.iter().chain(inputs).for_each(|input| add(Role::WasDerivedFrom, *input));
+            spine.sources().chain(inputs.iter().copied()).for_each(|input| add(Role::WasDerivedFrom, input));
             run.iter().for_each(|run| add(Role::WasGeneratedBy, *run));
         }
         Record::Run(Run { parent, inputs, .. }) => {

@@ -54,6 +54,22 @@ pub struct Source {
     /// The run that wrote the data, or its last event at that time.
     #[n(4)]
     pub run: Option<Hash>,
+    /// How the file was read, such as its separator: pairs of a subject and a value, ascending. `None` if there is nothing to say. Since
+    /// level 4.
+    #[n(5)]
+    pub read_as: Option<Vec<(String, String)>>,
+}
+
+impl Source {
+    /// How the file was read, with the values of each subject as one text.
+    pub fn read_as_by_subject(&self) -> Option<BTreeMap<String, String>> {
+        let mut facts: BTreeMap<String, String> = BTreeMap::new();
+        for (subject, value) in self.read_as.as_ref()? {
+            let known = facts.entry(subject.clone());
+            known.and_modify(|known| known.extend([", ", value])).or_insert_with(|| value.clone());
+        }
+        Some(facts)
+    }
 }
 
 /// The content of a file.

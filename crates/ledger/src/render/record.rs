@@ -59,14 +59,7 @@ pub fn record(record: &Record, context: RecordContext<'_>) -> Map<String, Value>
             }),
             "signing_key": signing_key.map(|key| hex::encode(*key)),
         }),
-        Record::Source(Source { path, file, run, .. }) => json!({
-            "path": text(path),
-            "format": file.map(|file| file.format.as_str()),
-            "rows": file.map(|file| file.rows),
-            "bytes": file.map(|file| file.bytes),
-            "hashes": file.map(|file| text(&file.hashes)),
-            "run": run.as_ref().map(node),
-        }),
+        Record::Source(source) => source_fields(source, context),
         Record::View(View { definition_hash, entity, previous, inputs, .. }) => {
             let mut fields = json!({
                 "entity": entity.as_str(),
@@ -225,6 +218,22 @@ fn seal_fields(seal: &Seal, context: RecordContext<'_>) -> Value {
     })
 }
 
+fn source_fields(source: &Source, context: RecordContext<'_>) -> Value {
+    let file = source.file;
+    let mut fields = json!({
+        "path": (context.text)(source.path),
+        "format": file.map(|file| file.format.as_str()),
+        "rows": file.map(|file| file.rows),
+        "bytes": file.map(|file| file.bytes),
+        "hashes": file.map(|file| (context.text)(file.hashes)),
+        "run": source.run.map(context.node),
+    });
+    if let Some((fields, read_as)) = fields.as_object_mut().zip(source.read_as_by_subject()) {
+        fields.insert("read_as".to_owned(), json!(read_as));
+    }
+    fields
+}
+
 fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
     let nodes = |ids: &BTreeSet<Hash>| ids.iter().map(|id| (context.node)(*id)).collect::<Vec<_>>();
     let columns = dataset.columns.iter().map(|column| json!({"name": column.name, "type": column.data_type}));
@@ -247,6 +256,10 @@ fn dataset_fields(dataset: &Dataset, context: RecordContext<'_>) -> Value {
         "inputs": nodes(&dataset.inputs),
         "run": dataset.run.map(context.node),
     });
+    let spine = fields.get_mut("spine").and_then(Value::as_object_mut);
+    if let Some((spine, further)) = spine.zip(dataset.spine.further_sources.as_ref()) {
+        spine.insert("further_sources".to_owned(), further.iter().copied().map(context.node).collect());
+    }
     if let (Some(fields), Some(split)) = (fields.as_object_mut(), &dataset.spine.split) {
         fields.insert("split".to_owned(), split.as_str().into());
     }

@@ -69,7 +69,9 @@ fn source() -> impl Strategy<Value = Record> {
     let file = (sealed(), any::<u64>(), any::<u64>(), format)
         .prop_map(|(hashes, bytes, rows, format)| SourceFile { hashes, bytes, rows, format });
     (name(), sealed(), option::of(file), foreign(), option::of(hash())).prop_map(
-        |(project, path, file, foreign, run)| Record::Source(Source { project, path, file, foreign, run }),
+        |(project, path, file, foreign, run)| {
+            Record::Source(Source { project, path, file, foreign, run, read_as: None })
+        },
     )
 }
 
@@ -150,7 +152,7 @@ fn dataset() -> impl Strategy<Value = Record> {
                 version,
                 service,
                 views,
-                spine: Spine { source, columns: 1, time_column, split: None },
+                spine: Spine { source, columns: 1, time_column, split: None, further_sources: None },
                 mode,
                 snapshot,
                 contract_version,

@@ -36,6 +36,7 @@ pub(crate) fn genesis() -> Record {
 
 pub(crate) fn source(path: &str) -> Record {
     Record::Source(Source {
+        read_as: None,
         project: flights(),
         path: sealed(path),
         file: Some(SourceFile {
@@ -106,7 +107,13 @@ pub(crate) fn dataset(version: u32, service: Hash, views: &[Hash], inputs: &[Has
         version,
         service,
         views: views.iter().copied().collect(),
-        spine: Spine { source: None, columns: 2, time_column: "event_timestamp".into(), split: None },
+        spine: Spine {
+            source: None,
+            columns: 2,
+            time_column: "event_timestamp".into(),
+            split: None,
+            further_sources: None,
+        },
         mode: Some(MatchMode::Known),
         snapshot: TimestampUs(1_370_088_000_000_010),
         contract_version: 1,

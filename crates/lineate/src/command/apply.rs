@@ -36,7 +36,7 @@ A file:
       created_time: created_timestamp    # optional: when it became known, or event_timestamp + 1d
       ttl: 3h                            # optional: lookups and labels ignore rows that are older
       retention: 400d                    # optional: how long rows are kept; older ones are removed
-      naive_times: utc                   # optional: read times without a zone as UTC
+      naive_times: utc                   # optional: times without a zone are UTC; see also `files`
       owner: ops@example.com             # optional, as are description: and tags: {key: value}
       identity: []                       # for windows: the key and the time identify an event
       features: [{name: temp, type: float64}]
@@ -51,7 +51,7 @@ A file:
 Types: bool int32 int64 uint64 float32 float64 string bytes timestamp date duration uuid json decimal(38,9) \
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
-A view keeps its rows if features are added or renamed (`was: OLD_NAME`), or if `ttl`, `retention`, `from` or \
+A view keeps its rows if features are added or renamed (`was: OLD_NAME`), or if `ttl`, `retention`, `from`, `files` or \
 `naive_times` changes. After any other change it starts empty, unless that undoes an earlier one; `lineate fill` loads \
 the rows of earlier versions. If a service would answer differently, or rows would be removed, the plan says so and \
 `apply` asks for confirmation.";

@@ -15,7 +15,10 @@ use lineate_client::{
 use lineate_types::{NameError, VersionedName};
 use serde_json::{Value, json};
 
-use super::{Outcome, reading::ReadingArguments};
+use super::{
+    Outcome,
+    reading::{FileArguments, ReadingArguments},
+};
 use crate::{
     error::Error,
     output::{
@@ -50,7 +53,8 @@ rows of its event time.";
 #[command(
     after_help = EXAMPLES,
     mut_arg("columns", |argument| argument.requires("values")),
-    mut_arg("strict", |argument| argument.requires("values"))
+    mut_arg("strict", |argument| argument.requires("values")),
+    mut_group("file_options", |group| group.requires("values"))
 )]
 pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
@@ -67,6 +71,8 @@ pub(crate) struct Arguments {
     run: Option<String>,
     #[command(flatten)]
     reading: ReadingArguments,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 /// Where rows come from.

@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use super::{
     Outcome,
     get_batch::{self, TableArguments, Wanted},
+    reading::FileArguments,
     served_model,
     served_model::ServedModel,
 };
@@ -30,8 +31,7 @@ use crate::{
 
 const EXAMPLES: &str = "\
 Examples:
-  lineate get delay_model --entity origin=JFK,dest=LAX
-  lineate get delay_model --entity origin=JFK --entity origin=LGA
+  lineate get delay_model --entity origin=JFK,dest=LAX --entity origin=LGA,dest=SFO
   lineate get model:late@production --entity origin=JFK --at 2013-06-01T12:00:00Z
   lineate get model:late@production --all --output batch.parquet
   lineate get sales_model --entity 'Store ID=7'          a key by its name in the data (`from`)
@@ -42,11 +42,9 @@ view's ttl). The answer is valid as of the time shown; later writes cannot chang
 
 With --at, you get what the service answered at that time, without rows that were written later. If it did not exist \
 yet, you get what a training set made now has for that time. --mode chooses: `served` is the first; `known` and \
-`event` are modes of `lineate dataset create`. The answer says which one it is.
+`event` are modes of `lineate dataset create`.
 
-A model stands for the service that it was trained with, and an alias for the version that had it at that time. So \
-one command shows the model and the values behind a prediction.
-
+A model stands for the service that it was trained with, and an alias for the version that had it at that time. \
 A table, for batch scoring, has the columns of the entities, then the features in the order of training, all at one time. \
 Without --output, it is printed as NDJSON.";
 
@@ -54,6 +52,7 @@ Without --output, it is printed as NDJSON.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("whose"))]
+#[command(mut_group("file_options", |group| group.conflicts_with_all(["entities", "all"])))]
 pub(crate) struct Arguments {
     /// The service: [project/]name[@vN], or model:[PROJECT/]NAME[@ALIAS]
     #[arg(value_name = "SERVICE")]
@@ -70,9 +69,11 @@ pub(crate) struct Arguments {
     /// Which rows count at that time [default: served, if the service existed then]
     #[arg(long, requires = "at")]
     mode: Option<Mode>,
-    /// Accept an answer that lacks the newest writes, up to this long, such as 2s [default: 0s]
+    /// Accept an answer that lacks writes of this long [default: 0s]
     #[arg(long, value_name = "DURATION")]
     stale: Option<DurationUs>,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 /// Which rows count at a past time.
@@ -101,7 +102,7 @@ pub(crate) async fn run(
     let columns = entity::columns(&arguments.entities)?;
     let stale = arguments.stale.map_or(Duration::ZERO, |stale| Duration::from_micros(stale.0.unsigned_abs()));
     let reader = client.clone().reading_within(stale);
-    let Arguments { service, mut entities, table, at, mode, .. } = arguments;
+    let Arguments { service, mut entities, table, at, mode, options, .. } = arguments;
     let at = at.map(|time| PastTime { time, mode: mode.map(MatchMode::from) });
     let (model, service) = match service.starts_with("model:") {
         true => {
@@ -112,7 +113,7 @@ pub(crate) async fn run(
         false => (None, service),
     };
     if table.is_wanted() {
-        get_batch::run(table, Wanted { model, service, at }, &reader, output).await?;
+        get_batch::run(table, options, Wanted { model, service, at }, &reader, output).await?;
         return Ok(Outcome::Done);
     }
     if entities.is_empty() {

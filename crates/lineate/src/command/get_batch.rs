@@ -3,7 +3,8 @@
 use std::{
     collections::BTreeSet,
     io,
-    path::{Path, PathBuf},
+    path::PathBuf,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,13 +15,17 @@ use lineate_client::{
     Client, FeatureBatch,
     v1::{BatchOrigin, Notice, Service, definition::Definition},
 };
-use lineate_intake::{ForeignFile, IntakeBatches, SpineIntake, columns_among, unpacked_bytes};
-use lineate_types::{DataType, PastTime, limits};
+use lineate_intake::{IntakeBatches, SpineIntake, columns_among_with, unpacked_bytes};
+use lineate_types::{DataType, FileOptions, PastTime, limits};
 use serde_json::{Value, json};
 
-use super::dataset::{Saved, save};
+use super::{
+    dataset::{Saved, save},
+    reading::FileArguments,
+};
 use crate::{
     error::Error,
+    inputs::Inputs,
     output::{
         Output, Page, Report, failure,
         file::{self, OutputFile},
@@ -35,7 +40,7 @@ use crate::{
 #[derive(Debug, Args)]
 #[group(id = "table", requires = "whose")]
 pub(super) struct TableArguments {
-    /// A table of the entities in this file: Parquet, CSV, NDJSON or Arrow
+    /// A table of the entities in this file, directory or pattern, or in -
     #[arg(long = "entities", value_name = "FILE", group = "whose")]
     list: Option<PathBuf>,
     /// A table of all entities that have a row
@@ -64,20 +69,23 @@ pub(super) struct Wanted {
 
 pub(super) async fn run(
     arguments: TableArguments,
+    options: FileArguments,
     wanted: Wanted,
     client: &Client,
     output: &mut Output,
 ) -> Result<(), Error> {
     let (started, file) = (Instant::now(), arguments.output.file());
     let mut formulas = arguments.formulas.for_file(file.as_ref().map(OutputFile::path))?;
+    let (options, inputs) =
+        (options.options()?, Arc::new(Inputs::find_to_read(arguments.list.as_slice()).await?));
     if let Some(file) = &file {
-        file.check(arguments.list.as_deref())?;
+        file.check(inputs.same_as(file.path()))?;
     }
     let Wanted { model, service, at } = wanted;
     let (batch, intake) = match &arguments.list {
         None => (patiently(JOINING, client.get_batch(&service, at)).await?, None),
-        Some(path) => {
-            let (batches, intake) = open(client, &service, path).await?;
+        Some(_) => {
+            let (batches, intake) = open(client, &service, inputs.clone(), options).await?;
             (patiently(JOINING, client.get_batch_of(&service, read(batches), at)).await?, Some(intake))
         }
     };
@@ -119,26 +127,31 @@ pub(super) async fn run(
 /// What the command waits for before the first rows.
 const JOINING: &str = "looking up";
 
-/// Opens a file of entities. Text is read with the types that the service needs, so that a key such as `007` stays as it is.
-async fn open(client: &Client, service: &str, path: &Path) -> Result<(IntakeBatches, SpineIntake), Error> {
-    lineate_client::check_input(path)?;
+/// Opens files of entities. Text is read with the types that the service needs, so that a key such as `007` stays as it is.
+async fn open(
+    client: &Client,
+    service: &str,
+    inputs: Arc<Inputs>,
+    options: FileOptions,
+) -> Result<(IntakeBatches, SpineIntake), Error> {
     let described = match client.describe(&format!("service:{service}")).await?.definition {
         Some(Definition::Service(described)) => described,
         _ => Service::default(),
     };
-    let path = path.to_owned();
     let opening = move || -> lineate_intake::Result<_> {
-        let file = ForeignFile::open(&path)?;
+        let files = inputs.open_all()?;
         // Only the server knows whether times need a zone, and which other names a key has.
         let needed = described.keys.iter().chain(&described.request);
         let needed: Vec<_> = needed.filter(|column| !column.r#type.contains("timestamp")).collect();
         let names: BTreeSet<&str> = needed.iter().map(|column| column.name.as_str()).collect();
-        let present = columns_among(&file, &names)?;
+        let first = files.iter().find(|file| file.bytes() > 0).or(files.first());
+        let present =
+            first.map(|file| columns_among_with(file, &options, &names)).transpose()?.unwrap_or_default();
         let typed = needed.iter().filter(|column| present.contains(&column.name.as_str()));
         let typed =
             typed.filter_map(|column| Some((column.name.clone(), column.r#type.parse::<DataType>().ok()?)));
-        let intake = SpineIntake::without_time(typed);
-        Ok((intake.open(&file)?, intake))
+        let intake = SpineIntake::without_time(typed).with_file_options(options);
+        Ok((intake.open_all(&files)?, intake))
     };
     progress::blocking(move |_| opening()).await?.map_err(|error| Error::Data(Box::new(error)))
 }

@@ -1,25 +1,23 @@
 //! `lineate infer`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
 use clap::Args;
-use lineate_client::{
-    check_input,
-    v1::{Progress, progress::Unit},
-};
-use lineate_intake::{
-    ForeignFile,
-    infer::{InferProgress, Inferred, InferredColumn, Known, Role, infer, stem},
-};
-use lineate_types::{DataType, DurationUs, Name, ViewDefinition};
+use lineate_client::v1::{Progress, progress::Unit};
+use lineate_intake::infer::{InferProgress, Inferred, InferredColumn, Known, Role, infer_with, stem};
+use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
 use serde_json::{Value, json};
 
-use super::Outcome;
+use super::{
+    Outcome,
+    reading::{FileArguments, files_document},
+};
 use crate::{
     error::Error,
+    inputs::{Inputs, is_pattern},
     output::{Output, Page, Report, failure, number, plain, progress},
 };
 
@@ -40,7 +38,7 @@ const PROJECT: &str = "main";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// Files of one view: Parquet, CSV, NDJSON or Arrow
+    /// The data of one view: files, directories, patterns, or - for standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The column that says what a row is about; can be repeated
@@ -55,6 +53,8 @@ pub(crate) struct Arguments {
     /// The name of the view [default: that of the first file]
     #[arg(long, value_name = "NAME")]
     view: Option<Name>,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 pub(crate) async fn run(
@@ -62,28 +62,30 @@ pub(crate) async fn run(
     project: Option<Name>,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { files, keys, time, label, view } = arguments;
-    let of_file = files.first().and_then(|path| stem(&path.file_stem()?.to_string_lossy()));
+    let Arguments { files, keys, time, label, view, options } = arguments;
+    let of_file = files.first().and_then(|path| table_name(path));
     let named = |text: String| Name::new(text).map_err(|cause| Error::Usage(cause.to_string()));
     let view = match view {
         Some(view) => view,
         None => named(of_file.unwrap_or_else(|| "data".to_owned()))?,
     };
     let project = project.map_or_else(|| named(PROJECT.to_owned()), Ok)?;
-    files.iter().try_for_each(|path| check_input(path))?;
+    let (options, inputs) = (options.options()?, Inputs::find_to_read(&files).await?);
     let names = files.iter().map(|path| path.display().to_string()).collect();
     let reading = progress::blocking(move |show| {
-        let opened = files.iter().map(|path| ForeignFile::open(path)).collect::<Result<Vec<_>, _>>();
         let known = Known { keys, event_time: time, label };
-        opened.and_then(|files| infer(&files, &known, &|progress| show(shown(progress))))
+        infer_with(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });
-    let inferred = reading.await?.map_err(|cause| Error::Data(Box::new(cause)))?;
-    let definition = Definition { project, view, inferred, files: names };
+    let (inferred, findings) = reading.await??;
+    let definition = Definition { project, view, inferred, options: findings.options, files: names };
     output.report(&definition)?;
     for column in &definition.inferred.columns {
         if let Some(why) = column.why_missing() {
             failure::warn(&format!("column `{}` is left out: {why}", column.source), output.format());
         }
+    }
+    for warning in findings.warnings.into_iter().chain(definition.text_warnings()) {
+        failure::warn(&warning, output.format());
     }
     if let Some((period, created_time)) = definition.known_late() {
         // Also warn, because the comments are not seen if the output is piped.
@@ -98,22 +100,27 @@ pub(crate) async fn run(
     if let Some(time) = definition.local_time() {
         failure::warn(
             &format!(
-                "the times in `{time}` have no zone, and are read as UTC; if they are local, give them their zone, in pandas \
-                 `df[\"{time}\"] = df[\"{time}\"].dt.tz_localize(\"America/New_York\")`"
-            ),
-            output.format(),
-        );
-    }
-    for column in definition.partition_columns() {
-        failure::warn(
-            &format!(
-                "`{column}` is only in the names of the directories, which are not read, so the view lacks it; to keep it, write it into \
-                 the files, in pandas `pd.read_parquet(DIRECTORY).to_parquet(FILE)`"
+                "the times in `{time}` have no zone, and are read as UTC; if they are local, name their zone, as in \
+                 `--time-zone America/New_York`"
             ),
             output.format(),
         );
     }
     Ok(Outcome::Done)
+}
+
+/// The name of the table at a path: its last part that is no pattern and no partition, without extensions of formats.
+fn table_name(path: &Path) -> Option<String> {
+    let is_name = |part: &&Path| {
+        let name = part.file_name().unwrap_or_default().to_string_lossy();
+        part.is_file() || !(is_pattern(&name) || name.contains('='))
+    };
+    let path = path.ancestors().find(is_name).filter(|path| !path.starts_with("/dev"))?;
+    let is_packed = path.extension().is_some_and(|end| {
+        ["gz", "gzip", "zst", "zstd"].iter().any(|packed| end.eq_ignore_ascii_case(packed))
+    });
+    let unpacked = if is_packed { Path::new(path.file_stem()?) } else { path };
+    stem(&unpacked.file_stem()?.to_string_lossy())
 }
 
 /// Converts the progress to the form that a bar shows.
@@ -132,6 +139,8 @@ struct Definition {
     project: Name,
     view: Name,
     inferred: Inferred,
+    /// How the files were read.
+    options: FileOptions,
     files: Vec<String>,
 }
 
@@ -157,15 +166,15 @@ impl Definition {
         self.inferred.may_be_local.then_some(event_time.source.as_str())
     }
 
-    /// The columns that are in directory names such as `city=Berlin`, and not in the files.
-    fn partition_columns(&self) -> BTreeSet<&str> {
-        let directories = self.files.iter().filter_map(|file| Path::new(file).parent()).flatten();
-        let names = directories.filter_map(|directory| Some(directory.to_str()?.split_once('=')?.0));
-        let mut names: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
-        names.retain(|name| {
-            self.inferred.columns.iter().all(|column| !column.source.eq_ignore_ascii_case(name))
-        });
-        names
+    /// A warning for each feature that is text because of a few cells.
+    fn text_warnings(&self) -> impl Iterator<Item = String> {
+        self.columns(|role| matches!(role, Role::Feature(_))).filter_map(|column| {
+            let (name, found) = (&column.source, quoted(column.not_a_number.as_ref()?));
+            Some(format!(
+                "`{name}` is text because of {found}, although most of its values are numbers; if that means a missing value, \
+                 say so with `--null-text`, or else correct the data"
+            ))
+        })
     }
 
     /// `user` for `user_id`, `store_product` for `store_id` and `product_id`.
@@ -189,7 +198,7 @@ impl Definition {
 
 impl Report for Definition {
     fn text(&self, page: &mut Page) {
-        let Self { project, view, inferred, files } = self;
+        let Self { project, view, inferred, options, files } = self;
         let more = if inferred.is_partial { "the first " } else { "" };
         page.line(&format!(
             "# Found in {more}{} of {}. Change what is wrong, then:",
@@ -236,6 +245,9 @@ impl Report for Definition {
         }
         if inferred.has_naive_times {
             page.line("    naive_times: utc  # times without a zone are UTC; local ones need theirs");
+        }
+        if !options.is_empty() {
+            page.line(&format!("    files: {options}  # how its files are read"));
         }
         let sources = self.sources();
         if !sources.is_empty() {
@@ -288,6 +300,9 @@ impl Report for Definition {
         if self.inferred.has_naive_times {
             view["naive_times"] = "utc".into();
         }
+        if !self.options.is_empty() {
+            view["files"] = files_document(&(&self.options).into());
+        }
         json!({
             "project": self.project,
             "entities": [{"name": self.entity(), "keys": keys.collect::<Vec<_>>()}],
@@ -325,7 +340,7 @@ fn feature_line(column: &InferredColumn, rows: u64) -> Option<String> {
             let comment = match &column.not_a_number {
                 None => nulls,
                 Some(found) => format!(
-                    "  # text because of {}; if these are numbers, convert them first: write 39.81, and nothing if one is missing",
+                    "  # text because of {}; if these are numbers, correct it, or name it with --null-text",
                     plain(&quoted(found))
                 ),
             };

@@ -12,9 +12,15 @@ use lineate_client::{
 use lineate_ledger::render::joined_lines;
 use serde_json::{Value, json};
 
-use super::{Outcome, dataset::RowsToSend, reading::ReadingArguments, withdraw};
+use super::{
+    Outcome,
+    dataset::RowsToSend,
+    reading::{FileArguments, ReadingArguments},
+    withdraw,
+};
 use crate::{
     error::Error,
+    inputs::Inputs,
     output::{
         Output, Page, Report, failure, live_models, notices, number, plain,
         progress::Bar,
@@ -25,24 +31,19 @@ use crate::{
 const EXAMPLES: &str = "\
 Examples:
   lineate ingest weather weather.parquet
-  lineate ingest weather 2013/*.csv            many files, one atomic load
-  lineate ingest weather weather.parquet --again
+  lineate ingest weather 2013/ '2014/**/*.csv.gz'    many files, one atomic load
   lineate ingest weather weather.parquet --plan    what would change, and for which live models
   lineate ingest spend sales.csv --column amount='Total Amount'
   lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__history GROUP BY id\"
 
-Columns are matched by name: the view's keys, its event time, its created time if it has one, every \
-feature, and optionally the boolean `__deleted`, which deletes the key and needs no features. Rows may be \
-late and in any order. A row whose created time is null counts as known from its commit. Files that are already in the \
-view are skipped and reported, so `ingest weather 2013/*.csv` loads only new ones.
-
-Other columns are left out. Values may have another type if nothing is lost: whole numbers for floats and \
-the reverse, dates and numbers since 1970 for times. Whatever is left out, renamed or converted is reported. A number \
-with more digits than its float type holds becomes the nearest float, with a notice unless it is a fraction in CSV or NDJSON.";
+Columns are matched by name, also in directories such as city=Bonn: keys, times, every feature, and optionally the \
+boolean `__deleted`, which deletes the key and needs no features. Rows may be late and in any order. A null created time \
+means the commit time. Files that the view has already are skipped. Other columns are left out, and values may have \
+another type if nothing is lost. All of this is reported; docs/files.md has the rules.";
 
 /// Loads files into a feature view, atomically
 ///
-/// The format (Parquet, CSV, NDJSON or Arrow) is detected from the content. All rows of a load become visible
+/// The format (Parquet, CSV, JSON or Arrow) is detected from the content. All rows of a load become visible
 /// together. If any row is invalid, nothing is loaded. A load has at most 4,096 files.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -50,7 +51,7 @@ pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
     view: String,
-    /// Files to load; if rows have the same keys and times, the last one wins
+    /// Files, directories, patterns or -; of rows with equal keys and times, the last wins
     #[arg(required_unless_present = "sql", value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Load the result of a query instead; its trace goes on into the views that it reads
@@ -76,6 +77,8 @@ pub(crate) struct Arguments {
     run: String,
     #[command(flatten)]
     reading: ReadingArguments,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 pub(crate) async fn run(
@@ -84,7 +87,8 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let started = Instant::now();
-    let Arguments { view, files, sql, again, plan, replace, reason, yes, run, reading } = arguments;
+    let Arguments { view, files, sql, again, plan, replace, reason, yes, run, reading, options } = arguments;
+    let (file_options, inputs) = (options.message()?, Inputs::find(&files).await?);
     if let Some(load) = replace.as_deref().filter(|_| !yes) {
         withdraw::confirm_load(client, load).await?;
     }
@@ -99,9 +103,18 @@ pub(crate) async fn run(
         _ => run,
     };
     let of_query = result.as_ref().map(|result| result.source.clone());
-    let files: Vec<UploadSource> = files.into_iter().map(UploadSource::File).chain(of_query).collect();
-    let request =
-        IngestRequest { view, again, run, columns, strict, replace, reason, ..IngestRequest::default() };
+    let files: Vec<UploadSource> = inputs.files().iter().cloned().chain(of_query).collect();
+    let request = IngestRequest {
+        view,
+        again,
+        run,
+        columns,
+        strict,
+        file_options,
+        replace,
+        reason,
+        ..IngestRequest::default()
+    };
     if plan {
         return plan::run(client, request, files, output).await;
     }

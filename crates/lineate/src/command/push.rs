@@ -1,21 +1,38 @@
 //! `lineate push`.
 
+mod files;
+
 use std::{
-    cell::RefCell, collections::VecDeque, fmt, io::IsTerminal, path::PathBuf, pin::pin, time::Instant,
+    cell::RefCell,
+    collections::VecDeque,
+    fmt,
+    fs::Metadata,
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+    time::Instant,
 };
 
 use clap::Args;
-use futures::TryStreamExt;
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_client::{
-    Client, PushSummary,
-    v1::{Progress, progress::Unit},
+    Client, IntoView, PushSummary, Rows,
+    v1::{Progress, PushOpen, progress::Unit},
 };
+use lineate_intake::is_json_lines;
 use serde_json::{Value, json};
-use tokio::{fs::File, io::AsyncRead};
+use tokio::{
+    fs::File,
+    io::{AsyncRead, AsyncReadExt},
+};
 
-use super::{Outcome, reading::ReadingArguments};
+use self::files::PushedFiles;
+use super::{
+    Outcome,
+    reading::{FileArguments, ReadingArguments},
+};
 use crate::{
     error::Error,
+    inputs::{Inputs, STANDARD_INPUT, name_of},
     output::{Output, Page, Report, notices, number, progress::Bar, silence::Claim},
     rows,
 };
@@ -31,20 +48,32 @@ the key and needs no features.
 
 Rows are sent in batches. Each batch is atomic, and durable when acknowledged. If a line is rejected, earlier batches \
 stay written, and the error says up to which line. After a lost connection the push continues, and nothing is written \
-twice.";
+twice.
 
-/// Streams rows into a feature view: JSON objects, one per line
+Other formats, and several files, are read as by `lineate ingest`: to their end, before any row is written.";
+
+/// How many bytes show a format: a byte order mark, and the beginning of an object.
+const TELLING_BYTES: usize = 5;
+/// The most bytes that are read to find them.
+const HEAD_BYTES: usize = 64 * 1024;
+
+/// Streams rows into a feature view: JSON objects, one per line, or files
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     /// The view: [project/]name[@vN]
     #[arg(value_name = "VIEW")]
     view: String,
-    /// The file to read, or - for standard input
+    /// Files, directories, patterns, or - for standard input
     #[arg(default_value = "-", value_name = "FILE")]
-    file: PathBuf,
+    files: Vec<PathBuf>,
+    /// Take features that rows lack as null, instead of refusing them
+    #[arg(long)]
+    allow_absent: bool,
     #[command(flatten)]
     reading: ReadingArguments,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 pub(crate) async fn run(
@@ -53,63 +82,145 @@ pub(crate) async fn run(
     output: &mut Output,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Outcome, Error> {
-    let mut written = Written { view: arguments.view.clone(), ..Written::default() };
-    let mut interrupted = pin!(interrupted);
-    let is_typed = arguments.file.as_os_str() == "-" && std::io::stdin().is_terminal();
-    let _claim = is_typed.then(Claim::take);
-    // The size of the file, unless it is a pipe.
-    let mut bytes = None;
-    let reader: Box<dyn AsyncRead + Send + Unpin> = match arguments.file.to_str() {
-        Some("-") => Box::new(tokio::io::stdin()),
-        name => {
-            written.file = name.map(str::to_owned);
-            // Opening a pipe blocks until there is a writer.
-            let opened = tokio::select! {
-                opened = File::open(&arguments.file) => opened,
-                () = &mut interrupted => return Err(Error::Interrupted { written: Box::new(written) }),
-            };
-            let path = arguments.file.clone();
-            let file = opened.map_err(|source| Error::File { action: "read", path, source })?;
-            let metadata = file.metadata().await.ok().filter(std::fs::Metadata::is_file);
-            bytes = metadata.map(|metadata| metadata.len());
-            Box::new(file)
-        }
+    let Arguments { view, files, allow_absent, reading, options } = arguments;
+    let IntoView { view, columns, strict } = reading.into_view(&view);
+    let (started, file_options) = (Instant::now(), options.message()?);
+    let open = PushOpen { view: view.clone(), session: None, columns, strict, file_options, allow_absent };
+    let written = RefCell::new(Written { view: view.clone(), ..Written::default() });
+    let push = Push { client, open, written: &written };
+    let summary = tokio::select! {
+        pushed = push.all(&files) => pushed?,
+        () = interrupted => return Err(Error::Interrupted { written: Box::new(written.take()) }),
     };
-    let started = Instant::now();
-    let mut bar = Bar::new();
-    let mut progress = Progress {
-        phase: "pushing".to_owned(),
-        done: 0,
-        total: bytes,
-        unit: if bytes.is_some() { Unit::Bytes } else { Unit::Rows }.into(),
-        ..Progress::default()
-    };
-    // The last lines and the sizes of the batches that were not answered yet, oldest first.
-    let unanswered = RefCell::new(VecDeque::new());
-    let batches = rows::batches(reader)
-        .inspect_ok(|batch| unanswered.borrow_mut().push_back((rows::last_line(batch), rows::size(batch))));
-    let into = arguments.reading.into_view(&arguments.view);
-    let pushing = client.push(into, batches, |ack| {
-        written.rows += ack.rows;
-        let (last_line, size) = unanswered.borrow_mut().pop_front().unwrap_or((written.lines, 0));
-        written.lines = last_line;
-        if bytes.is_some() {
-            progress.done += size;
-            progress.rows = written.rows;
-        } else {
-            progress.done = written.rows;
-        }
-        bar.show(&progress);
-    });
-    let pushed = tokio::select! {
-        pushed = pushing => Some(pushed),
-        () = &mut interrupted => None,
-    };
-    drop(bar);
-    let Some(pushed) = pushed else { return Err(Error::Interrupted { written: Box::new(written) }) };
-    let summary = pushed.map_err(|source| Error::Push { written: Box::new(written), source })?;
-    output.report(&Pushed { view: arguments.view, summary, elapsed: started.elapsed() })?;
+    output.report(&Pushed { view, summary, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
+}
+
+/// A push in progress.
+struct Push<'a> {
+    client: &'a Client,
+    open: PushOpen,
+    written: &'a RefCell<Written>,
+}
+
+type Reader = Box<dyn AsyncRead + Send + Unpin>;
+
+impl Push<'_> {
+    /// Streams one file or pipe with lines of JSON. Reads anything else as files.
+    async fn all(&self, paths: &[PathBuf]) -> Result<PushSummary, Error> {
+        match paths {
+            [path] if path.as_os_str() == STANDARD_INPUT => {
+                let _claim = std::io::stdin().is_terminal().then(Claim::take);
+                self.stream(path, Box::new(tokio::io::stdin()), None).await
+            }
+            [path] if path.exists() && !path.is_dir() => {
+                let is_in_partition =
+                    path.parent().is_some_and(|above| above.to_string_lossy().contains('='));
+                if is_in_partition && path.is_file() {
+                    let files = self.files_of(paths).await?;
+                    if files.has_partitions()? {
+                        return self.files(files).await;
+                    }
+                }
+                // Opening a pipe blocks until there is a writer.
+                let opened = File::open(path).await;
+                let file =
+                    opened.map_err(|source| Error::File { action: "read", path: path.clone(), source })?;
+                let bytes =
+                    file.metadata().await.ok().filter(Metadata::is_file).map(|metadata| metadata.len());
+                self.written.borrow_mut().file = path.to_str().map(str::to_owned);
+                self.stream(path, Box::new(file), bytes).await
+            }
+            _ => self.files(self.files_of(paths).await?).await,
+        }
+    }
+
+    /// Pushes what a reader returns. `bytes` is the size of its file, unless it is a pipe.
+    async fn stream(&self, path: &Path, reader: Reader, bytes: Option<u64>) -> Result<PushSummary, Error> {
+        // The push begins before the first bytes come, so that a wrong view is reported at once. It has no rows if they are not JSON.
+        let other = RefCell::new(None);
+        let lines = stream::once(peek(reader)).map_ok(|(is_json, reader)| {
+            if is_json {
+                return rows::batches(reader).left_stream();
+            }
+            other.replace(Some(reader));
+            stream::empty().right_stream()
+        });
+        let summary = self.lines(lines.try_flatten(), bytes).await?;
+        let Some(reader) = other.take() else { return Ok(summary) };
+        if bytes.is_some() {
+            return self.files(self.files_of(&[path.to_owned()]).await?).await;
+        }
+        let mut inputs = Inputs::default();
+        inputs.add_copy(name_of(path), reader).await?;
+        self.files(PushedFiles::new(self.client, &self.open, inputs).await?).await
+    }
+
+    async fn lines(
+        &self,
+        batches: impl Stream<Item = io::Result<Rows>>,
+        bytes: Option<u64>,
+    ) -> Result<PushSummary, Error> {
+        let (mut bar, mut progress) =
+            (Bar::new(), pushing(bytes, if bytes.is_some() { Unit::Bytes } else { Unit::Rows }));
+        // The last lines and the sizes of the batches that were not answered yet, oldest first.
+        let unanswered = RefCell::new(VecDeque::new());
+        let batches = batches.inspect_ok(|batch| {
+            unanswered.borrow_mut().push_back((rows::last_line(batch), rows::size(batch)))
+        });
+        let pushed = self.client.push_with(self.open.clone(), batches, |ack| {
+            let mut written = self.written.borrow_mut();
+            written.rows += ack.rows;
+            let (last_line, size) = unanswered.borrow_mut().pop_front().unwrap_or((written.lines, 0));
+            written.lines = last_line;
+            if bytes.is_some() {
+                progress.done += size;
+                progress.rows = written.rows;
+            } else {
+                progress.done = written.rows;
+            }
+            bar.show(&progress);
+        });
+        pushed.await.map_err(|source| self.failed(source))
+    }
+
+    async fn files_of(&self, paths: &[PathBuf]) -> Result<PushedFiles, Error> {
+        PushedFiles::new(self.client, &self.open, Inputs::find_to_read(paths).await?).await
+    }
+
+    async fn files(&self, files: PushedFiles) -> Result<PushSummary, Error> {
+        let (rows, notices) = files.check().await?;
+        let (mut bar, mut progress) = (Bar::new(), pushing(Some(rows), Unit::Rows));
+        // The rows are converted and checked, so the server only has to find their columns.
+        let open = PushOpen { strict: false, file_options: None, allow_absent: false, ..self.open.clone() };
+        let pushed = self.client.push_with(open, files.batches(), |ack| {
+            self.written.borrow_mut().rows += ack.rows;
+            progress.done += ack.rows;
+            bar.show(&progress);
+        });
+        let mut summary = pushed.await.map_err(|source| self.failed(source))?;
+        summary.notices.splice(..0, notices);
+        Ok(summary)
+    }
+
+    fn failed(&self, source: lineate_client::Error) -> Error {
+        Error::Push { written: Box::new(self.written.take()), source }
+    }
+}
+
+fn pushing(total: Option<u64>, unit: Unit) -> Progress {
+    Progress { phase: "pushing".to_owned(), total, unit: unit.into(), ..Progress::default() }
+}
+
+/// Waits for enough bytes to tell whether they are lines of JSON. The returned reader begins with them.
+async fn peek(mut reader: Reader) -> io::Result<(bool, Reader)> {
+    let mut head = Vec::with_capacity(HEAD_BYTES);
+    while head.trim_ascii_start().len() < TELLING_BYTES && head.len() < HEAD_BYTES {
+        if reader.read_buf(&mut head).await? == 0 {
+            break;
+        }
+    }
+    Ok((is_json_lines(&head), Box::new(io::Cursor::new(head).chain(reader))))
 }
 
 /// What a push wrote before it failed: the rows of its first lines.
@@ -121,7 +232,7 @@ pub(crate) struct Written {
     pub(crate) file: Option<String>,
     /// The number of durable rows.
     pub(crate) rows: u64,
-    /// The last line that is durable, from 1; 0 if there is none.
+    /// The last line that is durable, from 1; 0 if there is none, or if the rows are not lines of JSON.
     pub(crate) lines: u64,
 }
 
@@ -149,7 +260,8 @@ impl Written {
 impl fmt::Display for Written {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.lines {
-            0 => f.write_str("nothing is written"),
+            0 if self.rows == 0 => f.write_str("nothing is written"),
+            0 => write!(f, "the rows 1 to {} are written", self.rows),
             lines => {
                 let rows = number::counted(self.rows, "row");
                 let verb = if self.rows == 1 { "is" } else { "are" };

@@ -1,7 +1,11 @@
-//! The options of commands that write rows: how columns are found.
+//! The options of commands that read rows: how columns are found, and how files are read.
 
 use clap::Args;
-use lineate_client::IntoView;
+use lineate_client::{IntoView, v1};
+use lineate_types::{DateOrder, DecimalMark, FileOptions};
+use serde_json::{Value, json};
+
+use crate::error::Error;
 
 /// How the columns of the data are found.
 #[derive(Debug, Clone, Default, Args)]
@@ -9,7 +13,7 @@ pub(crate) struct ReadingArguments {
     /// A column that has another name in the data; can be repeated
     #[arg(long = "column", value_name = "COLUMN=NAME", value_parser = column)]
     columns: Vec<(String, String)>,
-    /// Refuse columns that are not in the view, instead of leaving them out
+    /// Refuse columns that are not in the view, and unusual spellings
     #[arg(long)]
     strict: bool,
 }
@@ -19,6 +23,73 @@ impl ReadingArguments {
     pub(crate) fn into_view(self, view: &str) -> IntoView {
         IntoView { view: view.to_owned(), columns: self.columns.into_iter().collect(), strict: self.strict }
     }
+}
+
+/// What is stated about files (`docs/files.md`).
+#[derive(Debug, Clone, Default, Args)]
+#[group(id = "file_options")]
+pub(crate) struct FileArguments {
+    /// What separates the fields of CSV: one character, or tab
+    #[arg(long, value_name = "SIGN", value_parser = FileOptions::parse_separator)]
+    separator: Option<char>,
+    /// A field that is null, also among texts; can be repeated
+    #[arg(long = "null-text", value_name = "TEXT", allow_hyphen_values = true)]
+    nulls: Vec<String>,
+    /// point (1,234.5) or comma (1.234,5)
+    #[arg(long, value_name = "MARK")]
+    decimal_mark: Option<DecimalMark>,
+    /// dmy (31/01/2024) or mdy (01/31/2024)
+    #[arg(long, value_name = "ORDER")]
+    date_order: Option<DateOrder>,
+    /// Such as '%d.%m.%y %H:%M'; can be repeated
+    #[arg(long = "time-format", value_name = "FORMAT")]
+    time_formats: Vec<String>,
+    /// The zone of times without one, such as Europe/Berlin
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<String>,
+    /// The number of lines above the header
+    #[arg(long, value_name = "LINES")]
+    skip_rows: Option<u32>,
+}
+
+impl FileArguments {
+    /// # Errors
+    /// An option is invalid.
+    pub(crate) fn options(self) -> Result<FileOptions, Error> {
+        let Self { separator, nulls, decimal_mark, date_order, time_formats, time_zone, skip_rows } = self;
+        let mut options = FileOptions::default();
+        (options.separator, options.nulls, options.skip_rows) = (separator, nulls, skip_rows);
+        (options.decimal_mark, options.date_order) = (decimal_mark, date_order);
+        (options.time_formats, options.time_zone) = (time_formats, time_zone);
+        lineate_intake::check_file_options(&options).map_err(|cause| Error::Usage(cause.to_string()))?;
+        Ok(options)
+    }
+
+    /// The options in a request. `None` if none is stated, so that older servers take it.
+    ///
+    /// # Errors
+    /// An option is invalid.
+    pub(crate) fn message(self) -> Result<Option<v1::FileOptions>, Error> {
+        let options = self.options()?;
+        Ok((!options.is_empty()).then(|| (&options).into()))
+    }
+}
+
+/// Options as the section `files` of a definition, in JSON.
+pub(crate) fn files_document(options: &v1::FileOptions) -> Value {
+    let mut document = json!({
+        "separator": options.separator,
+        "nulls": options.nulls,
+        "decimal_mark": options.decimal_mark,
+        "date_order": options.date_order,
+        "time_formats": options.time_formats,
+        "time_zone": options.time_zone,
+        "skip_rows": options.skip_rows,
+    });
+    if let Some(fields) = document.as_object_mut() {
+        fields.retain(|_, value| !value.is_null() && value != "" && *value != json!([]));
+    }
+    document
 }
 
 fn column(text: &str) -> Result<(String, String), String> {

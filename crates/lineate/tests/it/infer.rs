@@ -373,13 +373,17 @@ fn the_suggested_command_quotes_file_names_for_the_shell() {
 }
 
 #[test]
-fn a_column_that_is_only_in_directory_names_is_reported() {
+fn a_column_that_is_only_in_directory_names_is_kept_and_a_stray_cell_is_reported() {
     let place = Place::new();
-    std::fs::create_dir_all(place.path().join("city=Berlin/user_id=1")).expect("directories");
-    place.write("city=Berlin/user_id=1/part.csv", "user_id,time,amount\n1,2024-01-01T09:00:00Z,1.5\n");
-    let found = run_in(place.path(), &["infer", "city=Berlin/user_id=1/part.csv"], "");
-    assert_eq!((found.code, found.stderr.matches("warning").count()), (Some(0), 1), "{}", found.stderr);
-    assert!(found.stderr.contains("`city` is only in the names of the directories"), "{}", found.stderr);
+    for (city, last) in [("Berlin", "2.5"), ("Bonn", "unknown")] {
+        std::fs::create_dir_all(place.path().join(format!("sales/city={city}"))).expect("directories");
+        let rows: String = (10..40).map(|user| format!("{user},2024-01-01T09:00:00Z,1.5\n")).collect();
+        let text = format!("user_id,time,amount\n{rows}1,2024-01-01T09:00:00Z,{last}\n");
+        place.write(&format!("sales/city={city}/part.csv"), &text);
+    }
+    let found = run_in(place.path(), &["infer", "sales/*/*.csv"], "");
+    assert!(found.stderr.contains(r#"`amount` is text because of "unknown""#), "{}", found.stderr);
+    assert!(found.stdout.contains("{name: city, type: string}") && found.stdout.contains("- name: sales\n"));
 }
 
 #[test]

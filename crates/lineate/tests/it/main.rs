@@ -19,6 +19,7 @@ mod errors;
 mod event_copies;
 mod evidence;
 mod faults;
+mod files;
 mod help;
 mod infer;
 mod interrupt;

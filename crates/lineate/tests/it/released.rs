@@ -273,3 +273,19 @@ fn store_and_backup_of_level_3_answer_as_they_did_and_withdraw_more() {
         assert_eq!(home(), "m1");
     }
 }
+
+#[test]
+fn store_and_backup_of_level_4_answer_as_they_did_and_know_their_files() {
+    let fixture = Fixture::named("level-4");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    fs::create_dir(fixture.path("car_id=3")).expect("creates");
+    fs::copy(fixture.path("trips/car_id=1/part.csv.gz"), fixture.path("car_id=3/part.csv.gz"))
+        .expect("copies");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        assert_eq!(fixture.json(target, "ingest trips trips car_id=3")["rows"], 2);
+        for line in ["dataset verify early", "verify"] {
+            assert_eq!(fixture.json(target, line)["verified"], true, "{line}");
+        }
+    }
+}

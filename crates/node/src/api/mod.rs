@@ -23,7 +23,7 @@ pub use records::{
 };
 pub use rows::{
     CountedRows, EntityKeys, Filled, FilledSource, FilledValues, LoadFile, LoadReport, LoadRequest,
-    LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
+    LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 

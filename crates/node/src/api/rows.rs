@@ -1,10 +1,13 @@
 //! Uploads, loads, fills and counts of rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+};
 
 use lineate_intake::{Notice, Reading};
 use lineate_state::LoadId;
-use lineate_types::{EntityKey, Hash, Name, RunRef, TimestampUs, VersionedName};
+use lineate_types::{EntityKey, FileOptions, Hash, Name, RunRef, TimestampUs, VersionedName};
 
 /// A completely uploaded file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +35,34 @@ pub struct LoadRequest {
     pub run: Option<RunRef>,
     /// How the columns of the files are found.
     pub reading: Reading,
+}
+
+/// A bulk load, and how its files are read.
+#[derive(Debug, Clone)]
+pub struct LoadWithOptions {
+    request: LoadRequest,
+    pub(crate) options: FileOptions,
+}
+
+impl LoadRequest {
+    /// Says how the files are read. The options of the view count for what is not stated.
+    pub fn with_options(self, options: FileOptions) -> LoadWithOptions {
+        LoadWithOptions { request: self, options }
+    }
+}
+
+impl From<LoadRequest> for LoadWithOptions {
+    fn from(request: LoadRequest) -> Self {
+        request.with_options(FileOptions::default())
+    }
+}
+
+impl Deref for LoadWithOptions {
+    type Target = LoadRequest;
+
+    fn deref(&self) -> &LoadRequest {
+        &self.request
+    }
 }
 
 /// A file of a bulk load.
@@ -176,7 +207,7 @@ pub struct LoadedFile {
     pub format: &'static str,
     /// The number of its rows.
     pub rows: u64,
-    /// Whether it was skipped, because an earlier load or an earlier file of this one has the same bytes.
+    /// Whether it was skipped, because an earlier load or an earlier file of this one has the same bytes, and the same values in its path.
     pub skipped: bool,
     /// The commit time of its rows.
     pub commit_time: TimestampUs,

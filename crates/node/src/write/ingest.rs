@@ -3,26 +3,25 @@
 //! their segments from the same reading of the files.
 
 mod plan;
+mod sources;
 mod values;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, mpsc::sync_channel},
-    thread,
-};
+use std::{collections::BTreeSet, sync::mpsc::sync_channel, thread};
 
 use arrow::array::{Array, RecordBatch};
-use lineate_intake::{ForeignFile, Intake, IntakeBatches, Notice, NoticeKind};
+use lineate_intake::{Intake, IntakeBatches, Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
 use lineate_replica::{Cancellation, ErasedEntities, ErasedKeys, Replica, notice_of_erased};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
     command::{Command, CopiedRows, Load, SourceDraft},
+    level::Level,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, limits};
+use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition};
 
+use self::sources::{Source, Sources};
 pub(crate) use self::{plan::plan, values::ValueFill};
 use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
@@ -31,23 +30,16 @@ use super::{
     range_writer::RangeWriter,
     recent_notices::RecentNotices,
     segment_pool::{SegmentPool, Target},
-    uploads::{Upload, Uploads},
+    uploads::Uploads,
     withdraw::WithdrawRequest,
 };
 use crate::{
     Error, Result,
-    api::{Answered, LoadFile, LoadReport, LoadRequest, OnProgress, Progress, UploadInfo},
+    api::{Answered, LoadReport, LoadRequest, LoadWithOptions, OnProgress, Progress},
 };
 
 /// How often a load is written before giving up, if copies of its events are added or removed in the meantime.
 const ATTEMPTS: usize = 3;
-
-/// A file to load.
-struct Source {
-    path: String,
-    upload: Arc<Upload>,
-    format: &'static str,
-}
 
 /// A load in progress.
 struct Loading<'a> {
@@ -81,6 +73,8 @@ struct Written<'a> {
 struct LoadedRows {
     /// The number of rows in each file.
     source_rows: Vec<u64>,
+    /// How each file was read.
+    read_as: Vec<Option<Vec<(String, String)>>>,
     /// The logical hash of all files, concatenated as one table with canonical columns. It does not depend on the
     /// segments, and can be computed from the files alone.
     logical: Hash,
@@ -99,7 +93,7 @@ pub(crate) async fn ingest(
     uploads: &Uploads,
     notices: &RecentNotices,
     requester: &Requester,
-    (request, replaced): (&LoadRequest, Option<&WithdrawRequest>),
+    (request, replaced): (&LoadWithOptions, Option<&WithdrawRequest>),
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<LoadReport> {
@@ -112,15 +106,15 @@ pub(crate) async fn ingest(
     let find_receivers = || receivers(replica, request.project.as_ref(), &request.view);
     let (mut receivers, mut attempt) = (find_receivers()?, 1);
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
-    let sources = sources_of(request, taken)?;
-    let requested: Vec<RequestedFile<'_>> =
-        sources.iter().map(|source| RequestedFile { path: &source.path, hash: source.hash() }).collect();
+    let sources = Sources::of(replica, request, &asked_for(&receivers)?.view, taken).await?;
+    let requested = sources.files.iter();
+    let requested =
+        requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
+    let requested: Vec<RequestedFile<'_>> = requested.collect();
     // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, or is one of a few
     // attempts. So the loop ends.
     loop {
-        let Some(asked_for) = receivers.first() else {
-            return Err(Error::Internal("no view version gets the rows of a load".into()));
-        };
+        let asked_for = asked_for(&receivers)?;
         cancellation.check()?;
         let erased = replica.erased_keys().await?;
         let loading =
@@ -153,11 +147,15 @@ pub(crate) async fn ingest(
             Some(report) => Ok(report),
             None => {
                 let report = report_already_loaded(&replica.meta(), &asked_for.view, &requested)?;
-                let files = requested.iter().map(|file| file.hash).collect();
+                let files = requested.iter().map(|file| file.identity).collect();
                 Ok(LoadReport { notices: known_files::notices(replica, &asked_for.view, &files), ..report })
             }
         };
     }
+}
+
+fn asked_for(receivers: &[Receiver]) -> Result<&Receiver> {
+    receivers.first().ok_or_else(|| Error::Internal("no view version gets the rows of a load".into()))
 }
 
 fn outdated(view: &ViewDefinition) -> Error {
@@ -166,41 +164,15 @@ fn outdated(view: &ViewDefinition) -> Error {
     )))
 }
 
-/// Checks the files of a request. `taken` has the upload of each.
-fn sources_of(request: &LoadRequest, taken: Vec<Result<Arc<Upload>>>) -> Result<Vec<Source>> {
-    if request.files.is_empty() {
-        return Err(Error::Invalid("no file was given; name at least one".into()));
-    }
-    if request.files.len() > limits::LOAD_FILES {
-        return Err(Error::ResourceExhausted(format!(
-            "too many files: {}, but the limit for one load is {}",
-            request.files.len(),
-            limits::LOAD_FILES
-        )));
-    }
-    let source = |(file, upload): (&LoadFile, Result<Arc<Upload>>)| {
-        let upload = upload?;
-        if let Some(hash) = file.hash.filter(|hash| *hash != upload.info.hash) {
-            let UploadInfo { id, hash: found, .. } = upload.info;
-            return Err(Error::Invalid(format!(
-                "upload {id} has the hash {found}, but the request says {hash}; send the file again"
-            )));
-        }
-        let format = ForeignFile::open_as(upload.path(), &file.path)?.format()?.family();
-        Ok(Source { path: file.path.clone(), upload, format })
-    };
-    request.files.iter().zip(taken).map(source).collect()
-}
-
 impl Loading<'_> {
     /// The files to read, and which of them were loaded before. Skips duplicates, and files that the history of a version already
     /// contains, unless the request says `again`.
     async fn missing<'s>(
         &self,
         receiver: &Receiver,
-        sources: &'s [Source],
+        sources: &'s Sources,
     ) -> Result<(Vec<&'s Source>, BTreeSet<Hash>)> {
-        let view = &receiver.view;
+        let (view, identities) = (&receiver.view, sources.files.iter().map(|source| source.identity));
         if self.request.again && view.identity == Some(EventIdentity::Row) {
             let refusal = Error::Invalid(format!(
                 "{view} has `identity: row`, so the events of a file that is loaded again would count twice; leave out `--again`"
@@ -208,11 +180,15 @@ impl Loading<'_> {
             return Err(EarlierVersion::explain(receiver.earlier.as_ref(), refusal));
         }
         if self.request.again {
-            return Ok((sources.iter().collect(), sources.iter().map(Source::hash).collect()));
+            return Ok((sources.files.iter().collect(), identities.collect()));
         }
         let without_features = {
-            let (meta, files) = (self.replica.meta(), sources.iter().map(Source::hash));
-            loaded_without_features(&meta, view, files.filter(|_| replaces_its_rows(meta.catalog(), view)))
+            let meta = self.replica.meta();
+            loaded_without_features(
+                &meta,
+                view,
+                identities.filter(|_| replaces_its_rows(meta.catalog(), view)),
+            )
         };
         let outgrown = self.with_all_columns(receiver, sources, without_features).await?;
         let meta = self.replica.meta();
@@ -227,7 +203,7 @@ impl Loading<'_> {
                 || meta.load_of_file(view.history, &hash).is_none_or(is_replaced))
                 && seen.insert(hash)
         };
-        let read = sources.iter().filter(|source| is_missing(source.hash())).collect();
+        let read = sources.files.iter().filter(|source| is_missing(source.identity)).collect();
         Ok((read, outgrown))
     }
 
@@ -235,7 +211,7 @@ impl Loading<'_> {
     async fn with_all_columns(
         &self,
         receiver: &Receiver,
-        sources: &[Source],
+        sources: &Sources,
         files: BTreeSet<Hash>,
     ) -> Result<BTreeSet<Hash>> {
         if files.is_empty() {
@@ -243,19 +219,18 @@ impl Loading<'_> {
         }
         let Receiver { view, earlier, .. } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), view, &self.request.reading);
-        let intake = Intake::new(view).with_reading(reading);
-        let files = sources.iter().filter(|source| files.contains(&source.hash()));
-        let files: Vec<(String, Arc<Upload>)> =
-            files.map(|source| (source.path.clone(), source.upload.clone())).collect();
+        let (intake, all) = (sources.intake(view, reading), sources.files.clone());
         let looking = tokio::task::spawn_blocking(move || {
-            let complete = files.iter().filter(|(path, upload)| has_all_columns(&intake, path, upload));
-            complete.map(|(_, upload)| upload.info.hash).collect()
+            let complete = all.iter().filter(|source| {
+                files.contains(&source.identity) && has_all_columns(&intake, &source.path, &source.upload)
+            });
+            complete.map(|source| source.identity).collect()
         });
         Ok(looking.await?)
     }
 
     /// Writes the files that are to be read; none if there is none.
-    async fn write<'s>(&self, receiver: &'s Receiver, sources: &'s [Source]) -> Result<Option<Written<'s>>> {
+    async fn write<'s>(&self, receiver: &'s Receiver, sources: &'s Sources) -> Result<Option<Written<'s>>> {
         let Receiver { view, earlier, .. } = receiver;
         let (read, known) = self.missing(receiver, sources).await?;
         if read.is_empty() {
@@ -263,12 +238,12 @@ impl Loading<'_> {
         }
         self.replica.commands.check_space()?;
         let lease = self.replica.blobs.lease();
-        let written = self.write_segments(receiver, &lease, &read).await;
+        let written = self.write_segments(receiver, &lease, sources, &read).await;
         let (segments, copies, mut rows) =
             written.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
         self.replica.written.add_new(&all_segments(&segments, &copies));
         if !self.request.again {
-            let loaded_again = read.iter().filter(|source| known.contains(&source.hash()));
+            let loaded_again = read.iter().filter(|source| known.contains(&source.identity));
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
@@ -329,9 +304,14 @@ impl Loading<'_> {
         let of_files: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let hashes = commitments.next();
         let hashes = hashes.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
-        let sources = read.iter().zip(paths).zip(of_files).zip(&rows.source_rows);
+        let records_reading = self.replica.meta().level() >= Level::FILES;
         let sources =
-            sources.map(|(((source, path), hashes), rows)| source.draft(path, hashes, *rows)).collect();
+            read.iter().zip(paths).zip(of_files).zip(rows.source_rows.into_iter().zip(rows.read_as));
+        let sources = sources.map(|(((source, path), hashes), (rows, read_as))| SourceDraft {
+            read_as: read_as.filter(|_| records_reading),
+            ..source.draft(path, hashes, rows)
+        });
+        let sources = sources.collect();
         let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
         let load = Load { view: view.id, sources, again, hashes, segments, run, filled_from: None, copies };
         Ok((load, rows.notices))
@@ -342,7 +322,8 @@ impl Loading<'_> {
         &self,
         receiver: &Receiver,
         lease: &Lease,
-        sources: &[&Source],
+        sources: &Sources,
+        read: &[&Source],
     ) -> Result<(Vec<SegmentInfo>, Vec<CopiedRows>, LoadedRows)> {
         let Receiver { view, earlier, second_keys } = receiver.clone();
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
@@ -352,11 +333,10 @@ impl Loading<'_> {
         let copies: Vec<ViewDefinition> =
             self.replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
         let erased = self.erased.of_view(self.replica, &view);
-        let files: Vec<(String, Arc<Upload>)> =
-            sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
+        let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
         let writing = tokio::task::spawn_blocking(move || {
-            let intake = Intake::new(&view)
-                .with_reading(reading)
+            let intake = sources
+                .intake(&view, reading)
                 .with_rounding(earlier.is_none())
                 .with_second_keys(&second_keys);
             let target_of = |view: &ViewDefinition| Target {
@@ -400,19 +380,19 @@ fn fill(
     view: &ViewDefinition,
     intake: &Intake,
     erased: &ErasedEntities,
-    files: &[(String, Arc<Upload>)],
+    files: &[Source],
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<LoadedRows> {
     let schema = intake.schema();
     let mut hasher = TableHasher::new(schema.arrow())?;
-    let total = Some(files.iter().map(|(_, upload)| upload.info.bytes).sum());
+    let total = Some(files.iter().map(|file| file.upload.info.bytes).sum());
     let mut source_rows = Vec::with_capacity(files.len());
-    let mut notices = Vec::new();
+    let (mut notices, mut read_as) = (Vec::new(), Vec::with_capacity(files.len()));
     let mut bytes_before = 0;
-    for (path, upload) in files {
+    for file @ Source { path, upload, .. } in files {
         let (rows_before, mut untimed) = (writer.rows(), 0);
-        let batches = intake.open(&ForeignFile::open_as(upload.path(), path)?)?;
+        let batches = intake.open(&file.open()?)?;
         let mut left_out = 0;
         let hash = |batch| -> lineate_segment::Result<RecordBatch> {
             let (rows, of_erased) = erased.leave_out(batch, schema)?;
@@ -420,7 +400,7 @@ fn fill(
             hasher.update(&rows)?;
             Ok(rows)
         };
-        let noticed = read_ahead(batches, hash, |batch, bytes_read| {
+        let ended = read_ahead(batches, hash, |batch, bytes_read| {
             cancellation.check()?;
             untimed += without_created_time(schema, &batch);
             writer.push(&batch)?;
@@ -433,7 +413,8 @@ fn fill(
             });
             Ok(())
         })?;
-        notices.extend(noticed);
+        notices.extend(ended.notices());
+        read_as.push(SourceDraft::recorded_facts(ended.read_as(), files.len()));
         notices.extend(notice_of_untimed(schema, path, untimed));
         notices.extend(notice_of_erased(path, left_out));
         bytes_before += upload.info.bytes;
@@ -448,7 +429,7 @@ fn fill(
     if view.identity.as_ref().is_none_or(|identity| *identity == EventIdentity::Columns(Vec::new())) {
         notices.extend(replaced_rows(replaced));
     }
-    Ok(LoadedRows { source_rows, logical: hasher.finish(), notices })
+    Ok(LoadedRows { source_rows, read_as, logical: hasher.finish(), notices })
 }
 
 /// Returns a notice about a file that is loaded again, although the request does not say so.
@@ -501,12 +482,12 @@ fn replaced_rows(rows: u64) -> Option<Notice> {
 const BATCHES_AHEAD: usize = 1;
 
 /// Takes batch after batch, with the bytes of the file read until then, while one thread hashes the next batch and another reads
-/// the one after that. Returns what was noticed.
+/// the one after that. Returns the batches at their end.
 fn read_ahead(
     mut batches: IntakeBatches,
     mut hash: impl FnMut(RecordBatch) -> lineate_segment::Result<RecordBatch> + Send,
     mut take: impl FnMut(RecordBatch, u64) -> Result<()>,
-) -> Result<Vec<Notice>> {
+) -> Result<IntakeBatches> {
     // A receiver is gone if its thread failed. Then the threads before it end, too.
     let (read, to_hash) = sync_channel(BATCHES_AHEAD);
     let (hashed, to_take) = sync_channel(BATCHES_AHEAD);
@@ -517,7 +498,7 @@ fn read_ahead(
                     break;
                 }
             }
-            batches.notices()
+            batches
         });
         let hashing = scope.spawn(move || {
             for (batch, bytes_read) in to_hash {
@@ -535,16 +516,4 @@ fn read_ahead(
         hashing.join().map_err(panicked)?;
         reading.join().map_err(panicked)
     })
-}
-
-impl Source {
-    fn draft(&self, path: Hash, hashes: Hash, rows: u64) -> SourceDraft {
-        let info = self.upload.info;
-        SourceDraft { physical: info.hash, bytes: info.bytes, rows, format: self.format.into(), path, hashes }
-    }
-
-    /// The BLAKE3 hash of its bytes.
-    fn hash(&self) -> Hash {
-        self.upload.info.hash
-    }
 }

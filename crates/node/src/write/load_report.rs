@@ -21,6 +21,8 @@ pub(super) struct RequestedFile<'a> {
     pub(super) path: &'a str,
     /// The BLAKE3 hash of its bytes.
     pub(super) hash: Hash,
+    /// What loads know it by. It differs from `hash` if some of its values are in its path.
+    pub(super) identity: Hash,
 }
 
 /// Returns the report of a retried request, or `None` if the request is new. Does not need its uploads.
@@ -37,16 +39,43 @@ pub(super) async fn report_if_repeated(
         return Ok(None);
     }
     let requested = request.files.iter().map(|file| match file.hash {
-        Some(hash) => Ok(RequestedFile { path: &file.path, hash }),
+        Some(hash) => Ok(RequestedFile { path: &file.path, hash, identity: hash }),
         None => Err(Error::Invalid(format!(
             "file `{}` has no hash; a request in a session needs the BLAKE3 hash of each file",
             file.path
         ))),
     });
-    let requested = requested.collect::<Result<Vec<_>>>()?;
-    match replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Loaded { .. })).await? {
-        Some(answered) => report(&replica.meta(), notices, &answered, request.again, &requested).map(Some),
-        None => Ok(None),
+    let mut requested = requested.collect::<Result<Vec<_>>>()?;
+    let answered =
+        replica.answer_if_repeated(requester, |reply| matches!(reply, Reply::Loaded { .. })).await?;
+    let Some(answered) = answered else { return Ok(None) };
+    let meta = replica.meta();
+    if let Reply::Loaded { load, .. } = answered.reply {
+        identify(&meta, load, &mut requested);
+    }
+    report(&meta, notices, &answered, request.again, &requested).map(Some)
+}
+
+/// Finds the identities of the files of a committed load without their uploads. Of files with the same bytes, the first ones count as
+/// those that the load has read.
+fn identify(meta: &Meta, load: LoadId, requested: &mut [RequestedFile<'_>]) {
+    let Some(state) = meta.load(load) else { return };
+    let mut read: BTreeMap<Hash, Vec<Hash>> = BTreeMap::new();
+    for identity in state.files.iter().flatten().rev() {
+        read.entry(state.content_of(*identity)).or_default().push(*identity);
+    }
+    let wanted: BTreeSet<Hash> = requested.iter().map(|file| file.hash).collect();
+    let known: BTreeMap<Hash, Hash> = meta
+        .loads()
+        .flat_map(|(_, load)| load.contents.iter().flatten())
+        .filter(|(identity, content)| {
+            wanted.contains(content) && meta.load_of_file(state.history, identity).is_some()
+        })
+        .map(|(identity, content)| (*content, *identity))
+        .collect();
+    for file in requested {
+        let identity = read.get_mut(&file.hash).and_then(Vec::pop);
+        file.identity = identity.or_else(|| known.get(&file.hash).copied()).unwrap_or(file.hash);
     }
 }
 
@@ -68,9 +97,9 @@ pub(super) fn report(
     let view = meta.catalog().view_by_id(state.view).ok_or_else(|| not_recorded(load))?;
     let (mut loads, mut seen) = (Loads { meta, known: BTreeMap::new() }, BTreeSet::new());
     let files = requested.iter().map(|file| {
-        if loads.get(load)?.files.contains_key(&file.hash) {
+        if loads.get(load)?.files.contains_key(&file.identity) {
             // Of files with the same bytes only the first was read, unless the request said `again`.
-            return loads.file(*file, load, !seen.insert(file.hash) && !again);
+            return loads.file(*file, load, !seen.insert(file.identity) && !again);
         }
         loads.file(*file, loads.first_of(state.history, *file)?, true)
     });
@@ -138,7 +167,7 @@ struct LoadSummary {
     commit_time: TimestampUs,
     record: Hash,
     tombstones: u64,
-    /// The number of rows and the format of each file, by the hash of its bytes.
+    /// The number of rows and the format of each file, by its identity.
     files: BTreeMap<Hash, (u64, &'static str)>,
 }
 
@@ -152,13 +181,13 @@ impl Loads<'_> {
 
     /// The first load that added a file to a history.
     fn first_of(&self, history: HistoryId, file: RequestedFile<'_>) -> Result<LoadId> {
-        self.meta.load_of_file(history, &file.hash).ok_or_else(|| not_in(file))
+        self.meta.load_of_file(history, &file.identity).ok_or_else(|| not_in(file))
     }
 
     /// The report of one file of a load.
     fn file(&mut self, file: RequestedFile<'_>, load: LoadId, skipped: bool) -> Result<LoadedFile> {
         let LoadSummary { commit_time, record, files, .. } = self.get(load)?;
-        let (rows, format) = *files.get(&file.hash).ok_or_else(|| not_in(file))?;
+        let (rows, format) = *files.get(&file.identity).ok_or_else(|| not_in(file))?;
         let (commit_time, record) = (*commit_time, *record);
         Ok(LoadedFile {
             path: file.path.to_owned(),

@@ -18,7 +18,9 @@ use lineate_state::{
     PreparedPart, PreparedWrite, codec,
     command::{Command, Reply, Request, Write},
 };
-use lineate_types::{HistoryId, Principal, SessionPosition, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    FileOptions, HistoryId, Principal, SessionPosition, TimestampUs, ViewDefinition, limits,
+};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -105,8 +107,25 @@ impl Pusher {
         reading: &Reading,
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
-        let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading)).collect();
+        let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
+        let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading, &options)).collect();
         Self { replica, fair_queue, principal, history, targets }
+    }
+
+    /// Says how values that are text are read, and whether features that rows lack are null. The options of the view count for what is
+    /// not stated.
+    #[must_use]
+    pub fn with_options(self, options: &FileOptions, allows_absent: bool) -> Self {
+        let targets = self.targets.iter().cloned().map(|target| {
+            let intake = target.intake.with_file_options(self.file_options(options));
+            Target { intake: intake.allowing_absent_fields(allows_absent), ..target }
+        });
+        Self { targets: targets.collect(), ..self }
+    }
+
+    /// Earlier versions read the rows like the one that was asked for, so that all get the same values.
+    fn file_options(&self, requested: &FileOptions) -> FileOptions {
+        self.targets.first().map(|target| target.view.file_options(requested)).unwrap_or_default()
     }
 
     /// Validates and encodes rows. `first_row` is the number of rows that the caller sent before these. It is only used
@@ -244,12 +263,13 @@ impl Pusher {
 }
 
 impl Target {
-    fn of(receiver: Receiver, reading: &Reading) -> Self {
+    fn of(receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view)
             .with_reading(reading)
             .with_rounding(earlier.is_none())
+            .with_file_options(options.clone())
             .for_pushes()
             .with_second_keys(&second_keys);
         Self { view, intake, earlier }

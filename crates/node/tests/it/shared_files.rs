@@ -7,7 +7,7 @@ use lineate_node::{
     Node,
     api::{LoadFile, LoadReport, LoadRequest},
 };
-use lineate_types::limits;
+use lineate_types::{Fingerprint, Requester, SessionPosition, limits};
 
 use crate::store::{line, look, open, tester, values};
 
@@ -95,4 +95,36 @@ async fn concurrent_loads_of_the_same_files_load_each_file_once() {
         assert_eq!(values(&look(&node, &ids).await), [Some(1); FILES]);
     }
     node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_load_of_equal_files_in_partitions_gets_its_report() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), limits::CACHE_BYTES).await;
+    let request = async |keys: &[&str]| {
+        let mut request = request(&node, &[], false).await;
+        for key in keys {
+            let mut sink = node.writes().upload().await.expect("uploads");
+            sink.write(line("", 1).replace(r#""id": "", "#, "").into()).await.expect("writes");
+            let info = sink.finish().await.expect("finishes");
+            request.files.push(LoadFile {
+                path: format!("id={key}/part"),
+                upload: info.id,
+                hash: Some(info.hash),
+            });
+        }
+        request
+    };
+    node.writes().ingest(&tester(), request(&["c"]).await, Arc::new(|_| ())).await.expect("loads");
+    let (session, epoch) = node.writes().open_session(&tester(), None).await.expect("a session");
+    let position = Some(SessionPosition { session, epoch, sequence: 1, fingerprint: Fingerprint::default() });
+    let (requester, request) = (Requester { principal: tester(), position }, request(&["a", "b", "c"]).await);
+    for is_repeated in [false, true] {
+        let report =
+            node.writes().ingest(requester.clone(), request.clone(), Arc::new(|_| ())).await.expect("loads");
+        assert_eq!(
+            (report.repeated, report.rows, skipped(&report)),
+            (is_repeated, 2, vec![false, false, true])
+        );
+    }
 }

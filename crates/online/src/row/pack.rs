@@ -210,6 +210,7 @@ mod tests {
             retention: None,
             identity: None,
             computation: None,
+            files: None,
         }
     }
 

@@ -58,6 +58,7 @@ pub(crate) fn view(with_created_time: bool) -> ViewDefinition {
         retention: None,
         identity: None,
         computation: None,
+        files: None,
         naive_times_are_utc: false,
         sources: None,
         features: vec![feature("id"), feature("value")],

@@ -3,28 +3,28 @@
 use futures::{StreamExt, stream};
 use lineate_proto::v1::{
     AcceptClockReply, AcceptClockRequest, ApplyRequest, Approval, ApproveRequest, CallerListing,
-    CatalogListing, ChooseLeaderReply, ChooseLeaderRequest, CollectRequest, CompareStatesReply,
-    CompareStatesRequest, CopyReply, CopyRequest, CountRowsRequest, CreateDatasetEvent, CreateDatasetRequest,
-    Dataset, DatasetListing, DefaultProject, Definition, DescribeRequest, DiffEvent, DiffReply, DiffRequest,
-    DownloadDatasetEvent, DownloadDatasetRequest, DownloadModelFileEvent, DownloadModelFileRequest,
-    EraseRequest, EraseRowsEvent, EraseRowsRequest, ErasedParts, Erasure, EvidencePart, ExtendRequest,
-    ExtensionProof, FillEvent, FillRequest, FillValuesEvent, FillValuesRequest, FoundClusterReply,
-    FoundClusterRequest, GetBatchEvent, GetBatchRequest, GetFeaturesReply, GetFeaturesRequest,
-    GrantAccessReply, GrantAccessRequest, HealthReply, HealthRequest, HoldUploadsRequest, InclusionProof,
-    IngestEvent, IngestPlanEvent, IngestRequest, Link, LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable,
-    ListCallersRequest, ListCatalogRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest,
-    ListRunsRequest, Model, ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan,
-    PlanEvent, PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply,
-    RecallRequest, RefreshEvent, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply,
-    RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
-    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run,
-    RunEventRequest, RunListing, Session, SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest,
-    ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
-    TraceRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest,
-    VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer, access_server::Access,
-    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, datasets_server::Datasets,
-    ledger_server::Ledger, lineage_server::Lineage, models_server::Models, online_server::Online,
-    runs_server::Runs, store_server::Store,
+    CatalogListing, CheckFileOptionsReply, ChooseLeaderReply, ChooseLeaderRequest, CollectRequest,
+    CompareStatesReply, CompareStatesRequest, CopyReply, CopyRequest, CountRowsRequest, CreateDatasetEvent,
+    CreateDatasetRequest, Dataset, DatasetListing, DefaultProject, Definition, DescribeRequest, DiffEvent,
+    DiffReply, DiffRequest, DownloadDatasetEvent, DownloadDatasetRequest, DownloadModelFileEvent,
+    DownloadModelFileRequest, EraseRequest, EraseRowsEvent, EraseRowsRequest, ErasedParts, Erasure,
+    EvidencePart, ExtendRequest, ExtensionProof, FileOptions, FillEvent, FillRequest, FillValuesEvent,
+    FillValuesRequest, FoundClusterReply, FoundClusterRequest, GetBatchEvent, GetBatchRequest,
+    GetFeaturesReply, GetFeaturesRequest, GrantAccessReply, GrantAccessRequest, HealthReply, HealthRequest,
+    HoldUploadsRequest, InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link,
+    LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable, ListCallersRequest, ListCatalogRequest,
+    ListDatasetsRequest, ListErasedRequest, ListModelsRequest, ListRunsRequest, Model, ModelListing,
+    NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PromoteModelRequest,
+    Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
+    RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest,
+    RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest,
+    Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunEventRequest, RunListing, Session,
+    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
+    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
+    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
+    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
+    catalog_server::Catalog, datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage,
+    models_server::Models, online_server::Online, runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -79,6 +79,8 @@ grpc_service! {
             uploads::store(app, hold, chunks(request.into_inner())).await?
         };
         fn hold_uploads(HoldUploadsRequest) -> Events<UploadHold> = uploads::hold(app);
+        fn check_file_options(FileOptions) -> CheckFileOptionsReply =
+            loads::check_file_options(app, request.into_inner()).await?;
         fn ingest(IngestRequest) -> Events<IngestEvent> = loads::ingest(app, request.into_inner())?;
         fn plan_ingest(IngestRequest) -> Events<IngestPlanEvent> = loads::plan(app, request.into_inner())?;
         fn fill_values(FillValuesRequest) -> Events<FillValuesEvent> =

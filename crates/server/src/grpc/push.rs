@@ -63,7 +63,8 @@ async fn open(app: App, mut requests: Streaming<PushRequest>) -> Result<(Target,
     };
     trace::about("view", &first.view);
     let reading = Reading { columns: first.columns, is_strict: first.strict };
-    let pusher = push::open(&app, &first.view, &reading)?;
+    let options = parse::file_options(first.file_options)?;
+    let pusher = push::open(&app, &first.view, &reading)?.with_options(&options, first.allow_absent);
     let (session_id, layout) = sessions::session_of(first.session.unwrap_or_default().session_id);
     let session = first.session.map(|session| Session { session_id, ..session });
     Ok((Target { app, pusher, session, layout }, requests))

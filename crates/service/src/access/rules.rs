@@ -112,6 +112,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Runs/List", READ),
     ("/lineate.v1.Runs/RecordEvent", WRITE),
     ("/lineate.v1.Runs/Start", WRITE),
+    ("/lineate.v1.Store/CheckFileOptions", WRITE),
     ("/lineate.v1.Store/CountRows", READ),
     ("/lineate.v1.Store/Fill", WRITE),
     ("/lineate.v1.Store/FillValues", WRITE),

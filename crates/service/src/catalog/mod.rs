@@ -271,6 +271,7 @@ impl<'a> Describer<'a> {
             created_time: view.created_time.as_ref().map(ToString::to_string),
             ttl_us: view.ttl.map(|ttl| ttl.0),
             naive_times_are_utc: view.naive_times_are_utc,
+            file_options: view.files.as_ref().map(Into::into),
             default_mode: view.default_mode().to_string(),
             features: view
                 .features

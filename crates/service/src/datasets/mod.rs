@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use lineate_ledger::{Commitment, Record};
 use lineate_node::{ServicePlan, api::OnProgress};
 use lineate_proto::{
-    match_mode,
+    file_options, match_mode,
     v1::{
         CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetColumn, DatasetFile, DownloadDatasetEvent,
         Progress, VerifyDatasetEvent, VerifyReport, ViewCost, ViewMatches, create_dataset_event,
@@ -20,7 +20,7 @@ use lineate_state::{
     command::{self, CreateDataset},
     meta::DatasetState,
 };
-use lineate_training::DatasetRequest;
+use lineate_training::{DatasetRequest, LabelOptions};
 use lineate_types::{BucketRange, Hash, MatchMode, Name, VersionedName, limits};
 
 use crate::{
@@ -77,7 +77,7 @@ pub fn list(app: &App, project: &str, all_versions: bool) -> Vec<Dataset> {
 pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<CreateDatasetEvent>> {
     trace::about("dataset", &request.name);
     let requester = parse::requester(app.principal(), request.position.take())?;
-    let split = Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty());
+    let labels = label_options(&mut request)?;
     let request = dataset_request(app, request)?;
     // If the service does not exist, creating the training set reports it.
     let plan = app.node().definitions().service_plan(request.project.as_ref(), &request.service);
@@ -87,7 +87,7 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
         app,
         |progress| async move {
             let made =
-                lineate_training::create_split(worker.node(), requester, request, split, progress).await?;
+                lineate_training::create_with(worker.node(), requester, request, labels, progress).await?;
             let version = Some(made.versioned.version);
             let name = VersionedName { name: made.versioned.name, version };
             let dataset = message(&worker, &worker.node().records().dataset(&made.versioned.project, &name)?);
@@ -205,6 +205,18 @@ pub fn find(app: &App, text: &str) -> Result<DatasetState> {
     let project = app.node().meta().read().catalog().project(reference.project.as_ref())?;
     app.check_project(&project)?;
     Ok(app.node().records().dataset(&project, &reference.name)?)
+}
+
+/// Takes what a request says about its labels beside their first file.
+fn label_options(request: &mut CreateDatasetRequest) -> Result<LabelOptions> {
+    let mut labels = LabelOptions::default();
+    labels.split = Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty());
+    labels.files = file_options(request.file_options.take())?;
+    for file in std::mem::take(&mut request.further_spines) {
+        let path = if file.name.is_empty() { SPINE.to_owned() } else { file.name };
+        labels.further_files.push((upload_id(&file.upload_id)?, path));
+    }
+    Ok(labels)
 }
 
 fn dataset_request(app: &App, request: CreateDatasetRequest) -> Result<DatasetRequest> {

@@ -9,7 +9,7 @@ use lineate_ledger::{
     Commitment, Record,
     document::ArtifactManifest,
     graph::{At, Diff, Differ, Direction, Graph, Node},
-    record::{Input, Kind, Role},
+    record::{Input, Kind, Role, Spine},
 };
 use lineate_node::{OpenedText, api::Progress};
 use lineate_proto::v1::{
@@ -173,9 +173,7 @@ fn facts(app: &App, id: Hash) -> Facts {
         Some(Record::Dataset(dataset)) => {
             let name = VersionedName { name: dataset.name, version: Some(dataset.version) };
             let state = app.node().records().dataset(&dataset.project, &name);
-            state
-                .map(|state| dataset_facts(app, &state, &dataset.inputs, dataset.spine.source))
-                .unwrap_or_default()
+            state.map(|state| dataset_facts(app, &state, &dataset.inputs, &dataset.spine)).unwrap_or_default()
         }
         Some(Record::View(view)) => {
             let name = VersionedName { name: view.name, version: Some(view.version) };
@@ -276,11 +274,12 @@ fn short(hash: &Hash) -> String {
 }
 
 /// What a training set was made of, and the beginning of the hash of each column's values.
-fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, labels: Option<Hash>) -> Facts {
+fn dataset_facts(app: &App, state: &DatasetState, inputs: &BTreeSet<Hash>, spine: &Spine) -> Facts {
     let draft = &state.draft;
     // Without them, columns are compared by type alone.
     let hashes = app.node().texts().open_hashes(Commitment(draft.hashes)).ok().flatten().unwrap_or_default();
-    let path = labels.and_then(|labels| lineage::note(app, labels)).unwrap_or_default();
+    let mut path = spine.source.and_then(|labels| lineage::note(app, labels)).unwrap_or_default();
+    path.extend(spine.further_sources.iter().map(|further| format!(" and {} more", further.len())));
     let mut facts = Facts::from([
         (about("rows"), draft.rows.to_string()),
         (about("service"), format!("{}@v{}", draft.service, draft.service_version)),
@@ -315,6 +314,7 @@ fn view_facts(view: &ViewDefinition) -> Facts {
         (about("identity"), view.written_identity().unwrap_or_default()),
         (about("naive times"), if view.naive_times_are_utc { "utc".to_owned() } else { String::new() }),
     ]);
+    facts.extend(view.files.iter().map(|options| (about("files"), options.to_string())));
     if let Some(derived) = view.derived() {
         facts.insert(about("query"), derived.sql.lines().map(str::trim).collect::<Vec<_>>().join(" "));
         facts.extend(derived.schedule.map(|schedule| (about("refresh"), schedule.to_string())));

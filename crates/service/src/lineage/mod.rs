@@ -6,6 +6,8 @@ pub mod recall;
 pub mod show;
 pub(crate) mod withdrawn;
 
+use std::collections::BTreeMap;
+
 use lineate_ledger::{
     Commitment, Record,
     graph::{self, At, Cursor, Graph, WalkOptions, WalkPage, Walker},
@@ -23,6 +25,8 @@ use crate::{
 
 /// How many edges a walk visits before it releases the ledger lock for a moment.
 const GRAPH_SLICE: usize = 1_024;
+/// How many facts about the reading of a file a tree shows.
+const DRAWN_FACTS: usize = 4;
 
 /// Parses a node that the caller may ask for. Finds agents also by name, for which it reads from disk, so it must run on a blocking
 /// thread.
@@ -100,7 +104,7 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
             let marked = |id: Hash| match was_removed(app, id, walk.size) {
                 true => Some("(removed)".to_owned()),
                 false if was_retired(app, id, walk.size) => Some("(retired)".to_owned()),
-                false => note(id).map(|note| render::joined_lines(&note)),
+                false => note(id).map(|note| render::joined_lines(&note) + &reading_note(app, id)),
             };
             let context = RenderContext { note: &marked, unsealed: &unsealed, root: Some(root) };
             match request.fold {
@@ -112,7 +116,7 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
                 false => render::tree(&walk, context),
             }
         }
-        Drawing::Json => pretty(&render::json(&walk, context)),
+        Drawing::Json => pretty(&with_readings(app, render::json(&walk, context), &walk)),
         Drawing::Dot => render::dot(&walk, context),
         Drawing::ProvJson => pretty(&render::prov_json(&walk, context)),
         Drawing::Openlineage => {
@@ -208,6 +212,33 @@ pub fn note(app: &App, id: Hash) -> Option<String> {
     }
     // A damaged text is omitted here; `verify` reports it.
     app.node().texts().text(sealed)
+}
+
+/// How the file of a source was read, if its record says so and the caller may read its project.
+fn read_as(app: &App, id: Hash) -> Option<BTreeMap<String, String>> {
+    let meta = app.node().meta().read();
+    meta.ledger().entry(&id).filter(|entry| entry.kind == Kind::Source)?;
+    let Record::Source(source) = meta.ledger().record(&id).ok()?? else { return None };
+    source.read_as_by_subject().filter(|_| app.may_use(&source.project))
+}
+
+/// What follows the path of a source in a tree: the first facts about how it was read.
+fn reading_note(app: &App, id: Hash) -> String {
+    let Some(facts) = read_as(app, id) else { return String::new() };
+    let first = facts.iter().take(DRAWN_FACTS).map(|(subject, value)| format!("{subject}: {value}"));
+    let more = (facts.len() > DRAWN_FACTS).then(|| format!("{} more", facts.len() - DRAWN_FACTS));
+    format!("  ({})", first.chain(more).collect::<Vec<_>>().join(", "))
+}
+
+/// Adds `read_as` to the sources in the JSON of a walk.
+fn with_readings(app: &App, mut drawing: serde_json::Value, walk: &WalkPage) -> serde_json::Value {
+    let nodes = drawing.get_mut("nodes").and_then(serde_json::Value::as_array_mut).into_iter().flatten();
+    for (node, found) in nodes.filter_map(serde_json::Value::as_object_mut).zip(&walk.nodes) {
+        node.extend(
+            read_as(app, found.node.id).map(|facts| ("read_as".to_owned(), serde_json::json!(facts))),
+        );
+    }
+    drawing
 }
 
 fn nodes(walk: &WalkPage, context: RenderContext<'_>) -> Vec<Node> {

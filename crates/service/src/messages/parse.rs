@@ -11,8 +11,8 @@ use lineate_proto::{
     v1::{self, RequestPosition},
 };
 use lineate_types::{
-    Fingerprint, Name, NodeRef, PastTime, Principal, Requester, RunRef, SessionId, SessionPosition,
-    TimestampUs, limits,
+    FileOptions, Fingerprint, Name, NodeRef, PastTime, Principal, Requester, RunRef, SessionId,
+    SessionPosition, TimestampUs, limits,
 };
 
 use crate::{Error, Result};
@@ -150,6 +150,16 @@ pub fn past_time(micros: Option<i64>, mode: &str) -> Result<Option<PastTime>> {
 /// Converts an optional time.
 pub(crate) fn time(micros: Option<i64>) -> Option<TimestampUs> {
     micros.map(TimestampUs)
+}
+
+/// Parses options about files.
+///
+/// # Errors
+/// One is invalid.
+pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions> {
+    let options = lineate_proto::file_options(message)?;
+    lineate_intake::check_file_options(&options).map_err(lineate_node::Error::from)?;
+    Ok(options)
 }
 
 /// Parses the id of an upload.

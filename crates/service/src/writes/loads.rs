@@ -22,13 +22,23 @@ use crate::{
     trace,
 };
 
+/// Checks options about files, and that all nodes know them.
+///
+/// # Errors
+/// One is invalid, or a node runs an earlier release.
+pub async fn check_file_options(app: &App, options: v1::FileOptions) -> Result<v1::CheckFileOptionsReply> {
+    app.node().writes().check_file_options(&lineate_proto::file_options(Some(options))?).await?;
+    Ok(v1::CheckFileOptionsReply {})
+}
+
 /// Loads files. Streams progress, then the report.
 pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> {
-    let IngestRequest { view, files, again, position, run, columns, strict, replace, reason } = request;
+    let IngestRequest { view, files, again, position, run, columns, strict, file_options, replace, reason } =
+        request;
     let requester = parse::requester(app.principal(), position)?;
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
-    let named = view;
+    let (request, named) = (request.with_options(parse::file_options(file_options)?), view);
     let worker = app.clone();
     work::run(
         app,
@@ -64,7 +74,18 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
 
 /// Says what a load would do, and changes nothing. Streams progress, then the plan.
 pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>> {
-    let IngestRequest { view, files, again, position: _, run, columns, strict, replace, reason: _ } = request;
+    let IngestRequest {
+        view,
+        files,
+        again,
+        position: _,
+        run,
+        columns,
+        strict,
+        file_options,
+        replace,
+        reason: _,
+    } = request;
     if !replace.is_empty() {
         return Err(Error::Invalid(
             "a replacement has no plan; plan the withdrawal and the load one by one".into(),
@@ -72,6 +93,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
     }
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
+    let request = request.with_options(parse::file_options(file_options)?);
     let worker = app.clone();
     work::run(
         app,
@@ -93,8 +115,9 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
 
 /// Sets features in rows that a view has. Streams progress, then the report.
 pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillValuesEvent>> {
-    let FillValuesRequest { view, files, run, columns, strict } = request;
+    let FillValuesRequest { view, files, run, columns, strict, file_options } = request;
     let request = load_request(app, &view, &files, &run, Reading { columns, is_strict: strict })?;
+    let request = request.with_options(parse::file_options(file_options)?);
     let worker = app.clone();
     work::run(
         app,

@@ -63,6 +63,7 @@ impl Catalog {
             sources: None,
             identity: None,
             computation: Some(Computation::Copy(EventCopy { of: original.history })),
+            files: None,
             ..original.clone()
         }
     }

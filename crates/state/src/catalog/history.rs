@@ -83,6 +83,7 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         features: old.features.clone(),
         sources: old.sources.clone(),
         naive_times_are_utc: old.naive_times_are_utc,
+        files: old.files.clone(),
         retention: old.retention,
         identity: old.identity.clone(),
         ..new.clone()

@@ -167,7 +167,7 @@ impl Meta {
         self.loads.get(&load)
     }
 
-    /// The first load that brought a file, by the BLAKE3 of its bytes, into a history, or into one that it was filled from. Withdrawn
+    /// The first load that brought a file, by the BLAKE3 of its bytes or its identity, into a history, or into one that it was filled from. Withdrawn
     /// loads do not count.
     pub fn load_of_file(&self, history: HistoryId, file: &Hash) -> Option<LoadId> {
         self.load_of_file_until(history, file, TimestampUs::MAX, &mut BTreeMap::new())

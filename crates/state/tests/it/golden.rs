@@ -62,6 +62,8 @@ fn commands() -> Vec<Command> {
         format: "csv".into(),
         path: hash(7),
         hashes: hash(4),
+        read_as: None,
+        identity: None,
     };
     let owner = AssertionDraft {
         service: false,
@@ -117,6 +119,7 @@ fn commands() -> Vec<Command> {
             hashes: hash(23),
             source: Some(source),
             run: None,
+            further_sources: None,
         }),
         Command::RegisterModel(RegisterModel {
             project: name("p"),

@@ -175,6 +175,8 @@ pub(crate) fn load(view: u32, files: &[u8], again: bool) -> Command {
         format: "csv".into(),
         path: Hash::of(&[*file, 1]),
         hashes: Hash::of(&[*file, 2]),
+        read_as: None,
+        identity: None,
     };
     Command::Load(Load {
         view: ViewId(view),

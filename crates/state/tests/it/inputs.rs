@@ -56,6 +56,7 @@ impl Host {
             hashes: Hash::of(b"hashes"),
             source: None,
             run: None,
+            further_sources: None,
         }))
     }
 

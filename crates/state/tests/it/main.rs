@@ -4,6 +4,7 @@ mod access;
 mod contracts;
 mod derived;
 mod events;
+mod file_reading;
 mod files;
 mod filling;
 mod golden;

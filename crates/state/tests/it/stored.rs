@@ -107,8 +107,11 @@ pub(crate) fn dataset() -> CreateDataset {
             format: "csv".into(),
             path: hash(42),
             hashes: hash(45),
+            read_as: None,
+            identity: None,
         }),
         run: None,
+        further_sources: None,
     }
 }
 

@@ -135,7 +135,10 @@ impl QuerySearch<'_> {
         let mut texts: Vec<Commitment> = Vec::new();
         match &record {
             Record::Dataset(dataset) => {
-                return dataset.spine.source.map_or(Ok(()), |source| self.search_labels(id, source, project));
+                return dataset
+                    .spine
+                    .sources()
+                    .try_for_each(|source| self.search_labels(id, source, project));
             }
             _ if record.foreign().is_some_and(|foreign| foreign.event.is_some()) => {}
             Record::Source(source) => texts.push(source.path),

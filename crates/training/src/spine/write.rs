@@ -33,6 +33,10 @@ pub(crate) struct NewSpine {
     pub(crate) earliest: TimestampUs,
     /// The number of labels of erased entities, which are not stored.
     pub(crate) left_out: u64,
+    /// The number of labels in each file.
+    pub(crate) file_rows: Vec<u64>,
+    /// How the files were read.
+    pub(crate) read_as: Vec<(String, String)>,
     /// The labels, if they are one window and have all keys.
     pub(crate) sorted: Option<SortedLabels>,
 }
@@ -54,7 +58,7 @@ pub(crate) struct LabelRules {
     pub(crate) split: Option<Split>,
 }
 
-/// Stores labels in windows. `bytes` is the size of their file, for the progress.
+/// Stores labels in windows. `bytes` is the size of their files, for the progress.
 ///
 /// # Errors
 /// A label cannot be read, Parquet does not support the type of a column, or the blob cannot be written.
@@ -103,6 +107,7 @@ pub(crate) fn store_spine(
         group.finish()?;
     }
     let (earliest, left_out) = (labels.earliest, labels.source.left_out);
+    let (file_rows, read_as) = (labels.source.batches.rows_of_files(), labels.source.batches.read_as());
     let split = labels.source.split.as_ref();
     let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
     let only_window =
@@ -123,7 +128,7 @@ pub(crate) fn store_spine(
         split,
     };
     let columns = columns.into_iter().map(SpineColumn::finish).collect();
-    Ok(NewSpine { draft, columns, earliest, left_out, sorted: sorted? })
+    Ok(NewSpine { draft, columns, earliest, left_out, file_rows, read_as, sorted: sorted? })
 }
 
 /// Reads labels, without those of erased entities, and splits them.

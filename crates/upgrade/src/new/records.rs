@@ -241,7 +241,7 @@ impl<'a> Converter<'a> {
     fn source(&mut self, old: old_record::Source) -> Result<record::Source> {
         let old_record::Source { project, physical, bytes, rows, format, path } = old;
         let file = record::SourceFile { hashes: self.seal_hashes([physical])?, bytes, rows, format };
-        Ok(record::Source { project, path, file: Some(file), foreign: None, run: None })
+        Ok(record::Source { project, path, file: Some(file), foreign: None, run: None, read_as: None })
     }
 
     fn load(&mut self, entry: &Entry, old: old_record::Load) -> Result<Record> {
@@ -259,6 +259,7 @@ impl<'a> Converter<'a> {
             run: None,
         });
         let state = LoadState {
+            contents: None,
             view: state.view,
             history: state.history,
             files: state.sources.iter().map(|file| Some(file.physical)).collect(),
@@ -315,6 +316,7 @@ impl<'a> Converter<'a> {
             service: self.id(&old.service)?,
             views: self.new_ids(&old.views)?,
             spine: record::Spine {
+                further_sources: None,
                 source: None,
                 columns: labels,
                 time_column: old.spine.time_column,
@@ -337,6 +339,7 @@ impl<'a> Converter<'a> {
             .into_iter()
             .map(|column| ColumnDraft { name: column.name, data_type: column.data_type });
         let draft = CreateDataset {
+            further_sources: None,
             project: draft.project,
             name: draft.name,
             service: draft.service,

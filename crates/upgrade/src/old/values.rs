@@ -414,6 +414,7 @@ impl From<View> for ViewDefinition {
             retention: None,
             identity: None,
             computation: None,
+            files: None,
         }
     }
 }

@@ -4,14 +4,15 @@ const FOREIGN = ['foreign', ['time', 'name', 'event']];
 const INPUTS = ['inputs', ['record', 'role']];
 const FIELDS = {
   genesis: ['store', 'hashes', 'secret', ['previous log', ['store', 'size', 'root']], 'key'],
-  source: ['project', 'path', ['file', ['hashes', 'bytes', 'rows', 'format']], FOREIGN, 'run'],
+  source: ['project', 'path', ['file', ['hashes', 'bytes', 'rows', 'format']], FOREIGN, 'run', 'read as'],
   view: ['project', 'name', 'version', 'definition', 'entity', 'previous version'],
   service: ['project', 'name', 'version', 'definition', 'views'],
   load: ['project', 'view', 'files', 'number', 'rows', 'deleted rows', 'hashes', 'loaded', 'by', 'run'],
   seal: ['project', 'view', 'earlier views', 'first write', 'last write', 'rows', 'written by', 'hashes'],
   dataset: [
-    'project', 'name', 'version', 'service', 'views', ['labels', ['file', 'columns', 'time column']], 'mode', 'snapshot',
-    'contract', 'made from', 'rows', ['columns', ['name', 'type']], ['files', ['bytes', 'rows']], 'hashes', 'by', 'run',
+    'project', 'name', 'version', 'service', 'views', ['labels', ['file', 'columns', 'time column', 'split', 'further files']],
+    'mode', 'snapshot', 'contract', 'made from', 'rows', ['columns', ['name', 'type']], ['files', ['bytes', 'rows']],
+    'hashes', 'by', 'run',
   ],
   run: [
     'project', 'job', 'run', 'parent run', 'state', INPUTS, 'code', 'environment', 'parameters', 'by', FOREIGN,

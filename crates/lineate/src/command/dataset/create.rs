@@ -1,19 +1,24 @@
 //! `lineate dataset create`.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use clap::{Args, ValueEnum};
 use lineate_client::{
     Client, UploadSource,
-    v1::{CreateDatasetRequest, Dataset, Progress, ViewCost},
+    v1::{CreateDatasetRequest, Dataset, FileOptions, Progress, ViewCost},
 };
 use lineate_types::TimestampUs;
 use serde_json::{Value, json};
 
-use super::{super::Outcome, pull, show, spine};
+use super::{RowsToSend, pull, show, spine};
 use crate::{
     cli,
+    command::{Outcome, ingest::upload, reading::FileArguments},
     error::Error,
+    inputs::Inputs,
     output::{
         Format, Output, Page, Report, failure, file,
         formulas::FormulaOption,
@@ -26,9 +31,8 @@ use crate::{
 const EXAMPLES: &str = "\
 Examples:
   lineate dataset create delays --spine labels.parquet --service delay_model
-  lineate dataset create delays --spine labels.csv --service delay_model@v2 --time departure \\
-      --mode event --output delays.parquet
-  lineate dataset create delays --spine-sql \"SELECT * FROM flights WHERE late = 1\" --service delay_model
+  lineate dataset create delays --spine labels.csv --service delay_model@v2 --output delays.arrow
+  lineate dataset create delays --spine-sql \"SELECT * FROM flights\" --service delay_model
 
 The spine has one row per label: the keys of the service's views, a time, and any other columns, which are \
 kept. Each label gets the row with the latest event time at or before the label's time, within the view's ttl. \
@@ -47,12 +51,15 @@ pub(crate) struct Arguments {
     /// The training set: [project/]name; every call creates a new version
     #[arg(value_name = "NAME")]
     name: String,
+    /// More files of labels, such as those that a shell finds for `--spine labels/*.csv`
+    #[arg(value_name = "FILE", hide = true, requires = "spine", conflicts_with = "spine_sql")]
+    further: Vec<PathBuf>,
     #[command(flatten)]
     labels: spine::Labels,
     /// The service: [project/]name[@vN]; a training set is in its project
     #[arg(long, value_name = "SERVICE")]
     service: String,
-    /// The column with the times of the labels [default: `event_timestamp`, or else the event time of a view]
+    /// The time of each label [default: `event_timestamp`, or else the event time of a view]
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
     /// Which rows count as known, see below [default: depends on the view]
@@ -74,6 +81,8 @@ pub(crate) struct Arguments {
     output: file::Destination,
     #[command(flatten)]
     formulas: FormulaOption,
+    #[command(flatten)]
+    options: FileArguments,
 }
 
 /// Which rows count as known at a label's time.
@@ -87,7 +96,8 @@ enum Mode {
 /// What to join.
 pub(crate) struct Recipe {
     pub(crate) name: String,
-    pub(crate) spine: UploadSource,
+    pub(crate) spine: Vec<UploadSource>,
+    pub(crate) file_options: Option<FileOptions>,
     pub(crate) service: String,
     pub(crate) time_column: String,
     pub(crate) mode: String,
@@ -103,8 +113,10 @@ pub(crate) async fn run(
 ) -> Result<Outcome, Error> {
     let written = arguments.output.file();
     let mut formulas = arguments.formulas.for_file(written.as_ref().map(file::OutputFile::path))?;
+    let file_options = arguments.options.message()?;
+    let inputs = Inputs::find(&[arguments.labels.spine, arguments.further].concat()).await?;
     if let Some(file) = &written {
-        file.check(arguments.labels.file())?;
+        file.check(inputs.same_as(file.path()))?;
     }
     let started = Instant::now();
     let mode = match arguments.mode {
@@ -113,13 +125,18 @@ pub(crate) async fn run(
         Some(Mode::Event) => "event",
         Some(Mode::Served) => "served",
     };
-    let spine = arguments.labels.read(client).await?;
+    let result = match arguments.labels.spine_sql {
+        Some(statement) => Some(RowsToSend::of_query(client, statement).await?),
+        None => None,
+    };
+    let read = result.as_ref().map(|result| result.inputs.clone()).unwrap_or_default();
     // If only one of them names a project, it applies to both.
     let in_project = if arguments.name.contains('/') { &arguments.name } else { &arguments.service };
-    let run = client.record_query(spine.inputs.clone(), in_project, arguments.run).await?;
+    let run = client.record_query(read, in_project, arguments.run).await?;
     let recipe = Recipe {
         name: arguments.name,
-        spine: spine.source.clone(),
+        spine: inputs.files().iter().chain(result.iter().map(|result| &result.source)).cloned().collect(),
+        file_options,
         service: arguments.service,
         time_column: arguments.time.unwrap_or_default(),
         mode: mode.to_owned(),
@@ -144,9 +161,7 @@ pub(crate) async fn run(
 /// Uploads the spine and builds the training set, with a progress bar. Prints warnings as soon as they are known.
 pub(crate) async fn create(client: &Client, recipe: Recipe, format: Format) -> Result<Dataset, Error> {
     let mut bar = Bar::new();
-    let bytes = recipe.spine.path().and_then(|path| std::fs::metadata(path).ok()).map(|file| file.len());
-    let sent = bar.bytes("sending the spine", bytes);
-    let spine = client.upload(recipe.spine, sent).await?;
+    let (client, spine) = upload(client, recipe.spine, &mut bar).await?;
     let request = CreateDatasetRequest {
         name: recipe.name,
         service: recipe.service,
@@ -155,6 +170,7 @@ pub(crate) async fn create(client: &Client, recipe: Recipe, format: Format) -> R
         snapshot_us: recipe.snapshot.map(|time| time.0),
         run: recipe.run,
         split: recipe.split,
+        file_options: recipe.file_options,
         ..CreateDatasetRequest::default()
     };
     let mut warned = Vec::new();
@@ -165,7 +181,7 @@ pub(crate) async fn create(client: &Client, recipe: Recipe, format: Format) -> R
             warned.push(warning.to_owned());
         }
     };
-    let dataset = client.create_dataset(request, spine, on_progress).await?;
+    let dataset = client.create_dataset_of_files(request, spine, on_progress).await?;
     drop(bar);
     for warning in dataset.warnings.iter().filter(|warning| !warned.contains(*warning)) {
         failure::warn(warning, format);

@@ -1,6 +1,4 @@
-//! Labels, or rows to load: a file, or the result of a query in a temporary one.
-
-use std::path::PathBuf;
+//! Labels, or rows to load: the result of a query in a temporary file.
 
 use lineate_client::{Client, UploadSource, v1::RunInput};
 use tempfile::TempDir;
@@ -17,14 +15,10 @@ pub(crate) struct RowsToSend {
     /// What the query has read.
     pub(crate) inputs: Vec<RunInput>,
     /// Holds the result of a query until it is sent.
-    _directory: Option<TempDir>,
+    _directory: TempDir,
 }
 
 impl RowsToSend {
-    pub(super) const fn of_file(path: PathBuf) -> Self {
-        Self { source: UploadSource::File(path), inputs: Vec::new(), _directory: None }
-    }
-
     /// Runs a query. Its text is recorded as the name of the rows.
     ///
     /// # Errors
@@ -36,6 +30,6 @@ impl RowsToSend {
         let inputs = rows.inputs();
         save(rows, OutputFile::new(path.clone(), false), &mut Formulas::default()).await?;
         let source = UploadSource::NamedFile { path, name: statement };
-        Ok(Self { source, inputs, _directory: Some(directory) })
+        Ok(Self { source, inputs, _directory: directory })
     }
 }

@@ -243,7 +243,8 @@ async fn make(client: &Client, files: &Files, name: &str, mode: &str) -> Result<
     let recipe = Recipe {
         split: String::new(),
         name: name.to_owned(),
-        spine: UploadSource::File(files.rides.clone()),
+        spine: vec![UploadSource::File(files.rides.clone())],
+        file_options: None,
         service: "late_ride".to_owned(),
         time_column: "event_timestamp".to_owned(),
         mode: mode.to_owned(),

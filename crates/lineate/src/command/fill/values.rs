@@ -12,6 +12,7 @@ use super::Arguments;
 use crate::{
     command::{Outcome, ingest::upload},
     error::Error,
+    inputs::Inputs,
     output::{Output, Page, Report, failure, live_models, notices, number, progress::Bar},
 };
 
@@ -26,8 +27,9 @@ pub(super) async fn run(
     let (started, mut bar) = (Instant::now(), Bar::new());
     let IntoView { view, columns, strict } = arguments.reading.into_view(&arguments.view);
     let run = arguments.run.unwrap_or_default();
-    let request = FillValuesRequest { view, files: Vec::new(), run, columns, strict };
-    let (client, uploaded) = upload(client, arguments.values, &mut bar).await?;
+    let (file_options, inputs) = (arguments.options.message()?, Inputs::find(&arguments.values).await?);
+    let request = FillValuesRequest { view, files: Vec::new(), run, columns, strict, file_options };
+    let (client, uploaded) = upload(client, inputs.files().to_vec(), &mut bar).await?;
     let report = client.fill_values(request, uploaded, |progress| bar.show(&progress)).await?;
     drop(bar);
     let filled = FilledValues { report, elapsed: started.elapsed() };

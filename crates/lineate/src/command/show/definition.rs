@@ -10,9 +10,12 @@ use lineate_client::v1::{
 use lineate_types::DurationUs;
 use serde_json::{Map, Value, json};
 
-use crate::output::{
-    Page, Report, number,
-    table::{Side, Table},
+use crate::{
+    command::reading::files_document,
+    output::{
+        Page, Report, number,
+        table::{Side, Table},
+    },
 };
 
 impl Report for CatalogListing {
@@ -113,6 +116,7 @@ fn show_view(page: &mut Page, view: &View) {
     let no_ttl = if view.aggregates.is_empty() { "no limit" } else { "" };
     let never = || format!("no time yet; run `lineate refresh {}`", view.name);
     let refreshed = view.refreshed_at_us.map_or_else(never, number::time);
+    let files = lineate_proto::file_options(view.file_options.clone()).ok();
     let facts = [
         ("entity", view.entity.clone()),
         ("keys", columns(&view.keys)),
@@ -130,6 +134,13 @@ fn show_view(page: &mut Page, view: &View) {
         ("mode", view.default_mode.clone()),
         ("history", history.to_owned()),
         ("names in data", sources.join(", ")),
+        (
+            "files",
+            files
+                .filter(|options| !options.is_empty())
+                .map(|options| options.to_string())
+                .unwrap_or_default(),
+        ),
     ];
     page.facts(facts.into_iter().chain(beside(view.annotations.as_ref(), &view.record)));
     page.gap();
@@ -262,6 +273,7 @@ fn view_document(view: &View) -> Value {
         "refreshed_at": view.refreshed_at_us.map(number::time),
         "refresh_error": view.refresh_error,
         "names_in_data": view.sources,
+        "files": view.file_options.as_ref().map(files_document),
         "record": view.record,
     });
     annotated(document, view.annotations.as_ref())

@@ -30,6 +30,12 @@ pub(super) fn facts(fields: &Map<String, Value>) -> Vec<(String, String)> {
                 let pairs = pairs.iter().map(|(key, value)| format!("{}={}", on_one_line(key), shown(value)));
                 facts.push((label, pairs.collect::<Vec<_>>().join("  ")));
             }
+            Value::Object(pairs) if name == "read_as" => {
+                let pairs = pairs
+                    .iter()
+                    .map(|(subject, value)| format!("{}: {}", on_one_line(subject), shown(value)));
+                facts.push((label, pairs.collect::<Vec<_>>().join("  ")));
+            }
             Value::Object(inner) => {
                 facts.extend(
                     self::facts(inner).into_iter().map(|(name, value)| (format!("{label} {name}"), value)),

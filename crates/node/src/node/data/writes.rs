@@ -5,11 +5,13 @@ use lineate_state::{
     command::{Command, Reply},
     level::Level,
 };
-use lineate_types::{Hash, Name, Principal, Requester, SessionId, VersionedName, ViewDefinition};
+use lineate_types::{
+    FileOptions, Hash, Name, Principal, Requester, SessionId, VersionedName, ViewDefinition,
+};
 
 use crate::{
     Error, Result,
-    api::{Filled, FilledValues, LoadReport, LoadRequest, OnProgress, PlannedLoad, Reading},
+    api::{Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading},
     node::{Inner, Node},
     write::{
         self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions, WithdrawRequest,
@@ -41,6 +43,15 @@ impl<'a> WritesHandle<'a> {
         &self.node.inner.notices
     }
 
+    /// Checks options, and makes sure that all nodes know them. One of an earlier release would ignore them if it became the leader.
+    ///
+    /// # Errors
+    /// An option is invalid, some nodes run an earlier release or do not answer, or this node does not lead.
+    pub async fn check_file_options(self, options: &FileOptions) -> Result<()> {
+        lineate_intake::check_file_options(options)?;
+        self.node.inner.replica.require_level(Level::FILES).await
+    }
+
     /// Loads files into a view atomically. Skips files that the history of the view already contains, unless the
     /// request says `again`. If the caller disconnects before the commit, the load is cancelled.
     ///
@@ -50,7 +61,7 @@ impl<'a> WritesHandle<'a> {
     pub async fn ingest(
         self,
         requester: impl Into<Requester>,
-        request: LoadRequest,
+        request: impl Into<LoadWithOptions>,
         progress: OnProgress,
     ) -> Result<LoadReport> {
         self.ingest_replacing(requester, request, None, progress).await
@@ -64,10 +75,11 @@ impl<'a> WritesHandle<'a> {
     pub async fn ingest_replacing(
         self,
         requester: impl Into<Requester>,
-        request: LoadRequest,
+        request: impl Into<LoadWithOptions>,
         replaced: Option<WithdrawRequest>,
         progress: OnProgress,
     ) -> Result<LoadReport> {
+        let request = request.into();
         if replaced.is_some() {
             self.node.inner.replica.require_level(Level::WITHDRAWALS).await?;
         }
@@ -99,9 +111,10 @@ impl<'a> WritesHandle<'a> {
     pub async fn plan_ingest(
         self,
         principal: &Principal,
-        request: LoadRequest,
+        request: impl Into<LoadWithOptions>,
         progress: OnProgress,
     ) -> Result<Vec<PlannedLoad>> {
+        let request = request.into();
         let progress = self.listed("plan", &request, progress);
         let (node, requester) = (self.node.clone(), Requester::from(principal));
         let plan = |cancellation: Cancellation| async move {
@@ -119,11 +132,12 @@ impl<'a> WritesHandle<'a> {
     pub async fn fill_values(
         self,
         principal: &Principal,
-        request: LoadRequest,
+        request: impl Into<LoadWithOptions>,
         progress: OnProgress,
     ) -> Result<FilledValues> {
+        let request = request.into();
         let progress = self.listed("fill", &request, progress);
-        let fill = ValueFill::new(self.node.inner.replica.clone(), self.uploads(), request, progress)?;
+        let fill = ValueFill::new(self.node.inner.replica.clone(), self.uploads(), request, progress).await?;
         let up_to = self.node.reads().snapshot(None, &[fill.history()]).await?.at();
         let (node, requester) = (self.node.clone(), Requester::from(principal));
         let filling = |cancellation: Cancellation| async move {

@@ -4,10 +4,10 @@ use lineate_replica::{Cancellation, Replica, read::changed_values};
 use lineate_state::catalog::Catalog;
 use lineate_types::{Requester, ViewDefinition};
 
-use super::{Loading, Source, sources_of};
+use super::{Loading, Sources, asked_for};
 use crate::{
     Result,
-    api::{Freshness, LoadRequest, OnProgress, PlannedLoad, Progress},
+    api::{Freshness, LoadWithOptions, OnProgress, PlannedLoad, Progress},
     write::{
         RecentNotices, Uploads,
         earlier_version::{EarlierVersion, Receiver, receivers},
@@ -23,14 +23,14 @@ pub(crate) async fn plan(
     uploads: &Uploads,
     notices: &RecentNotices,
     requester: &Requester,
-    request: &LoadRequest,
+    request: &LoadWithOptions,
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<Vec<PlannedLoad>> {
     let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
     let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
-    let sources = sources_of(request, taken)?;
+    let sources = Sources::of(replica, request, &asked_for(&receivers)?.view, taken).await?;
     let erased = replica.erased_keys().await?;
     let loading =
         Loading { replica, notices, requester, request, replaced: None, run, erased, progress, cancellation };
@@ -42,10 +42,10 @@ pub(crate) async fn plan(
 }
 
 impl Loading<'_> {
-    async fn plan(&self, receiver: &Receiver, sources: &[Source]) -> Result<PlannedLoad> {
+    async fn plan(&self, receiver: &Receiver, sources: &Sources) -> Result<PlannedLoad> {
         let (read, _) = self.missing(receiver, sources).await?;
         let lease = self.replica.blobs.lease();
-        let written = self.write_segments(receiver, &lease, &read).await;
+        let written = self.write_segments(receiver, &lease, sources, &read).await;
         let (segments, _, rows) =
             written.map_err(|error| EarlierVersion::explain(receiver.earlier.as_ref(), error))?;
         let up_to = self.replica.commands.read_present(Freshness::default()).await?;
@@ -65,7 +65,7 @@ impl Loading<'_> {
         Ok(PlannedLoad {
             view: receiver.view.to_string(),
             rows: rows.source_rows.iter().sum(),
-            skipped_files: (sources.len() - read.len()) as u64,
+            skipped_files: (sources.files.len() - read.len()) as u64,
             entities: changes.keys,
             changed_entities: changes.changed_keys,
             new_entities: changes.new_keys,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use lineate_intake::{ForeignFile, Intake, Notice, NoticeKind};
+use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     read::{MatchedValues, RowRange, ValueFiles, ViewRows},
@@ -20,20 +20,20 @@ use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
-use super::{LoadedRows, Loading, Source, Written, fill, sources_of, without_created_time};
+use super::{LoadedRows, Loading, Sources, Written, fill, without_created_time};
 use crate::{
     Error, Result,
-    api::{FilledValues, LoadRequest, OnProgress, Progress},
+    api::{FilledValues, LoadWithOptions, OnProgress, Progress},
     write::{RangeWriter, RecentNotices, SegmentPool, Target, Uploads, receivers},
 };
 
 /// A request to set features, with its files.
 pub(crate) struct ValueFill {
     replica: Replica,
-    request: LoadRequest,
+    request: LoadWithOptions,
     /// The newest version with these rows. A copy in an earlier one would lose the features that were added since.
     view: Arc<ViewDefinition>,
-    sources: Vec<Source>,
+    sources: Sources,
     progress: OnProgress,
 }
 
@@ -50,10 +50,10 @@ impl ValueFill {
     ///
     /// # Errors
     /// There is no such view, its rows are events or computed, or a file is missing.
-    pub(crate) fn new(
+    pub(crate) async fn new(
         replica: Replica,
         uploads: &Uploads,
-        request: LoadRequest,
+        request: LoadWithOptions,
         progress: OnProgress,
     ) -> Result<Self> {
         let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
@@ -76,7 +76,7 @@ impl ValueFill {
                 "the rows of {view} are events, which keys and times do not identify; load them with all their columns"
             )));
         }
-        let sources = sources_of(&request, taken)?;
+        let sources = Sources::of(&replica, &request, &view, taken).await?;
         Ok(Self { replica, request, view: Arc::new(view), sources, progress })
     }
 
@@ -139,7 +139,7 @@ impl ValueFill {
             progress,
             cancellation,
         };
-        let read = sources.iter().collect();
+        let read = sources.files.iter().collect();
         let written = Written { view, read, again: true, lease, segments, copies: Vec::new(), rows };
         let load @ (_, commit_time, _) = loading.commit_copies(written, up_to).await?;
         filled.load = Some(load);
@@ -150,10 +150,10 @@ impl ValueFill {
 
     /// The view with only the columns that the first file has.
     fn view_of_files(&self) -> Result<ViewDefinition> {
-        let (view, first) = (self.view.as_ref(), self.sources.first());
-        let Source { path, upload, .. } = first.ok_or_else(|| Error::Internal("there is no file".into()))?;
-        let intake = Intake::new(view).with_reading(self.request.reading.clone());
-        let present = intake.columns_in(&ForeignFile::open_as(upload.path(), path)?)?;
+        let (view, first) = (self.view.as_ref(), self.sources.files.first());
+        let first = first.ok_or_else(|| Error::Internal("there is no file".into()))?;
+        let intake = self.sources.intake(view, self.request.reading.clone());
+        let (path, present) = (&first.path, intake.columns_in(&first.open()?)?);
         let mut narrow = view.clone();
         narrow.features.retain(|feature| present.contains(feature.name.as_str()));
         narrow.created_time.take_if(|column| !present.contains(column.as_str()));
@@ -169,15 +169,13 @@ impl ValueFill {
     /// Reads the files into temporary segments. Blocks.
     fn sort(&self, erased: &ErasedKeys, cancellation: &Cancellation) -> Result<(SortedValues, LoadedRows)> {
         let (view, lease) = (self.view_of_files()?, self.replica.blobs.lease());
-        let intake = Intake::new(&view).with_reading(self.request.reading.clone());
-        let files: Vec<_> =
-            self.sources.iter().map(|source| (source.path.clone(), source.upload.clone())).collect();
+        let intake = self.sources.intake(&view, self.request.reading.clone());
         let (blobs, erased) =
             (self.replica.blobs.new_blobs(&lease), erased.of_entity(&view.project, &view.entity));
         let target = Target { blobs: &blobs, history: view.history, schema: ViewSchema::of(&view) };
         let (segments, rows) = SegmentPool::run(&target, SegmentPool::threads(), |pool| {
             let writer = RangeWriter::new(pool, &target.schema);
-            fill(writer, &view, &intake, &erased, &files, &self.progress, cancellation)
+            fill(writer, &view, &intake, &erased, &self.sources.files, &self.progress, cancellation)
         })?;
         if segments.iter().any(|segment| segment.tombstones > 0) {
             let why =

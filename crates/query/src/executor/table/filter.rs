@@ -181,6 +181,7 @@ mod tests {
             retention: None,
             identity: None,
             computation: None,
+            files: None,
             naive_times_are_utc: false,
             sources: None,
             features: Vec::new(),

@@ -2,11 +2,12 @@
 
 mod aggregates;
 mod derived;
+mod files;
 mod view_fields;
 
 use std::{collections::BTreeMap, fmt};
 
-use lineate_types::{KeyFeature, KnownAfter, Name};
+use lineate_types::{FileOptions, KeyFeature, KnownAfter, Name};
 use serde::{
     Deserialize, Deserializer,
     de::{MapAccess, Visitor, value::MapAccessDeserializer},
@@ -155,6 +156,8 @@ pub struct View {
     pub identity: Option<Identity>,
     /// How the store computes the features. `None` if callers write rows.
     pub computation: Option<Computation>,
+    /// How its files are read.
+    pub files: Option<FileOptions>,
 }
 
 /// How the store computes the features of a view.

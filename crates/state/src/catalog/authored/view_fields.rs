@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::{
     Aggregate, Aggregates, Computation, CreatedTime, Derived, Feature, Identity, NaiveTimes, Refresh, View,
+    files::FileFields,
 };
 
 /// The event time of a computed view that names none.
@@ -34,6 +35,7 @@ pub(super) struct ViewFields {
     aggregates: Option<Vec<Aggregate>>,
     sql: Option<String>,
     refresh: Option<Refresh>,
+    files: Option<FileFields>,
 }
 
 impl TryFrom<ViewFields> for View {
@@ -42,6 +44,8 @@ impl TryFrom<ViewFields> for View {
     fn try_from(mut fields: ViewFields) -> Result<Self, String> {
         let computation =
             fields.take_computation().map_err(|why| format!("view `{}`: {why}", fields.name))?;
+        let files = fields.files.map(FileFields::options).transpose();
+        let files = files.map_err(|why| format!("view `{}`: files: {why}", fields.name))?;
         let default_time =
             || Name::new(EVENT_TIME).expect("invariant: lower-case letters and `_` are a name");
         Ok(Self {
@@ -59,6 +63,7 @@ impl TryFrom<ViewFields> for View {
             tags: fields.tags,
             identity: fields.identity,
             computation,
+            files,
         })
     }
 }
@@ -98,6 +103,7 @@ impl ViewFields {
             ("naive_times", self.naive_times.is_some()),
             ("from", !self.from.is_empty()),
             ("identity", self.identity.is_some()),
+            ("files", self.files.is_some()),
             ("events", self.events.is_some()),
             ("aggregates", self.aggregates.is_some()),
         ];
@@ -118,6 +124,7 @@ impl ViewFields {
             ("retention", self.retention.is_some()),
             ("naive_times", self.naive_times.is_some()),
             ("from", !self.from.is_empty()),
+            ("files", self.files.is_some()),
             ("features", self.features.is_some()),
             ("identity", self.identity.is_some()),
         ];

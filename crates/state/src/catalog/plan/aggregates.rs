@@ -66,6 +66,7 @@ impl Planner<'_> {
             sources: Some(sources).filter(|sources| !sources.is_empty()),
             identity: None,
             computation: Some(Computation::Aggregates(aggregates)),
+            files: None,
             ..events.clone()
         };
         self.add_aggregates(view, &events, has_new_copy);

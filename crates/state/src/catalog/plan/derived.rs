@@ -100,6 +100,7 @@ impl Planner<'_> {
             retention: kept_for,
             identity: None,
             computation: Some(Computation::Derived(Derived { sql: of.sql.clone(), inputs, schedule })),
+            files: None,
         })
     }
 

@@ -67,7 +67,7 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
-        if self.has_types_of_files() {
+        if self.has_types_of_files() || self.views.iter().any(|view| view.files.is_some()) {
             return Level::FILES;
         }
         let is_computed = |view: &ViewDefinition| view.identity.is_some() || view.computation.is_some();

@@ -140,6 +140,7 @@ impl Planner<'_> {
             retention: kept_for,
             identity: None,
             computation: None,
+            files: authored.files.clone().filter(|options| !options.is_empty()),
         })
     }
 

@@ -21,6 +21,8 @@ pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Str
     differs("retention", shown(old.retention), shown(new.retention));
     differs("identity", or_none(old.written_identity()), or_none(new.written_identity()));
     differs("naive_times are UTC", old.naive_times_are_utc.to_string(), new.naive_times_are_utc.to_string());
+    let files = |view: &ViewDefinition| or_none(view.files.as_ref().map(ToString::to_string));
+    differs("files", files(old), files(new));
     // Of the columns that have another name in the data, only those that the other version lacks.
     let sources = |view: &ViewDefinition, other: &ViewDefinition| {
         let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());

@@ -51,6 +51,9 @@ struct ViewForm<'a> {
     /// Absent in the form if there is no query.
     #[n(15)]
     derived: Option<DerivedForm<'a>>,
+    /// Absent in the form if there are none.
+    #[n(16)]
+    files: Option<&'a lineate_types::FileOptions>,
 }
 
 #[derive(Encode)]
@@ -130,6 +133,7 @@ pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) ->
         history_since: of_history.map(|other| other.version).min().unwrap_or(view.version),
         sources: view.sources.as_ref(),
         retention: view.retention,
+        files: view.files.as_ref(),
         identity: view.identity.as_ref(),
         aggregates: view.aggregates().map(|aggregates| {
             let events = catalog.view_by_id(aggregates.events);
@@ -197,6 +201,7 @@ mod tests {
             retention: None,
             identity: None,
             computation: None,
+            files: None,
             naive_times_are_utc: false,
             sources: None,
             features: vec![],

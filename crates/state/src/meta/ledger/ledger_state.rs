@@ -228,12 +228,15 @@ impl LedgerState {
         inputs.filter(|edge| edge.role == Role::WasDerivedFrom).map(|edge| edge.target).collect()
     }
 
-    /// Returns the source of the labels of a training set, if they are from a file.
-    pub(in crate::meta) fn labels_of(&self, dataset: &Hash) -> Option<Hash> {
-        self.entry(dataset).filter(|entry| entry.kind == Kind::Dataset)?;
-        let mut inputs = self.graph.edges(*dataset, Direction::Up, At::Newest);
+    /// Returns the sources of the labels of a training set, in order. They are the first of its inputs.
+    pub(in crate::meta) fn labels_of(&self, dataset: &Hash) -> Vec<Hash> {
+        if self.entry(dataset).is_none_or(|entry| entry.kind != Kind::Dataset) {
+            return Vec::new();
+        }
+        let edges = self.graph.edges(*dataset, Direction::Up, At::Newest);
+        let inputs = edges.filter(|edge| edge.role == Role::WasDerivedFrom).map(|edge| edge.target);
         let is_source = |id: &Hash| self.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
-        inputs.find(|edge| is_source(&edge.target)).map(|edge| edge.target)
+        inputs.take_while(is_source).collect()
     }
 
     /// Returns the record of the last event of a run, or of the run itself if it has none.

@@ -70,8 +70,14 @@ impl Meta {
         let RecordSource { project, path, run, foreign } = source;
         self.catalog.check_project(&project)?;
         let run = run.map(|run| self.last_of_run(&run)).transpose()?;
-        let source =
-            Record::Source(record::Source { project, path: erasable(path), file: None, foreign, run });
+        let source = Record::Source(record::Source {
+            project,
+            path: erasable(path),
+            file: None,
+            foreign,
+            run,
+            read_as: None,
+        });
         Ok(Reply::Recorded { record: self.ledger.append(&source, at.commit_time, batch)? })
     }
 }

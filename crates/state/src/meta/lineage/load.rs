@@ -1,5 +1,7 @@
 //! Records bulk loads and sealed runs.
 
+use std::collections::BTreeMap;
+
 use lineate_ledger::{Record, record};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
@@ -25,7 +27,7 @@ pub struct LoadState {
     /// The history of its rows.
     #[n(1)]
     pub history: HistoryId,
-    /// The BLAKE3 hash of each file, in order. `None` if it was erased, or if nothing reads the rows any more.
+    /// The BLAKE3 hash of each file, or its [identity](SourceDraft::identity), in order. `None` if it was erased, or if nothing reads the rows any more.
     #[n(2)]
     pub files: Vec<Option<Hash>>,
     /// The commit time of its rows.
@@ -49,9 +51,17 @@ pub struct LoadState {
     /// The time for which it has refreshed a derived view. Since level 3.
     #[n(9)]
     pub refreshed_for: Option<TimestampUs>,
+    /// The BLAKE3 hash of each of `files` that is an identity. `None` if there is none. Since level 4.
+    #[n(10)]
+    pub contents: Option<BTreeMap<Hash, Hash>>,
 }
 
 impl LoadState {
+    /// The BLAKE3 hash of the bytes of one of its `files`.
+    pub fn content_of(&self, file: Hash) -> Hash {
+        self.contents.as_ref().and_then(|contents| contents.get(&file)).copied().unwrap_or(file)
+    }
+
     /// Whether it has set values from files in copies of its view's own rows. It does not have the rows of these files.
     pub fn fills_values(&self) -> bool {
         self.filled_from.is_some() && !self.files.is_empty()
@@ -114,7 +124,7 @@ impl Meta {
             .map(|view| view.history)
             .ok_or_else(|| Error::no_view(load.view))?;
         let copies = self.check_copies(history, load.copies.as_deref().unwrap_or_default())?;
-        let is_there = |source: &SourceDraft| self.load_of_file(history, &source.physical).is_some();
+        let is_there = |source: &SourceDraft| self.load_of_file(history, &source.known_by()).is_some();
         if !load.again && load.sources.iter().any(is_there) {
             return Err(Refusal::FileAlreadyLoaded.into());
         }
@@ -143,11 +153,8 @@ impl Meta {
                 "the files of the load have {in_files} rows, but its segments have {rows}"
             )));
         }
-        let sources: Vec<Record> = load
-            .sources
-            .iter()
-            .map(|source| source_record(&project, source).map(Record::Source))
-            .collect::<Result<_>>()?;
+        let sources: Vec<Record> =
+            load.sources.iter().map(|source| self.source_record(&project, source)).collect::<Result<_>>()?;
         let run = load.run.map(|run| self.last_of_run(&run)).transpose()?;
         let record = Record::Load(record::Load {
             project,
@@ -162,10 +169,13 @@ impl Meta {
             run,
         });
         record.check()?;
+        let contents = load.sources.iter().filter_map(|source| Some((source.identity?, source.physical)));
+        let contents: BTreeMap<Hash, Hash> = contents.collect();
         let state = LoadState {
             view: load.view,
             history,
-            files: load.sources.iter().map(|source| Some(source.physical)).collect(),
+            files: load.sources.iter().map(|source| Some(source.known_by())).collect(),
+            contents: Some(contents).filter(|contents| !contents.is_empty()),
             commit_time: at.commit_time,
             record: record.id(),
             rows,
@@ -222,7 +232,7 @@ impl Meta {
         }
         let sources = self.ledger.inputs_of_load(&state.record);
         for (source, file) in sources.into_iter().zip(&state.files) {
-            self.ledger.set_file(source, *file);
+            self.ledger.set_file(source, file.map(|file| state.content_of(file)));
         }
         if state.filled_from.is_some() {
             self.fills.insert((state.history, load));
@@ -264,24 +274,28 @@ impl Meta {
         self.seals.insert(run, (id, first_commit));
         Ok(())
     }
-}
 
-/// Returns the record of an input file.
-pub(super) fn source_record(project: &Name, source: &SourceDraft) -> Result<record::Source> {
-    let format = record::Format::ALL
-        .into_iter()
-        .find(|format| format.as_str() == source.format)
-        .ok_or_else(|| Error::Invalid(format!("`{}` is not a file format", source.format)))?;
-    Ok(record::Source {
-        project: project.clone(),
-        path: erasable(source.path),
-        file: Some(record::SourceFile {
-            hashes: erasable(source.hashes),
-            bytes: source.bytes,
-            rows: source.rows,
-            format,
-        }),
-        foreign: None,
-        run: None,
-    })
+    /// Returns the record of an input file, which is checked.
+    pub(super) fn source_record(&self, project: &Name, source: &SourceDraft) -> Result<Record> {
+        self.check_level(source.level(), "recording how a file was read")?;
+        let format = record::Format::ALL
+            .into_iter()
+            .find(|format| format.as_str() == source.format)
+            .ok_or_else(|| Error::Invalid(format!("`{}` is not a file format", source.format)))?;
+        let record = Record::Source(record::Source {
+            project: project.clone(),
+            path: erasable(source.path),
+            file: Some(record::SourceFile {
+                hashes: erasable(source.hashes),
+                bytes: source.bytes,
+                rows: source.rows,
+                format,
+            }),
+            foreign: None,
+            run: None,
+            read_as: source.read_as.clone(),
+        });
+        record.check()?;
+        Ok(record)
+    }
 }

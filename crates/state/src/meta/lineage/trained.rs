@@ -11,7 +11,6 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::load::source_record;
 use crate::{
     Error, Position, Result, codec,
     command::{ColumnDraft, CreateDataset, Promote, RegisterModel, Reply, RunEventDraft},
@@ -90,21 +89,26 @@ impl Meta {
         if draft.spine.split.is_some() {
             self.check_level(Level::WITHDRAWALS, "a split")?;
         }
+        if draft.further_sources.is_some() {
+            self.check_level(Level::FILES, "a training set of several files")?;
+        }
         let wanted = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
         let service = self.catalog.live_service(&draft.project, &wanted)?.clone();
         let key = (draft.project.clone(), draft.name.clone());
         let version = self.next_version(NodeKind::Dataset, &draft.project, &draft.name);
         let histories = self.histories_of(&service)?;
         let inputs = self.inputs_in_mode(&draft.project, &histories, draft.snapshot, draft.mode)?;
-        let source = draft.source.as_ref().map(|source| source_record(&draft.project, source));
-        let source = source.transpose()?.map(Record::Source);
+        let sources = draft.sources().flatten().map(|source| self.source_record(&draft.project, source));
+        let sources: Vec<Record> = sources.collect::<Result<_>>()?;
         let mut record = self.dataset_record(&draft, &service, version, inputs.listed, agent)?;
-        record.spine.source = source.as_ref().map(Record::id);
+        let mut ids = sources.iter().map(Record::id);
+        record.spine.source = ids.next();
+        record.spine.further_sources = draft.further_sources.as_ref().map(|_| ids.collect());
         record.run = draft.run.map(|run| self.last_of_run(&run)).transpose()?;
         let record = Record::Dataset(record);
         // Check everything before appending anything.
         record.check()?;
-        for before in source.iter().chain(&inputs.collections) {
+        for before in sources.iter().chain(&inputs.collections) {
             self.ledger.append(before, at.commit_time, batch)?;
         }
         let id = self.ledger.append(&record, at.commit_time, batch)?;
@@ -121,11 +125,14 @@ impl Meta {
         Ok(Reply::Versioned { version, record: id })
     }
 
-    /// Makes the label file of a training set findable by its content.
+    /// Makes the label files of a training set findable by their content.
     pub(in crate::meta) fn index_label_file(&mut self, dataset: &DatasetState) {
-        if let (Some(labels), Some(source)) = (self.ledger.labels_of(&dataset.record), &dataset.draft.source)
+        for (labels, source) in
+            self.ledger.labels_of(&dataset.record).into_iter().zip(dataset.draft.sources())
         {
-            self.ledger.set_file(labels, Some(source.physical));
+            if let Some(source) = source {
+                self.ledger.set_file(labels, Some(source.physical));
+            }
         }
     }
 
@@ -175,6 +182,7 @@ impl Meta {
             views: views.collect::<Result<_>>()?,
             spine: record::Spine {
                 source: None,
+                further_sources: None,
                 columns: draft.spine.columns,
                 time_column: draft.spine.time_column.clone(),
                 split: draft.spine.split.as_ref().map(|split| split.rule.clone()),

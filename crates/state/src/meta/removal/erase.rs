@@ -12,12 +12,14 @@ use lineate_types::{Hash, Name, NodeRef, VersionedName};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{Erase, Reply},
+    command::{CreateDataset, Erase, Reply},
     meta::{Meta, layout, ledger::ledger_state::erasable},
 };
 
 /// The kind of the text with the hashes of data.
 const HASHES: &str = "hashes";
+/// The kind of the text with the path of a file.
+const PATH: &str = "path";
 
 /// A text of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +59,7 @@ impl Meta {
                     |id: &Hash| self.ledger.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
                 files.filter(is_file).collect()
             }
-            Record::Dataset(dataset) => dataset.spine.source.into_iter().collect(),
+            Record::Dataset(dataset) => dataset.spine.sources().collect(),
             Record::Model(model) => self.run_and_events(model.run),
             Record::Run(_) => {
                 let last = self.ledger.last_of_run(node).unwrap_or(*node);
@@ -164,11 +166,24 @@ impl Meta {
         }
         let erased: Vec<&Text> = of_node.iter().filter(|text| gone.contains(&text.commitment.0)).collect();
         self.forget_imports(&erased.iter().map(|text| text.record).collect(), batch);
-        let with_hashes = erased.iter().filter(|text| text.what == HASHES);
-        self.forget_files(&with_hashes.map(|text| text.record).collect(), batch);
+        // Values in a path could be guessed from the identity of its file.
+        let identified = self.sources_with_identities();
+        let is_revealing =
+            |text: &&&Text| text.what == HASHES || (text.what == PATH && identified.contains(&text.record));
+        self.forget_files(&erased.iter().filter(is_revealing).map(|text| text.record).collect(), batch);
         self.erased_at = at.index;
         batch.put(layout::erased(), codec::encode(&at.index));
         Ok(Reply::Erased { record: Some(record) })
+    }
+
+    /// Returns the sources that loads know by values in their paths, too.
+    fn sources_with_identities(&self) -> BTreeSet<Hash> {
+        let loads = self.loads.values().filter(|load| load.contents.is_some());
+        let of_loads = loads.flat_map(|load| {
+            let files = self.ledger.inputs_of_load(&load.record).into_iter().zip(&load.files);
+            files.filter(|(_, file)| file.is_some_and(|file| load.content_of(file) != file))
+        });
+        of_loads.map(|(source, _)| source).collect()
     }
 
     /// Removes the hashes of the files of some sources, whose hashes were erased. These files can no longer be found by their
@@ -185,6 +200,11 @@ impl Meta {
                 continue;
             }
             forgotten.extend(files.into_iter().filter_map(|(_, file)| Some((load.history, file.take()?))));
+            if let Some(contents) = &mut load.contents {
+                let left: BTreeSet<&Hash> = load.files.iter().flatten().collect();
+                contents.retain(|identity, _| left.contains(identity));
+            }
+            load.contents.take_if(|contents| contents.is_empty());
             batch.put(layout::load(*id), codec::encode(&*load));
         }
         for (history, file) in forgotten {
@@ -197,8 +217,11 @@ impl Meta {
             };
         }
         for dataset in self.datasets.values_mut().flatten() {
-            if self.ledger.labels_of(&dataset.record).is_some_and(|labels| sources.contains(&labels)) {
-                dataset.draft.source = None;
+            let labels = self.ledger.labels_of(&dataset.record);
+            if labels.iter().any(|labels| sources.contains(labels)) {
+                let CreateDataset { source, further_sources, .. } = &mut dataset.draft;
+                let drafts = [source].into_iter().chain(further_sources.iter_mut().flatten()).zip(&labels);
+                drafts.filter(|(_, labels)| sources.contains(labels)).for_each(|(draft, _)| *draft = None);
                 batch.put(layout::dataset(&dataset.record), codec::encode(&*dataset));
             }
         }
@@ -238,7 +261,7 @@ fn add_texts_of_record(record: &Record, id: Hash, texts: &mut Vec<Text>) {
         foreign.event.iter().for_each(|event| add("event", None, *event));
     }
     match record {
-        Record::Source(source) => add("path", None, source.path),
+        Record::Source(source) => add(PATH, None, source.path),
         Record::Model(Model { artifact: Some(artifact), .. }) => add("file_list", None, artifact.manifest),
         Record::Erasure(Erasure { order: Some(order), .. }) => add("order", None, *order),
         Record::Run(Run { code, environment, parameters, .. })

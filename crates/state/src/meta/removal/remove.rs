@@ -204,7 +204,7 @@ impl Meta {
                 batch.put(layout::model(&model.record), codec::encode(&*model));
             }
         }
-        if let Some(source) = self.ledger.labels_of(record) {
+        for source in self.ledger.labels_of(record) {
             self.ledger.set_file(source, None);
         }
         for versions in self.datasets.values_mut() {
@@ -238,6 +238,7 @@ impl Meta {
                 continue;
             }
             load.files.fill(None);
+            load.contents = None;
             for source in self.ledger.inputs_of_load(&load.record) {
                 self.ledger.set_file(source, None);
             }

@@ -1,0 +1,192 @@
+//! Rows to push that are not lines of JSON. They are read here, by the reader of loads, and sent as Arrow.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use arrow::{array::RecordBatch, datatypes::Schema};
+use futures::{Stream, stream};
+use lineate_client::{
+    Client, Rows, RowsPayload, ipc,
+    v1::{self, PushOpen, definition::Definition},
+};
+use lineate_intake::{Intake, Notice, NoticeKind, Reading};
+use lineate_types::{
+    DataType, EventIdentity, Feature, HistoryId, KeyColumn, KeyType, Name, ViewDefinition, ViewId, limits,
+};
+use tokio::sync::mpsc;
+
+use crate::{error::Error, inputs::Inputs, output::progress};
+
+/// The most bytes of a batch with several rows. Its stored form can be larger, and several versions of a view can get it.
+const BATCH_BYTES: usize = limits::PUSH_BYTES / 4;
+
+/// Files, and how they become rows of a view.
+#[derive(Clone)]
+pub(super) struct PushedFiles {
+    inputs: Arc<Inputs>,
+    intake: Intake,
+    /// The columns under the names that the server looks for, which are those of the data.
+    schema: Arc<Schema>,
+}
+
+impl PushedFiles {
+    /// Gets the definition of the view.
+    ///
+    /// # Errors
+    /// There is no such view, or this release cannot read its definition.
+    pub(super) async fn new(client: &Client, open: &PushOpen, inputs: Inputs) -> Result<Self, Error> {
+        let described = match client.describe(&format!("view:{}", open.view)).await?.definition {
+            Some(Definition::View(view)) => definition(view),
+            _ => None,
+        };
+        let unknown =
+            || Error::Input(format!("this release cannot read the definition of {}; upgrade it", open.view));
+        let view = described.ok_or_else(unknown)?;
+        let stated =
+            lineate_proto::file_options(open.file_options.clone()).map_err(lineate_client::Error::from)?;
+        let inputs = Arc::new(inputs);
+        let files = inputs.clone();
+        let intake = Intake::new(&view)
+            .with_reading(Reading { columns: open.columns.clone(), is_strict: open.strict })
+            .with_file_options(view.file_options(&stated))
+            .for_load(inputs.files().len(), move |position| files.open(position))
+            .for_pushes()
+            .allowing_absent_fields(open.allow_absent);
+        let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
+        let sources = view.sources.iter().flatten().filter(|(column, _)| Some(*column) != derived);
+        let mut names: BTreeMap<String, String> =
+            sources.map(|(column, name)| (column.to_string(), name.clone())).collect();
+        names.extend(open.columns.clone());
+        let fields = intake.schema().arrow().fields().iter();
+        let fields = fields
+            .map(|field| field.as_ref().clone().with_name(names.get(field.name()).unwrap_or(field.name())));
+        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+        Ok(Self { inputs, intake, schema })
+    }
+
+    /// Whether the first file has columns of the view in its path.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub(super) fn has_partitions(&self) -> Result<bool, Error> {
+        Ok(!self.intake.partitions_used(&self.inputs.open(0)?)?.is_empty())
+    }
+
+    /// Reads all rows, so that an invalid one is found before any is written. Returns their number and the notices.
+    ///
+    /// # Errors
+    /// A file does not fit the view.
+    pub(super) async fn check(&self) -> Result<(u64, Vec<v1::Notice>), Error> {
+        let files = self.clone();
+        let checking = progress::blocking(move |show| {
+            let (mut rows, mut notices) = (0, Vec::new());
+            for position in 0..files.inputs.files().len() {
+                let mut batches = files.intake.open(&files.inputs.open(position)?)?;
+                for batch in batches.by_ref() {
+                    rows += batch?.num_rows() as u64;
+                    let unit = v1::progress::Unit::Rows.into();
+                    show(v1::Progress {
+                        phase: "checking".to_owned(),
+                        done: rows,
+                        unit,
+                        ..v1::Progress::default()
+                    });
+                }
+                notices.extend(batches.notices().into_iter().map(message));
+            }
+            Ok((rows, notices))
+        });
+        checking.await?
+    }
+
+    /// Reads the rows on another thread, which ends when the stream is dropped.
+    pub(super) fn batches(self) -> impl Stream<Item = io::Result<Rows>> {
+        let (sender, mut receiver) = mpsc::channel(1);
+        tokio::task::spawn_blocking(move || {
+            let send =
+                |rows| sender.blocking_send(Ok(rows)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe));
+            if let Err(cause) = self.read(&send) {
+                drop(sender.blocking_send(Err(cause)));
+            }
+        });
+        stream::poll_fn(move |context| receiver.poll_recv(context))
+    }
+
+    fn read(&self, send: &dyn Fn(Rows) -> io::Result<()>) -> io::Result<()> {
+        let mut first_row = 1;
+        for position in 0..self.inputs.files().len() {
+            let batches = self.inputs.open(position).and_then(|file| self.intake.open(&file));
+            for batch in batches.map_err(io::Error::other)? {
+                let columns = batch.map_err(io::Error::other)?.columns().to_vec();
+                let batch = RecordBatch::try_new(self.schema.clone(), columns).map_err(io::Error::other)?;
+                send_in_parts(&batch, first_row, send)?;
+                first_row += batch.num_rows() as u64;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sends a batch, or its halves if it is too large.
+fn send_in_parts(
+    batch: &RecordBatch,
+    first_row: u64,
+    send: &dyn Fn(Rows) -> io::Result<()>,
+) -> io::Result<()> {
+    let (encoded, half) = (ipc::encode(batch).map_err(io::Error::other)?, batch.num_rows() / 2);
+    if encoded.len() <= BATCH_BYTES || half == 0 {
+        return send(Rows { payload: RowsPayload::ArrowIpc(encoded), first_row });
+    }
+    drop(encoded);
+    send_in_parts(&batch.slice(0, half), first_row, send)?;
+    send_in_parts(&batch.slice(half, batch.num_rows() - half), first_row + half as u64, send)
+}
+
+/// What the reader needs of a view. Features are stored under their own names. `None` if a part is not understood.
+fn definition(view: v1::View) -> Option<ViewDefinition> {
+    let name = |text: &String| Name::new(text.as_str()).ok();
+    let typed = |column: &v1::Column| Some((name(&column.name)?, column.r#type.parse::<DataType>().ok()?));
+    let key =
+        |column| typed(column).and_then(|(name, of)| Some(KeyColumn { name, key_type: KeyType::of(&of)? }));
+    let feature = |column| typed(column).map(|(name, data_type)| Feature::new(name, data_type));
+    let sources = view.sources.iter().map(|(column, source)| Some((name(column)?, source.clone())));
+    let identity = match &view.identity {
+        None => None,
+        Some(identity) if identity.is_row => Some(EventIdentity::Row),
+        Some(identity) => {
+            Some(EventIdentity::Columns(identity.features.iter().map(name).collect::<Option<_>>()?))
+        }
+    };
+    Some(ViewDefinition {
+        id: ViewId(0),
+        history: HistoryId(0),
+        project: name(&view.project)?,
+        name: name(&view.name)?,
+        version: view.version,
+        // The reader does not look at it.
+        entity: name(&view.name)?,
+        keys: view.keys.iter().map(key).collect::<Option<_>>()?,
+        event_time: name(&view.event_time)?,
+        created_time: view.created_time.as_ref().and_then(name),
+        ttl: None,
+        naive_times_are_utc: view.naive_times_are_utc,
+        features: view.features.iter().map(feature).collect::<Option<_>>()?,
+        sources: Some(sources.collect::<Option<_>>()?),
+        retention: None,
+        identity,
+        computation: None,
+        files: Some(lineate_proto::file_options(view.file_options.clone()).ok()?),
+    })
+}
+
+fn message(Notice { kind, file, column, message, rows }: Notice) -> v1::Notice {
+    let kind = match kind {
+        NoticeKind::Ignored => v1::notice::Kind::Ignored,
+        NoticeKind::Renamed => v1::notice::Kind::Renamed,
+        NoticeKind::Converted => v1::notice::Kind::Converted,
+        NoticeKind::Empty => v1::notice::Kind::Empty,
+        NoticeKind::Replaced => v1::notice::Kind::Replaced,
+        NoticeKind::Removed => v1::notice::Kind::Removed,
+        NoticeKind::Unknown => v1::notice::Kind::Unspecified,
+    };
+    v1::Notice { kind: kind.into(), file, column, message, rows }
+}

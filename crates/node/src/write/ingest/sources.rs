@@ -1,0 +1,190 @@
+//! The files of a load: their uploads, how they are read, and what identifies them.
+
+use std::sync::Arc;
+
+use lineate_intake::{ForeignFile, Intake, Reading};
+use lineate_replica::Replica;
+use lineate_state::{command::SourceDraft, level::Level, meta::Meta};
+use lineate_types::{FileOptions, Hash, Name, ViewDefinition, limits};
+
+use crate::{
+    Error, Result,
+    api::{LoadFile, LoadWithOptions, UploadInfo},
+    write::{Upload, known_files::replaces_its_rows},
+};
+
+/// The context of the hash that identifies a file with values in its path (`docs/formats/state.md`).
+const IDENTITY_DOMAIN: &str = "lineate 2026 partitioned file v1";
+
+/// The stored columns that come from the path of a file, with their values.
+type PathValues = Vec<(Name, Option<String>)>;
+
+/// A file to load.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub(super) path: String,
+    pub(super) upload: Arc<Upload>,
+    format: &'static str,
+    /// What loads know it by: the hash of its bytes, and of the values in its path if the view takes any.
+    pub(super) identity: Hash,
+}
+
+/// All files of a request.
+#[derive(Clone)]
+pub(super) struct Sources {
+    pub(super) files: Arc<[Source]>,
+    /// Those of the request and of the version that it names. Earlier versions use them too, so that all get the same values.
+    options: FileOptions,
+}
+
+impl Sources {
+    /// Checks the files of a request for a view. `taken` has the upload of each.
+    ///
+    /// # Errors
+    /// There are none or too many, an upload is gone, a format is unknown, or values are in paths and a node runs an earlier release.
+    pub(super) async fn of(
+        replica: &Replica,
+        request: &LoadWithOptions,
+        view: &ViewDefinition,
+        taken: Vec<Result<Arc<Upload>>>,
+    ) -> Result<Self> {
+        if request.files.is_empty() {
+            return Err(Error::Invalid("no file was given; name at least one".into()));
+        }
+        if request.files.len() > limits::LOAD_FILES {
+            return Err(Error::ResourceExhausted(format!(
+                "too many files: {}, but the limit for one load is {}",
+                request.files.len(),
+                limits::LOAD_FILES
+            )));
+        }
+        let options = view.file_options(&request.options);
+        let intake =
+            Intake::new(view).with_reading(request.reading.clone()).with_file_options(options.clone());
+        let (node, requested, view) = (replica.clone(), request.files.clone(), view.clone());
+        let opening = tokio::task::spawn_blocking(move || {
+            let files = requested.into_iter().zip(taken);
+            files.map(|(file, upload)| Source::of(&node, &view, &intake, file, upload?)).collect()
+        });
+        let files: Result<Arc<[Source]>> = opening.await?;
+        let files = files?;
+        if files.iter().any(|file| file.identity != file.hash()) {
+            replica.require_level(Level::FILES).await?;
+        }
+        Ok(Self { files, options })
+    }
+
+    /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others.
+    pub(super) fn intake(&self, view: &ViewDefinition, reading: Reading) -> Intake {
+        let files = self.files.clone();
+        let open = move |position: usize| {
+            files
+                .get(position)
+                .expect("invariant: the reader asks only for the files that it was told of")
+                .open()
+        };
+        let intake = Intake::new(view).with_reading(reading).with_file_options(self.options.clone());
+        intake.for_load(self.files.len(), open)
+    }
+}
+
+impl Source {
+    fn of(
+        replica: &Replica,
+        view: &ViewDefinition,
+        intake: &Intake,
+        file: LoadFile,
+        upload: Arc<Upload>,
+    ) -> Result<Self> {
+        let UploadInfo { id, hash, .. } = upload.info;
+        if let Some(stated) = file.hash.filter(|stated| *stated != hash) {
+            return Err(Error::Invalid(format!(
+                "upload {id} has the hash {hash}, but the request says {stated}; send the file again"
+            )));
+        }
+        let opened = ForeignFile::open_as(upload.path(), &file.path)?;
+        let format = opened.format()?.family();
+        let used = intake.partitions_used(&opened)?.into_iter();
+        let mut values: PathValues = used
+            .filter_map(|(column, value)| Some((view.stored_column(&column)?.0.clone(), value)))
+            .collect();
+        values.sort();
+        let identity =
+            if values.is_empty() { hash } else { identity_in(&replica.meta(), view, hash, &values) };
+        Ok(Self { path: file.path, upload, format, identity })
+    }
+
+    pub(super) fn open(&self) -> lineate_intake::Result<ForeignFile> {
+        ForeignFile::open_as(self.upload.path(), &self.path)
+    }
+
+    /// The BLAKE3 hash of its bytes.
+    pub(super) fn hash(&self) -> Hash {
+        self.upload.info.hash
+    }
+
+    /// The file in a command, with the commitments to its path and its hash.
+    pub(super) fn draft(&self, path: Hash, hashes: Hash, rows: u64) -> SourceDraft {
+        let UploadInfo { hash: physical, bytes, .. } = self.upload.info;
+        let identity = Some(self.identity).filter(|identity| *identity != physical);
+        SourceDraft {
+            physical,
+            bytes,
+            rows,
+            format: self.format.into(),
+            path,
+            hashes,
+            read_as: None,
+            identity,
+        }
+    }
+}
+
+/// What a view knows a file by. If its events would count twice, a file that was loaded before the view had some of these columns keeps
+/// the identity that it had then.
+fn identity_in(meta: &Meta, view: &ViewDefinition, content: Hash, values: &PathValues) -> Hash {
+    let present = identity(content, values.iter());
+    if replaces_its_rows(meta.catalog(), view) {
+        return present;
+    }
+    let versions = meta.catalog().every_view().filter(|version| version.history == view.history);
+    let earlier = versions.map(|version| {
+        let is_added = |column: &Name| {
+            let has = |view: &ViewDefinition| view.features.iter().any(|feature| feature.column == *column);
+            has(view) && !has(version)
+        };
+        identity(content, values.iter().filter(|(column, _)| !is_added(column)))
+    });
+    let mut candidates = [present].into_iter().chain(earlier);
+    candidates.find(|file| meta.load_of_file(view.history, file).is_some()).unwrap_or(present)
+}
+
+/// The hash of a file's content and of some values in its path. Without values, it is that of the content.
+fn identity<'a>(content: Hash, values: impl Iterator<Item = &'a (Name, Option<String>)>) -> Hash {
+    let mut values = values.peekable();
+    if values.peek().is_none() {
+        return content;
+    }
+    let mut bytes = content.as_bytes().to_vec();
+    for text in values.flat_map(|(column, value)| [Some(column.as_str()), value.as_deref()]) {
+        bytes.extend(text.map_or(u64::MAX, |text| text.len() as u64).to_le_bytes());
+        bytes.extend(text.unwrap_or_default().as_bytes());
+    }
+    Hash::in_domain(IDENTITY_DOMAIN, &bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_identity_of_a_file_with_values_in_its_path() {
+        let (content, name) = (Hash::of(b"rows"), |text: &str| text.parse::<Name>().expect("a name"));
+        assert_eq!(identity(content, [].iter()), content);
+        let values = [(name("city"), Some("Bonn".to_owned())), (name("day"), None)];
+        assert_eq!(
+            identity(content, values.iter()).to_string(),
+            "b3:23bd9f2e6a4257f0ce2800a53aafae02b60a473e9ffab04ce004f27737808da1"
+        );
+    }
+}

@@ -1,0 +1,67 @@
+//! What level 4 stores about files, and its golden bytes (`docs/formats/state.md`, `docs/formats/record.md`).
+
+use expect_test::expect;
+use lineate_ledger::Record;
+use lineate_state::{
+    LoadId,
+    command::{Command, CreateDataset, Reply, SourceDraft},
+    level::{Level, RaiseLevel},
+};
+use lineate_types::{DateOrder, DecimalMark, FileOptions, Hash, HistoryId};
+
+use crate::{
+    golden::line,
+    host::{Host, load},
+    stored::dataset,
+};
+
+/// A load of one file, always with the same bytes, in a partition.
+fn partitioned(partition: u8) -> (Command, SourceDraft) {
+    let Command::Load(mut load) = load(1, &[1], false) else { panic!("a load") };
+    let source = &mut load.sources[0];
+    (source.identity, source.path) = (Some(Hash::of(&[partition; 2])), Hash::of(&[partition; 3]));
+    source.read_as = Some(vec![("separator".into(), ";".into())]);
+    let source = source.clone();
+    (Command::Load(load), source)
+}
+
+#[test]
+fn identities_readings_and_further_labels_need_level_4() {
+    let (mut host, level) = (Host::new(), Level::FILES);
+    let further = SourceDraft { path: Hash::of(b"further"), ..dataset().source.expect("a file") };
+    let labels =
+        Command::CreateDataset(CreateDataset { further_sources: Some(vec![Some(further)]), ..dataset() });
+    for command in [partitioned(7).0, labels.clone()] {
+        assert!(
+            matches!(host.apply(command), Reply::Refused(refusal) if refusal.to_string().contains("needs level 4"))
+        );
+    }
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    let loaded =
+        [7, 8, 7].map(|partition| matches!(host.apply(partitioned(partition).0), Reply::Loaded { .. }));
+    assert_eq!(loaded, [true, true, false]);
+    let Reply::Versioned { record: trained, .. } = host.apply(labels) else { panic!("it is recorded") };
+    host.restart();
+    let meta = &host.store.meta;
+    let known = [&[8, 8][..], &[1]].map(|file| meta.load_of_file(HistoryId(1), &Hash::of(file)));
+    assert_eq!(known, [Some(LoadId(2)), None]);
+    let record = |id: &Hash| meta.ledger().record(id).expect("reads").expect("is there");
+    let state = meta.load(LoadId(1)).expect("a load");
+    let (Record::Load(first), Record::Dataset(trained)) = (record(&state.record), record(&trained)) else {
+        panic!("other kinds of records");
+    };
+    assert_eq!(meta.ledger().graph().node(first.sources[0]).and_then(|node| node.file), Some(Hash::of(&[1])));
+
+    let mut options = FileOptions::default();
+    (options.separator, options.nulls, options.skip_rows) = (Some(';'), vec!["-".into()], Some(2));
+    (options.decimal_mark, options.date_order) = (Some(DecimalMark::Comma), Some(DateOrder::DayFirst));
+    (options.time_formats, options.time_zone) = (vec!["%F".into()], Some("UTC".into()));
+    let bytes = [
+        line("options", &options),
+        line("source", &partitioned(7).1),
+        line("load", state),
+        line("spine", &trained.spine),
+        format!("record {}\n", hex::encode(record(&first.sources[0]).encode())),
+    ];
+    expect![[r#""#]].assert_eq(&bytes.concat());
+}

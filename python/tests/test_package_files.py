@@ -1,0 +1,68 @@
+"""Directories, patterns and options about files in the package."""
+
+import dataclasses
+import io
+import os
+import sys
+from datetime import UTC, datetime
+
+import lineate
+import pytest
+from lineate._paths import sources_of
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+GERMAN = lineate.FileOptions(date_order="dmy", time_zone="Europe/Berlin", nulls=["-"])
+NOON = datetime(2024, 4, 3, 10, tzinfo=UTC)
+
+
+def write(root, names, text=""):
+    for name in names.split():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+def test_paths_stand_for_the_same_files_as_in_the_program(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, "t/b.csv t/a.csv t/_SUCCESS t/.a.crc t/_temporary/c.csv t/_d=1/e.csv t/f/g/h.gz x[1]/i.csv")
+    write(tmp_path, "empty/_SUCCESS delta/_delta_log/0.json ice/metadata/v1.metadata.json notes/README.txt loop/l.csv")
+    os.symlink(".", "loop/again")
+    for path, files in {
+        "t": "t/_d=1/e.csv t/a.csv t/b.csv t/f/g/h.gz",
+        "t/**": "t/_d=1/e.csv t/a.csv t/b.csv t/f/g/h.gz",
+        "t/**/*.csv": "t/_d=1/e.csv t/a.csv t/b.csv",
+        "x[1]/*.csv": "x[1]/i.csv",
+        "loop/**/*.csv": "loop/l.csv",
+    }.items():
+        assert [source.name for source in sources_of([path])] == files.split()
+    refused = {"t/*.json": "no file matches", "empty": "has no files", "delta": "Delta", "ice": "Iceberg"}
+    for path, message in (refused | {"notes": "README.txt", "loop": "remove the link", "": "empty"}).items():
+        with pytest.raises(lineate.LineateError, match=message):
+            sources_of([path])
+
+
+def test_options_and_partitions_on_every_route(opened, tmp_path, monkeypatch):
+    write(tmp_path, "t/city=Bonn/p.csv t/city=Kiel/p.csv", "ts;x;note\n03.04.2024 12:00;1,5;-\n13.04.2024 12:00;2;a\n")
+    view, service = lineate.infer(tmp_path / "t", "v", keys="city", files=GERMAN)
+    assert (view.files.time_zone, view.files.nulls) == ("Europe/Berlin", ("-",))
+    opened.apply(view, service, quiet=True)
+    assert opened.view("v").files == view.files
+    assert opened.plan(str(view).replace("entities:", "project: main\nentities:")).changes == opened.plan(view).changes
+    assert opened.plan_ingest("v", tmp_path / "t").rows == 4
+    assert opened.ingest("v", f"{tmp_path}/t/*/*.csv") == 4
+
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"city;ts;x;note\nUlm;04.03.2024 12:00;3;-\n")))
+    assert opened.ingest("v", "-", files=dataclasses.replace(GERMAN, date_order="mdy")) == 1
+    row = {"city": "Hof", "ts": NOON, "x": 4.0}
+    with pytest.raises(lineate.InvalidError, match="allow_absent=True"):
+        opened.push("v", row)
+    assert opened.push("v", row, allow_absent=True) == 1
+
+    write(tmp_path, "l/city=Bonn/p.csv l/city=Hof/p.csv l/city=Ulm/p.csv", "ts;y\n03.04.2024 12:00;1\n")
+    with pytest.raises(lineate.InvalidError, match="date_order") as refusal:
+        opened.training_set(tmp_path / "l", service, time="ts", files=lineate.FileOptions(time_zone="UTC"))
+    assert "--" not in str(refusal.value)
+    rows = opened.training_set(tmp_path / "l", service, files=GERMAN).to_arrow().to_pydict()
+    assert (rows["ts"], rows["v__x"], rows["v__note"]) == ([NOON] * 3, [1.5, 4.0, 3.0], [None] * 3)
+    with pytest.raises(lineate.InvalidError, match="Mars"):
+        opened.ingest("v", tmp_path / "t", files=lineate.FileOptions(time_zone="Mars"))
