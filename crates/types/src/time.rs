@@ -17,7 +17,7 @@ pub struct DurationUs(pub i64);
 
 /// The text is not a time or a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a {what}: {why}")]
+#[error("`{text:.200}` is not a {what}: {why}")]
 pub struct ParseTimeError {
     text: String,
     what: &'static str,

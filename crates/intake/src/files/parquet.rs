@@ -1,6 +1,9 @@
 //! Reads Parquet files in batches of limited decoded size.
 
-use std::io::{BufReader, Read};
+use std::{
+    io::{BufReader, Read},
+    sync::Arc,
+};
 
 use arrow::{
     array::{Array, AsArray, RecordBatch},
@@ -18,7 +21,9 @@ use parquet::{
     basic::{Compression, Type},
     errors::ParquetError,
     file::{
-        metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData},
+        metadata::{
+            ColumnChunkMetaData, FileMetaData, ParquetMetaData, ParquetStatisticsPolicy, RowGroupMetaData,
+        },
         reader::{ChunkReader, Length},
     },
 };
@@ -33,7 +38,7 @@ const LEAST_BYTES: u64 = 12;
 
 pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     check_ends(file)?;
-    let metadata = guarded(|| ArrowReaderMetadata::load(file, ArrowReaderOptions::default()))?;
+    let metadata = read_footer(file)?;
     check_codecs(metadata.metadata())?;
     check_expansion(metadata.metadata(), file.bytes())?;
     let (metadata, losses) = parquet_types::choose(file, metadata)?;
@@ -49,6 +54,31 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     let mut batches = Batches { file: file.clone(), metadata, sizer, rows: 0, total_rows, reader: None };
     batches.reader = Some(batches.open()?);
     Ok(TypedBatches { schema, batches: Box::new(batches), total_rows: Some(total_rows), losses })
+}
+
+/// Reads the footer, and mends what some writers get wrong in it and other readers overlook.
+fn read_footer(file: &ForeignFile) -> Result<ArrowReaderMetadata> {
+    let load = |options| guarded(|| ArrowReaderMetadata::load(file, options));
+    let skip = || ParquetStatisticsPolicy::SkipAll;
+    let found = load(ArrowReaderOptions::new()).or_else(|error| {
+        let options = ArrowReaderOptions::new().with_size_stats_policy(skip());
+        load(options.with_column_stats_policy(skip()).with_encoding_stats_policy(skip())).map_err(|_| error)
+    })?;
+    let (whole, groups) = (found.metadata().file_metadata(), found.metadata().row_groups());
+    let rows = groups.iter().map(RowGroupMetaData::num_rows).fold(0, i64::saturating_add);
+    if whole.num_rows() != 0 || rows <= 0 {
+        return Ok(found);
+    }
+    let whole = FileMetaData::new(
+        whole.version(),
+        rows,
+        whole.created_by().map(str::to_owned),
+        whole.key_value_metadata().cloned(),
+        whole.schema_descr_ptr(),
+        whole.column_orders().cloned(),
+    );
+    let counted = Arc::new(ParquetMetaData::new(whole, groups.to_vec()));
+    guarded(|| ArrowReaderMetadata::try_new(counted, ArrowReaderOptions::new()))
 }
 
 fn check_ends(file: &ForeignFile) -> Result<()> {
@@ -261,8 +291,6 @@ impl ChunkReader for ForeignFile {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use arrow::array::{ArrayRef, BooleanArray, Int64Array, StringArray};
     use parquet::{
         arrow::ArrowWriter,
@@ -281,6 +309,24 @@ mod tests {
         writer.close().expect("memory");
         let mut file = open(&ForeignFile::from_bytes("rows.parquet", bytes.into())).expect("a Parquet file");
         file.batches.next().expect("a batch").expect("has rows").num_rows()
+    }
+
+    #[test]
+    fn rows_are_counted_if_only_the_row_groups_declare_them() {
+        let number: ArrayRef = Arc::new(Int64Array::from_iter_values(0..6));
+        let rows = RecordBatch::try_from_iter([("number", number)]).expect("a table");
+        let mut bytes = Vec::new();
+        let mut writer = ArrowWriter::try_new(&mut bytes, rows.schema(), None).expect("a writer");
+        writer.write(&rows).expect("memory");
+        writer.close().expect("memory");
+        // In Thrift: the next field is the integer 6, and the one behind it a list of one struct.
+        let count = bytes.windows(4).position(|field| field == [0x16, 12, 0x19, 0x1c]).expect("the count");
+        bytes[count + 1] = 0;
+        let file = ForeignFile::from_bytes("rows.parquet", bytes.into());
+        let declared = ArrowReaderMetadata::load(&file, ArrowReaderOptions::new()).expect("a footer");
+        assert_eq!(declared.metadata().file_metadata().num_rows(), 0);
+        let read = open(&file).expect("opens").batches.next().expect("a batch").expect("has rows");
+        assert_eq!(read.columns(), rows.columns());
     }
 
     #[test]

@@ -93,10 +93,12 @@ fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
         let separator = separator_of(line);
         // A field can go on in the next line.
         let is_open = line.text.bytes().filter(|byte| *byte == b'"').count() % 2 == 1;
-        if !line.is_comment() && (is_open || line.is_row(separator)) {
+        let names = line.fields(separator);
+        // Such a field can also begin like a comment.
+        let is_quoted = names.last().is_some_and(|last| last.trim_start().starts_with('"'));
+        if is_open && (is_quoted || !line.is_comment()) || line.is_row(separator) {
             break;
         }
-        let names = line.fields(separator);
         let is_apart = |above: &Line| {
             let fields = above.fields(separator);
             above.is_comment()

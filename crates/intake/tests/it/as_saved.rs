@@ -65,6 +65,13 @@ fn assert_has(text: &str, part: &str) {
 }
 
 #[test]
+fn lines_inside_a_field_that_begins_like_a_comment_are_no_header() {
+    let text = "note,origin,at\n\"# a table\nb,c,d,e\n1,2,3,4\n\",JFK,2024-01-01\n";
+    let rows = shown(intake(&[("note", "string")]).open(&file("rows.csv", text)));
+    assert_eq!(rows, "JFK 2024-01-01 # a table\nb,c,d,e\n1,2,3,4\n");
+}
+
+#[test]
 fn json_is_read_in_every_layout() {
     let row = |x: &str| format!(r#"{{"origin":"a}}NaN","at":"2024-01-01 00:00:00 UTC","x":{x},"n":"7"}}"#);
     let view = || intake(&[("x", "float64"), ("n", "int64")]);
