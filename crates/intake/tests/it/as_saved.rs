@@ -18,9 +18,9 @@ fn parquet(name: &str, columns: Vec<(&str, ArrayRef)>) -> ForeignFile {
     let (rows, mut bytes) = (table(columns), Vec::new());
     let properties =
         WriterProperties::builder().set_compression(Compression::BROTLI(Default::default())).build();
-    let mut writer = ArrowWriter::try_new(&mut bytes, rows.schema(), Some(properties)).unwrap();
-    writer.write(&rows).unwrap();
-    writer.close().unwrap();
+    let mut writer = ArrowWriter::try_new(&mut bytes, rows.schema(), Some(properties)).expect("valid");
+    writer.write(&rows).expect("valid");
+    writer.close().expect("valid");
     file(name, bytes)
 }
 
@@ -40,7 +40,7 @@ fn shown(batches: Result<IntakeBatches>) -> String {
         let columns = batch.columns().iter().zip(batch.schema_ref().fields());
         let columns = columns.filter(|(_, field)| field.name() != "__deleted");
         let value = |column: &ArrayRef, row| {
-            if column.is_null(row) { "-".into() } else { array_value_to_string(column, row).unwrap() }
+            if column.is_null(row) { "-".into() } else { array_value_to_string(column, row).expect("valid") }
         };
         let row = |row| columns.clone().map(|(column, _)| value(column, row)).collect::<Vec<_>>().join(" ");
         (0..batch.num_rows()).map(row).collect::<Vec<_>>()
@@ -117,8 +117,8 @@ fn a_file_that_cannot_be_read_is_called_what_it_is() {
 
 #[test]
 fn a_small_file_that_unpacks_beyond_the_limit_is_refused() {
-    let blank = zstd::encode_all([vec![b' '; 4 << 20], vec![b'\n']].concat().as_slice(), 1).unwrap();
-    let start = zstd::encode_all(&br#"{"origin":"a","at":"2024-01-01"}"#[..], 1).unwrap();
+    let blank = zstd::encode_all([vec![b' '; 4 << 20], vec![b'\n']].concat().as_slice(), 1).expect("valid");
+    let start = zstd::encode_all(&br#"{"origin":"a","at":"2024-01-01"}"#[..], 1).expect("valid");
     let bomb = file("f", [start, blank.repeat(10_000)].concat());
     assert_has(&shown(intake(&[]).open(&bomb)), "unpacks to more than 256 MiB");
 }
@@ -180,8 +180,8 @@ fn options_settle_the_rest_and_are_recorded() {
     assert_eq!(shown(strict.open(&good)), "a 2024-04-03 1234.0 -; b 2024-01-01 - ?");
     assert_has(&shown(view().open(&rows("a~27.10.24 02~1~x"))), "happens twice");
     assert_has(&shown(view().open(&rows("a~01.01.24 02~1.5~x"))), "a comma is stated");
-    let mut batches = view().open(&good).unwrap();
-    batches.by_ref().for_each(|batch| drop(batch.unwrap()));
+    let mut batches = view().open(&good).expect("valid");
+    batches.by_ref().for_each(|batch| drop(batch.expect("valid")));
     let facts = batches.read_as();
     for (topic, value) in [
         ("compression", "gzip"),
@@ -191,7 +191,7 @@ fn options_settle_the_rest_and_are_recorded() {
     ] {
         assert!(facts.contains(&(topic.into(), value.into())), "{topic}: {facts:?}");
     }
-    let mut clean = intake(&[]).open(&file("f", "origin,at\na,2024-01-01T00:00:00Z")).unwrap();
+    let mut clean = intake(&[]).open(&file("f", "origin,at\na,2024-01-01T00:00:00Z")).expect("valid");
     assert!(clean.next().is_some_and(|batch| batch.is_ok()) && clean.read_as().is_empty());
     for wrong in [
         options(|of| of.time_zone = Some("CST".into())),
@@ -238,7 +238,7 @@ fn columns_with_types_are_rounded_down_and_can_be_without_values() {
     );
     let view = intake(&[("t", "string"), ("day", "date")]);
     assert_eq!(shown(view.open(&rows)), "a/b 1969-12-31T23:59:59.999999Z - 1969-12-31");
-    assert_eq!(view.partitions_used(&rows).unwrap(), [("origin".to_owned(), Some("a/b".to_owned()))]);
+    assert_eq!(view.partitions_used(&rows).expect("valid"), [("origin".to_owned(), Some("a/b".to_owned()))]);
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn a_file_wins_over_its_path() {
 
 #[test]
 fn labels_in_several_files_are_one_table() {
-    let spine = || SpineIntake::new("at", [("origin".to_owned(), KeyType::String)], true).unwrap();
+    let spine = || SpineIntake::new("at", [("origin".to_owned(), KeyType::String)], true).expect("valid");
     let at = || ("at", times(vec![Some(0)]));
     let files = [
         file("run=1/origin=a/part=1/f", "at,y\n03/04/2024,NA\n"),
@@ -263,7 +263,7 @@ fn labels_in_several_files_are_one_table() {
         shown(spine().open_all(&files)),
         "2024-04-03 - a 1 -; 2024-04-13 1.0 b 2 x; 1970-01-01 0.5 c 3 -"
     );
-    let mut batches = spine().open_all(&files).unwrap();
+    let mut batches = spine().open_all(&files).expect("valid");
     assert_eq!((batches.by_ref().count(), batches.rows_of_files()), (3, vec![1, 0, 1, 1]));
     let texts = parquet("origin=d/f", vec![at(), ("y", Arc::new(StringArray::from(vec!["no"])))]);
     assert_has(
@@ -279,7 +279,7 @@ fn infer_says_what_it_found_and_what_stays_text() {
         file("city=B/f", "ID;at;x;n;seen;ok\n2;13.04.2024;2;7;02/01/2024;no\n"),
     ];
     let (inferred, findings) =
-        infer::infer_with(&files, &infer::Known::default(), &FileOptions::default(), &|_| {}).unwrap();
+        infer::infer_with(&files, &infer::Known::default(), &FileOptions::default(), &|_| {}).expect("valid");
     let roles: Vec<String> = inferred.columns.iter().map(|column| format!("{:?}", column.role)).collect();
     let features = ["Float64", "Int64", "String", "Bool", "String"].map(|name| format!("Feature({name})"));
     assert_eq!(

@@ -140,15 +140,15 @@ impl Dialect {
     }
 
     fn fields(&self, at: usize, row: &Row) -> Vec<String> {
-        let zone = FixedOffset::east_opt(self.time.1 * 3_600).unwrap();
-        let time = DateTime::from_timestamp(row.seconds, 0).unwrap().with_timezone(&zone);
+        let zone = FixedOffset::east_opt(self.time.1 * 3_600).expect("valid");
+        let time = DateTime::from_timestamp(row.seconds, 0).expect("valid").with_timezone(&zone);
         let values = [
             Some(format!("k{at}")),
             Some(time.format(self.time.0).to_string()),
             row.thousandths.map(|number| self.number(number, 3)),
             row.items.map(|number| self.number(number, 0)),
             row.member.map(|member| self.booleans[usize::from(!member)].to_owned()),
-            row.day.map(|day| NaiveDate::from_epoch_days(day).unwrap().format(self.date).to_string()),
+            row.day.map(|day| NaiveDate::from_epoch_days(day).expect("valid").format(self.date).to_string()),
         ];
         let values = values.iter().map(|value| self.quoted(value.as_deref().unwrap_or(self.null)));
         values.chain([row.note.as_deref().map_or(String::new(), |note| self.quoted(note))]).collect()
@@ -175,7 +175,7 @@ impl Dialect {
         let bytes = match self.compression {
             0 => bytes,
             1 => gzip(&bytes),
-            _ => zstd::encode_all(bytes.as_slice(), 1).unwrap(),
+            _ => zstd::encode_all(bytes.as_slice(), 1).expect("valid"),
         };
         ForeignFile::from_bytes("rows", bytes.into())
     }
@@ -249,7 +249,7 @@ proptest! {
         let (file, expected) = (dialect.file(&rows), expected(&rows));
         prop_assert_eq!(read(intake().open(&file)).map_err(|error| error.to_string()), Ok(expected.clone()));
 
-        let spine = SpineIntake::new("at", [("origin".to_owned(), KeyType::String)], true).unwrap();
+        let spine = SpineIntake::new("at", [("origin".to_owned(), KeyType::String)], true).expect("valid");
         let labels = read(spine.open(&file)).map_err(|error| TestCaseError::fail(error.to_string()))?;
         // Labels keep other words for booleans as they are.
         for column in [0, 1, 2, 4, 5] {
@@ -260,7 +260,7 @@ proptest! {
         let known = infer::Known { keys: vec![origin.into()], event_time: Some(origin.replace("origin", "at").replace("ORIGIN", "AT")), label: None };
         let inferred = infer::infer(&[file], &known, &|_| {}).map_err(|error| TestCaseError::fail(error.to_string()))?;
         for (at, (_, wanted)) in FEATURES.iter().enumerate().filter(|(_, (name, _))| *name != "member") {
-            prop_assert_eq!(&inferred.columns[at + 2].role, &infer::Role::Feature(wanted.parse().unwrap()));
+            prop_assert_eq!(&inferred.columns[at + 2].role, &infer::Role::Feature(wanted.parse().expect("valid")));
         }
     }
 

@@ -47,10 +47,11 @@ impl Inputs {
             _ => {}
         }
         let mut inputs = Self::default();
-        for argument in arguments.iter().cloned() {
-            if is_standard(&argument) {
-                inputs.add_copy(name_of(&argument), tokio::io::stdin()).await?;
+        for argument in arguments {
+            if is_standard(argument) {
+                inputs.add_copy(name_of(argument), tokio::io::stdin()).await?;
             } else {
+                let argument = argument.clone();
                 let found = tokio::task::spawn_blocking(move || walk::files_of(&argument));
                 inputs
                     .files

@@ -103,10 +103,10 @@ fn text_and_years_that_should_be_something_else_are_named() {
     let place = Place::new();
     place.write(
         "a.csv",
-        "user_id,date,price\n1,2024-01-01,1.5\n2,2024-01-01,N/A\n1,2024-01-02,2\n2,2024-01-02,3\n",
+        "user_id,date,price\n1,2024-01-01,1.5\n2,2024-01-01,free\n1,2024-01-02,2\n2,2024-01-02,3\n",
     );
     let found = run_in(place.path(), &["infer", "a.csv"], "").text();
-    assert!(found.contains("- {name: price, type: string}  # text because of \"N/A\""), "{found}");
+    assert!(found.contains("- {name: price, type: string}  # text because of \"free\""), "{found}");
     place.write("b.csv", "user_id,year\n1,2001\n2,2002\n");
     let why = run_in(place.path(), &["--format", "json", "infer", "b.csv"], "").error().1;
     assert!(why.contains("`year` is a number") && why.contains("format=\"%Y\""), "{why}");
@@ -339,21 +339,16 @@ fn a_missing_key_and_a_column_named_null_do_not_mislead() {
 #[test]
 fn a_time_that_is_not_quite_one_is_named() {
     let place = Place::new();
-    place.write("a.csv", "user_id,date\n1,31/01/2024\n2,31/01/2024\n");
+    place.write("a.csv", "user_id,date\n1,03/01/2024\n2,03/01/2024\n");
     let rows: String = (1..=40).map(|row| format!("{row},2024-01-01,2024-01-02\n")).collect();
     place.write("b.csv", &format!("user_id,date,created_at\n41,,2024-01-02\n{rows}"));
     let why = |file: &str| run_in(place.path(), &["--format", "json", "infer", file], "").error().1;
     let text = why("a.csv");
-    assert!(
-        text.contains("the text of `date` is not like 2024-01-31") && text.contains("pd.to_datetime"),
-        "{text}"
-    );
-    place.write(
-        "c.csv",
-        "user_id,event_timestamp,created_timestamp\n1,31/01/2013 06:00,2013-02-01T00:00:00Z\n",
-    );
+    assert!(text.contains("`date`") && text.contains("--date-order"), "{text}");
+    place
+        .write("c.csv", "user_id,event_timestamp,created_timestamp\n1,31/01/13 06:00,2013-02-01T00:00:00Z\n");
     let text = why("c.csv");
-    assert!(text.contains("the text of `event_timestamp` is not like"), "{text}");
+    assert!(text.contains("`event_timestamp`") && text.contains("--time-format"), "{text}");
     place.write("d.csv", "id,year,month,day,dep_time\n1,2013,1,31,517\n2,2013,2,1,533\n");
     let parts = why("d.csv");
     let joined = r#"df["time"] = pd.to_datetime(df[["year", "month", "day"]])"#;

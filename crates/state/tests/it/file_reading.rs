@@ -17,7 +17,7 @@ use crate::{
 
 /// A load of one file, always with the same bytes, in a partition.
 fn partitioned(partition: u8) -> (Command, SourceDraft) {
-    let Command::Load(mut load) = load(1, &[1], false) else { panic!("a load") };
+    let Command::Load(mut load) = load(1, &[1], false) else { unreachable!("a load") };
     let source = &mut load.sources[0];
     (source.identity, source.path) = (Some(Hash::of(&[partition; 2])), Hash::of(&[partition; 3]));
     source.read_as = Some(vec![("separator".into(), ";".into())]);
