@@ -169,7 +169,7 @@ fn timestamps_become_microseconds_utc_or_are_rejected() {
         "row 2, column `temp`: 9223372036854775807 does not fit timestamp (whole microseconds in 64 bits)"
     ]
     .assert_eq(&rejected(TimestampSecondArray::from(vec![0, i64::MAX]).with_timezone("UTC"), "timestamp"));
-    expect!["column `temp`: expected timestamps with a time zone, found timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they are UTC, set `naive_times: utc` in the view"]
+    expect!["column `temp`: expected timestamps with a time zone, found timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they are UTC, set `naive_times: utc` in the view; for another zone, say `--time-zone`"]
         .assert_eq(&rejected(TimestampMicrosecondArray::from(vec![NOON_US]), "timestamp"));
     expect!["column `temp`: expected timestamps with a time zone, found dates; set `naive_times: utc` in the view to read them as 00:00 UTC"]
         .assert_eq(&rejected(Date32Array::from(vec![1]), "timestamp"));

@@ -183,13 +183,13 @@ fn a_file_without_rows_is_noticed() {
 #[test]
 fn files_of_other_formats_are_refused() {
     let error = |bytes: Bytes| read(bytes).expect_err("refused").to_string();
-    expect!["rows: the file is compressed with gzip; decompress it first"]
+    expect!["rows: the text cannot be read: its gzip data is truncated or damaged: unexpected end of file"]
         .assert_eq(&error(Bytes::from_static(b"\x1f\x8b\x08\x00")));
-    expect!["rows: the file is a json array; write one json object a line instead"]
+    expect![[r#"rows: the file is a json array of other things than objects; write one object a row, in pandas with `orient="records"`"#]]
         .assert_eq(&error(Bytes::from_static(b" [[1]]")));
-    expect!["rows: unknown file format; expected parquet, arrow, ndjson or csv in UTF-8"]
+    expect!["rows: the file is of an unknown file format; expected parquet, arrow, json or csv"]
         .assert_eq(&error(Bytes::from_static(b"\x7fELF\x02\x01\x01\x00")));
-    expect!["rows: line 1 is not valid UTF-8 at byte 2"].assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
+    expect![[r#"rows: line 1 is not valid UTF-8 at byte 2; save the file as UTF-8, in Excel as "CSV UTF-8""#]].assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
 }
 
 #[test]

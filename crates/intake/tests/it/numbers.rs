@@ -79,7 +79,7 @@ fn numbers_that_spell_dates_are_refused_on_every_route() {
         }
     }
     let (_, read) = by_route(&[202_401_131_000]).remove(0);
-    expect![[r#"file: column `at`: its numbers look like YYYYMMDDHHMM, such as `202401131000`, which as milliseconds since 1970 would be 1976-05-31T14:32:11.000000Z; write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df["at"].astype("Int64").astype("string"), format="%Y%m%d%H%M", utc=True)`; if they are milliseconds since 1970, give them a type of times, or write them in microseconds like `202401131000000us`"#]]
+    expect![[r#"file: column `at`: its numbers look like YYYYMMDDHHMM, such as `202401131000`, which as milliseconds since 1970 would be 1976-05-31T14:32:11.000000Z; say `--time-format %Y%m%d%H%M`, or write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df["at"].astype("Int64").astype("string"), format="%Y%m%d%H%M", utc=True)`; if they are milliseconds since 1970, give them a type of times, or write them in microseconds like `202401131000000us`"#]]
         .assert_eq(&read.expect_err("a date"));
 }
 
@@ -215,12 +215,12 @@ fn a_point_that_may_separate_thousands_is_not_read_silently() {
     let outcome =
         |(data_type, separator, fields)| read(data_type, csv(separator, fields)).unwrap_or_else(|why| why);
     expect![[r#"
-        rows: column `temp`: the point in numbers such as `1.000` may separate thousands; if it does, write 1000, and if it is a decimal mark, write 1.0000
-        rows: column `temp`: the point in numbers such as `1.000` may separate thousands; if it does, write 1000, and if it is a decimal mark, write 1.0000
-        rows: column `temp`: the point in numbers such as `1.200` may separate thousands; if it does, write 1200, and if it is a decimal mark, write 1.2000
-        rows: column `temp`: the point in numbers such as `-1.200` may separate thousands; if it does, write -1200, and if it is a decimal mark, write -1.2000
-        1.234 5.678 (the point in numbers such as `1.234` read as a decimal mark; if it separates thousands, write 1234)
-        3.0 1.2 (the point in numbers such as `1.200` read as a decimal mark; if it separates thousands, write 1200)
+        rows: column `temp`: the point in numbers such as `1.000` may separate thousands; if it does, write 1000, and if it is a decimal mark, write 1.0000; or say `--decimal-mark comma` or `--decimal-mark point`
+        rows: column `temp`: the point in numbers such as `1.000` may separate thousands; if it does, write 1000, and if it is a decimal mark, write 1.0000; or say `--decimal-mark comma` or `--decimal-mark point`
+        rows: column `temp`: the point in numbers such as `1.200` may separate thousands; if it does, write 1200, and if it is a decimal mark, write 1.2000; or say `--decimal-mark comma` or `--decimal-mark point`
+        rows: column `temp`: the point in numbers such as `-1.200` may separate thousands; if it does, write -1200, and if it is a decimal mark, write -1.2000; or say `--decimal-mark comma` or `--decimal-mark point`
+        1.234 5.678 (the point in numbers such as `1.234` read as a decimal mark; if it separates thousands, write 1234, or say `--decimal-mark comma`)
+        3.0 1.2 (the point in numbers such as `1.200` read as a decimal mark; if it separates thousands, write 1200, or say `--decimal-mark comma`)
         3 1 (floats without a fraction read as int64)
         1 1200 (floats without a fraction read as int64)
         3.0 1.2 0.125

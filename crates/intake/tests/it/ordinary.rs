@@ -187,7 +187,7 @@ fn what_would_change_a_value_is_refused_with_its_line() {
         .assert_eq(&error("1.5,2013-06-01,1"));
     expect!["rows.txt: line 3, column `user_id`: `1.2345678901234567e18` may have been rounded: a float does not tell whole numbers beyond 2^53 apart; write it as int64"]
         .assert_eq(&error("1.2345678901234567e18,2013-06-01,1"));
-    expect!["rows.txt: line 3, column `ts`: `20130601` is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like 2013-06-01T12:00:00Z"]
+    expect!["rows.txt: line 3, column `ts`: `20130601` is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like 2013-06-01T12:00:00Z, or say `--time-format %Y%m%d`"]
         .assert_eq(&error("1,20130601,1"));
     expect!["rows.txt: line 3, column `amount`: expected float64, found `1,5`"]
         .assert_eq(&error("1,2013-06-01,\"1,5\""));

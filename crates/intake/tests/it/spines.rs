@@ -158,7 +158,7 @@ fn types_of_csv_spines_are_inferred_from_all_rows() {
     assert!(spine.column(1).is_null(20_000) && spine.column(3).is_null(20_000));
     expect!["labels: line 3, column `at`: the time must not be null"]
         .assert_eq(&read("origin,flight,at\nJFK,1,0us\nJFK,1,\n").expect_err("null"));
-    expect!["labels: line 2, column `flight`: expected int64, found `x`"]
+    expect!["labels: line 2, column `flight`: expected int64, found `x`; if it stands for a missing value, name it with `--null-text`"]
         .assert_eq(&read("origin,flight,at\nJFK,x,0us\n").expect_err("key"));
     expect!["labels: column `flight` (int64) of the spine is missing; did you mean `fligth`?"]
         .assert_eq(&read("origin,fligth,at\nJFK,1,0us\n").expect_err("name"));

@@ -133,7 +133,7 @@ fn csv_errors_contain_line_column_and_type() {
     expect!["rows.txt: line 4, column `origin`: must not be null"].assert_eq(&rows(",0us,,1,x"));
     expect!["rows.txt: line 4, column `at`: must not be null"].assert_eq(&rows("JFK,,,1,x"));
     expect!["rows.txt: line 4 has 4 fields; the header has 5"].assert_eq(&rows("JFK,0us,,1"));
-    expect!["rows.txt: line 4: text after the closing quote of a field"].assert_eq(&rows("\"J\"FK,0us,,1,x"));
+    expect!["rows.txt: line 4: text after the closing quote of a field; inside quotes, write a quote twice"].assert_eq(&rows("\"J\"FK,0us,,1,x"));
     let why = rows("JFK,2013-06-01T12:00:00,,1,x");
     assert!(why.starts_with("rows.txt: line 4, column `at`: `2013-06-01T12:00:00` is not a time"), "{why}");
     expect!["rows.txt: column `temp` (int64) of view `weather@v1` is missing; every row needs all columns; did you mean `tmp`? `--column temp=tmp` says so"]
@@ -151,28 +151,28 @@ fn ndjson_errors_contain_line_field_and_type() {
     let error = |row: &str| {
         Intake::new(&view).rows_of_ndjson(format!("{good}\n\n{row}").into(), 0).expect_err(row).to_string()
     };
-    expect!["rows.txt: line 3, column `temp`: expected int64, found `1.5`"]
+    expect!["line 3, column `temp`: expected int64, found `1.5`"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":1.5,"sr":null}"#));
-    expect!["rows.txt: line 3, column `temp`: expected int64, found `\"1\"`"]
+    expect!["line 3, column `temp`: expected int64, found `x`; if it stands for a missing value, name it with `--null-text`"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":"x","sr":null}"#));
-    expect!["rows.txt: line 3, column `temp`: `9223372036854775808` does not fit int64"].assert_eq(&error(
+    expect!["line 3, column `temp`: `9223372036854775808` does not fit int64"].assert_eq(&error(
         r#"{"origin":"JFK","at":"0us","known":null,"temp":9223372036854775808,"sr":null}"#,
     ));
-    expect!["rows.txt: line 3, column `sr.a[1]`: `3000000000` does not fit int32"]
+    expect!["line 3, column `sr.a[1]`: `3000000000` does not fit int32"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":1,"sr":{"a":[1,3000000000]}}"#));
-    expect!["rows.txt: line 3, column `sr`: field `b` is unknown; did you mean `a`?"]
+    expect!["line 3, column `sr`: field `b` is unknown; did you mean `a`?"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":1,"sr":{"b":[1]}}"#));
-    expect!["rows.txt: line 3, column `sr.a`: the field is missing; use null for an unknown value"]
+    expect!["line 3, column `sr.a`: the field is missing; use null for an unknown value"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":1,"sr":{}}"#));
-    expect!["rows.txt: line 3, column `temp`: the field is missing; every row needs all columns, with null for unknown values"]
+    expect!["line 3, column `temp`: the field is missing; every row needs all columns, with null for unknown values; `--allow-absent` takes absent features as null"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"sr":null}"#));
-    expect!["rows.txt: line 3, column `temp`: the field is missing; every row needs all columns, with null for unknown values; did you mean `tmp`? `--column temp=tmp` says so"]
+    expect!["line 3, column `temp`: the field is missing; every row needs all columns, with null for unknown values; did you mean `tmp`? `--column temp=tmp` says so; `--allow-absent` takes absent features as null"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"tmp":1,"sr":null}"#));
-    expect!["rows.txt: line 3: field `temp` occurs twice"]
+    expect!["line 3: field `temp` occurs twice"]
         .assert_eq(&error(r#"{"origin":"JFK","at":"0us","known":null,"temp":1,"temp":1,"sr":null}"#));
-    expect!["rows.txt: line 3, column `origin`: must not be null"]
+    expect!["line 3, column `origin`: must not be null"]
         .assert_eq(&error(r#"{"origin":null,"at":"0us","known":null,"temp":1,"sr":null}"#));
-    expect!["rows.txt: line 3: expected one JSON object: found `[1]`"].assert_eq(&error("[1]"));
+    expect!["line 3: expected one JSON object: found `[1]`"].assert_eq(&error("[1]"));
     let why = error(&good[..good.len() - 9]);
     assert!(why.starts_with("line 3: expected one JSON object: EOF"), "{why}");
     let why = error(&format!("{good} {good}"));
@@ -200,7 +200,7 @@ fn line_numbers_start_at_the_given_line() {
         let mut rows = intake.ndjson(std::io::Cursor::new(text), 8_193);
         rows.find_map(Result::err).expect("rejected").to_string()
     };
-    expect!["line 8195, column `temp`: expected int64, found `\"warm\"`"]
+    expect!["line 8195, column `temp`: expected int64, found `warm`; if it stands for a missing value, name it with `--null-text`"]
         .assert_eq(&why(&good.replace('1', "\"warm\"")));
     expect!["line 8195: expected one JSON object: EOF while parsing an object at column 48"]
         .assert_eq(&why(&good[..good.len() - 1]));
