@@ -265,7 +265,7 @@ def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchRea
         return pa.RecordBatchReader.from_stream(data)
     if isinstance(data, Mapping):
         return pa.table({name: _column(name, data, is_converted) for name in data})
-    raise unexpected(data, "a table of pandas, Polars or PyArrow, a list of dictionaries, or the path of a file")
+    raise unexpected(data, "a table of pandas, Polars or PyArrow, a list of dictionaries, or paths for a load or labels")
 
 
 def _without_types_of_nulls(table: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:

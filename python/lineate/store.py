@@ -308,7 +308,7 @@ class Store:
 
         Batches of up to 10,000 rows are atomic. Rows have every column of the view; events can leave out their created
         time, and with `allow_absent`, features that they lack are null. A row with `__deleted` removes the event that
-        has its other values. `files` says how times and numbers are read that are text.
+        has its other values. `files` says how times are read that are text.
         """
         _check_columns(columns)
         opening = _wire.PushOpen(

@@ -47,6 +47,8 @@ pub(crate) struct Dialect {
     pub(crate) tolerance: Tolerance,
     /// Whether any feature can be absent, even if no row has it.
     pub(crate) allows_absent: bool,
+    /// Whether the rows are pushed. Then other rows do not allow a field to be absent.
+    pub(crate) is_push: bool,
     /// The other rows of the file and of its load. A stream has none.
     pub(crate) survey: Option<Arc<Survey>>,
 }
@@ -80,6 +82,11 @@ impl Dialect {
         self.invalid.clone().map_or(Ok(()), |why| Err(Error::Invalid(why)))
     }
 
+    /// The other rows, if a field that they have may be absent.
+    pub(crate) fn rows_for_absent(&self) -> Option<&Arc<Survey>> {
+        self.survey.as_ref().filter(|_| !self.is_push)
+    }
+
     /// Whether the user has said that a text is null.
     pub(crate) fn is_null(&self, text: &str) -> bool {
         self.stated.nulls.iter().any(|null| null == text)
@@ -110,7 +117,9 @@ impl Dialect {
         }
         let kind = match change {
             Change::Absent | Change::NoValues => NoticeKind::Empty,
-            Change::Title(_) | Change::EmptyRows | Change::RepeatedHeaders => NoticeKind::Ignored,
+            Change::Title(_) | Change::EmptyRows | Change::RepeatedHeaders | Change::Decoration => {
+                NoticeKind::Ignored
+            }
             _ => NoticeKind::Converted,
         };
         notices.add(kind, column, change);
@@ -170,6 +179,9 @@ pub(crate) enum Change {
     Title(u64),
     EmptyRows,
     RepeatedHeaders,
+    /// A rule below the header, or a count of the rows.
+    Decoration,
+    RowNames,
     Spaces,
     BareQuotes,
     Backslashes,
@@ -214,6 +226,8 @@ impl Change {
             Self::Order(order) => return ("date order", order.to_string()),
             Self::EmptyRows => ("empty rows", "skipped"),
             Self::RepeatedHeaders => ("repeated headers", "skipped"),
+            Self::Decoration => ("rules and counts", "skipped"),
+            Self::RowNames => ("first column", "without a name"),
             Self::Spaces => ("spaces", "trimmed"),
             Self::BareQuotes => ("quotes", "inside fields"),
             Self::Backslashes => ("quotes", "after backslashes"),
@@ -254,9 +268,11 @@ impl fmt::Display for Change {
             Self::Order(DateOrder::MonthFirst) => "dates read with the month before the day",
             Self::EmptyRows => "rows without any value are left out",
             Self::RepeatedHeaders => "lines that repeat the header are left out",
+            Self::Decoration => "the rule below the header and the count of rows are left out",
+            Self::RowNames => "the header has no name for the first column, which numbers the rows",
             Self::Spaces => "spaces around values are left out",
             Self::BareQuotes => "quotes inside unquoted fields read as text",
-            Self::Backslashes => "`\\\"` inside quoted fields read as a quote",
+            Self::Backslashes => "backslashes inside quotes read as escapes, such as `\\\"` for a quote",
             Self::BareNan => "NaN and Infinity without quotes read as floats; for other types, NaN is null",
             Self::Absent => "absent from some rows, in which it is null",
             Self::NoValues => "of another type but without values, so read as null",

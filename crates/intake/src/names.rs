@@ -122,7 +122,7 @@ fn by_folded<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, V
 }
 
 /// A name without case and punctuation.
-pub(crate) fn folded(name: &str) -> String {
+pub fn folded(name: &str) -> String {
     name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 

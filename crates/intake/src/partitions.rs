@@ -21,8 +21,22 @@ pub(crate) struct Partition {
 impl Partition {
     /// The partitions in the name of a file, from the outside in. Of two with the same name, the inner one counts.
     pub(crate) fn all_of(file: &ForeignFile) -> Vec<Self> {
+        Self::in_path(file.name())
+    }
+
+    fn in_path(path: &str) -> Vec<Self> {
         let decoded = |text: &str| percent_decode(text).map_or_else(|_| text.to_owned(), String::from);
-        let directories = file.name().rsplit(['/', '\\']).skip(1);
+        let mut left = 0_usize;
+        // `..` leaves the directory before it.
+        let directories = path.rsplit(['/', '\\']).skip(1).filter(|directory| {
+            let is_entered = left == 0;
+            match *directory {
+                ".." => left += 1,
+                "." | "" => {}
+                _ => left = left.saturating_sub(1),
+            }
+            is_entered
+        });
         let mut found: Vec<Self> = Vec::new();
         for (name, value) in directories.filter_map(|directory| directory.split_once('=')) {
             let name = decoded(name);
@@ -71,6 +85,11 @@ impl Partition {
         options.notices.record("columns from the path", &self.name);
         builder.finish()
     }
+}
+
+/// The columns in the directories of a path, such as `city=Berlin/`, with their values.
+pub fn partitions_in(path: &str) -> Vec<(String, Option<String>)> {
+    Partition::in_path(path).into_iter().map(|partition| (partition.name, partition.value)).collect()
 }
 
 /// A column that has the only value of `one` so many times.

@@ -144,7 +144,8 @@ impl Intake {
         if let Some(column) = created_time.and_then(|position| columns.get_mut(position)) {
             column.is_derived = true;
         }
-        Self { columns: columns.into(), ..self }
+        let dialect = Dialect { is_push: true, ..self.dialect().as_ref().clone() };
+        Self { columns: columns.into(), ..self }.with_dialect(dialect)
     }
 
     /// Returns the same intake for other data, with its own notices.

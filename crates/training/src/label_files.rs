@@ -1,6 +1,6 @@
 //! The uploaded files with the labels of a training set.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use lineate_intake::ForeignFile;
 use lineate_node::{Node, Upload};
@@ -31,7 +31,7 @@ impl LabelFiles {
     /// Takes all uploads of a request at once, so that none is left behind.
     ///
     /// # Errors
-    /// One is gone, there are too many, an option is invalid, or a node runs a release that knows only one file without options.
+    /// One is gone or named twice, there are too many, an option is invalid, or a node runs a release that knows only one file without options.
     pub(crate) async fn take(node: &Node, request: &DatasetRequest, labels: &LabelOptions) -> Result<Self> {
         let further = labels.further_files.iter().map(|(upload, path)| (*upload, path));
         let named = [(request.spine, &request.spine_path)].into_iter().chain(further);
@@ -47,7 +47,15 @@ impl LabelFiles {
             node.writes().check_file_options(&labels.files).await?;
         }
         let uploads = taken.into_iter().map(|(path, upload)| Ok((path.clone(), upload?)));
-        Ok(Self { uploads: uploads.collect::<Result<_>>()?, options: labels.files.clone() })
+        let (uploads, mut seen): (Arc<[_]>, _) = (uploads.collect::<Result<_>>()?, BTreeSet::new());
+        if let Some((path, _)) =
+            uploads.iter().find(|(path, upload)| !seen.insert((Path::new(path), upload.info.hash)))
+        {
+            return Err(Error::Invalid(format!(
+                "`{path}` is named twice, which would repeat its labels; name it once"
+            )));
+        }
+        Ok(Self { uploads, options: labels.files.clone() })
     }
 
     pub(crate) fn open(&self) -> Result<Vec<ForeignFile>> {

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use arrow::{
     array::{Array, ArrayRef, AsArray, DurationMicrosecondArray},
     compute::cast,
-    datatypes::{DataType as ArrowType, Int64Type, IntervalMonthDayNanoType, IntervalUnit, TimeUnit},
+    datatypes::{
+        DataType as ArrowType, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType, IntervalUnit,
+        TimeUnit,
+    },
 };
 use lineate_types::DataType;
 
@@ -53,8 +56,15 @@ pub(super) fn durations(
                 interval.map(|interval| i128::from(interval.days) * DAY_NS + i128::from(interval.nanoseconds))
             }))
         }
-        // Those of Parquet are read without their months.
-        ArrowType::Interval(_) => Err(refused("write them as text, in SQL with `CAST(... AS VARCHAR)`")),
+        // A Parquet file whose intervals also have months is refused when it is opened.
+        ArrowType::Interval(IntervalUnit::DayTime) => {
+            of_nanoseconds(array.as_primitive::<IntervalDayTimeType>().iter().map(|interval| {
+                interval.map(|interval| {
+                    i128::from(interval.days) * DAY_NS + i128::from(interval.milliseconds) * 1_000_000
+                })
+            }))
+        }
+        ArrowType::Interval(_) => Err(refused("the length of months varies, so write them in days")),
         found if found.is_string() => {
             options.converted(Conversion::Text, wanted);
             digits::converted(array, wanted, options)

@@ -86,6 +86,7 @@ impl Intake {
             let batches = match open_typed(file, format)? {
                 Some(TypedBatches { schema: foreign, batches, total_rows, losses }) => {
                     let found = intake.columns_of(&foreign)?;
+                    losses.check(found.columns.iter().flatten().map(|at| foreign.field(*at).name()))?;
                     losses.note(&notices);
                     let convert = move |batch: &RecordBatch, first_row| {
                         intake.convert_columns(batch, &found, first_row)

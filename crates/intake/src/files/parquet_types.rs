@@ -42,6 +42,14 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
+    /// # Errors
+    /// One of the columns that are read has intervals with months.
+    pub(crate) fn check<'a>(&self, mut read: impl Iterator<Item = &'a String>) -> Result<()> {
+        let why = "its intervals have months, whose length varies; write them in days";
+        let found = read.find(|column| self.months.contains(column));
+        found.map_or(Ok(()), |column| Err(Error::ColumnType { column: column.clone(), why: why.to_owned() }))
+    }
+
     /// Adds the notices about times.
     pub(crate) fn note(&self, notices: &Notices) {
         for column in &self.nanoseconds {

@@ -2,15 +2,18 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use arrow::array::Array;
+use lineate_segment::schema::{DELETED_COLUMN, arrow_field};
 use lineate_types::{DataType, FileOptions};
 
 use super::ForeignFile;
 use crate::{
-    Intake, NoticeKind, Reading, Result,
+    Error, Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
     partitions::Partition,
     survey::{Load, Matched, Survey},
     text::Cells,
+    values,
 };
 
 impl Intake {
@@ -40,15 +43,24 @@ impl Intake {
         self.with_load(Load::new(count, Arc::new(open)))
     }
 
-    /// The columns of the view that a file lacks and the names of its directories have, such as `city=Berlin/`, with their values.
+    /// The columns of the view that a file lacks and the names of its directories have, such as `city=Berlin/`, with their values. These
+    /// are written as in an export, so `01` and `1` are the same number.
     ///
     /// # Errors
-    /// The path has such names, and the file is damaged or of an unknown format.
+    /// The path has such names, and they do not fit their columns, or the file is damaged or of an unknown format.
     pub fn partitions_used(&self, file: &ForeignFile) -> Result<Vec<(String, Option<String>)>> {
-        let used = file.naming(|| self.partitions(file))?.into_iter();
-        Ok(used
-            .filter_map(|(at, partition)| Some((self.columns().get(at)?.name.clone(), partition.value)))
-            .collect())
+        file.naming(|| {
+            if Partition::all_of(file).is_empty() {
+                return Ok(Vec::new());
+            }
+            let intake = self.for_file(file)?;
+            let used = intake.columns().iter().filter_map(|column| {
+                let (value, field) =
+                    (column.in_path.as_ref()?, arrow_field(&column.name, &column.data_type, true));
+                Some((column.name.clone(), value.is_valid(0).then(|| values::text(&field, value, 0))))
+            });
+            Ok(used.collect())
+        })
     }
 
     /// The same intake for a file, with its own notices.
@@ -84,7 +96,7 @@ impl Intake {
             let wanted = self.columns().iter().filter(|column| column.nullable && !column.is_derived);
             survey.has_column(&column.name, &wanted.map(|column| column.name.as_str()).collect::<Vec<_>>())
         };
-        let survey = dialect.survey.as_ref().filter(|_| !self.reading().is_strict);
+        let survey = dialect.rows_for_absent().filter(|_| !self.reading().is_strict);
         if !dialect.allows_absent && !survey.is_some_and(is_elsewhere) {
             return false;
         }
@@ -125,7 +137,14 @@ impl Intake {
             return Ok(Vec::new());
         }
         let looking = self.for_looking();
-        let in_file = looking.positions(&Cells::first_names(file, self.dialect())?);
+        let names = Cells::first_names(file, self.dialect())?;
+        if partitions.iter().any(|partition| partition.name == DELETED_COLUMN)
+            && !names.iter().any(|name| name == DELETED_COLUMN)
+        {
+            let why = "it is in the name of a directory; write it into the files".to_owned();
+            return Err(Error::ColumnType { column: DELETED_COLUMN.to_owned(), why });
+        }
+        let in_file = looking.positions(&names);
         let in_path =
             looking.positions(&partitions.iter().map(|partition| partition.name.clone()).collect::<Vec<_>>());
         let lacking =

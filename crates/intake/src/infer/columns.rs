@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::{
     array::{Array, ArrayRef, AsArray},
     compute::cast,
-    datatypes::{DataType as ArrowType, Decimal128Type, Field as ArrowField, Float64Type, Int64Type},
+    datatypes::{
+        DataType as ArrowType, Decimal128Type, Field as ArrowField, Float64Type, Int64Type, IntervalUnit,
+    },
 };
 use lineate_segment::schema::DELETED_COLUMN;
 use lineate_types::{DataType, Field, Name, limits};
@@ -398,7 +400,7 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         ArrowType::Boolean => DataType::Bool,
         ArrowType::UInt64 => DataType::UInt64,
         found if found.is_integer() => DataType::Int64,
-        ArrowType::Duration(_) => DataType::Duration,
+        ArrowType::Duration(_) | ArrowType::Interval(IntervalUnit::DayTime) => DataType::Duration,
         ArrowType::FixedSizeBinary(16) if field.extension_type_name() == Some("arrow.uuid") => DataType::Uuid,
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,

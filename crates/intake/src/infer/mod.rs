@@ -146,6 +146,29 @@ pub fn infer_with(
     options: &FileOptions,
     on_progress: &dyn Fn(InferProgress),
 ) -> Result<(Inferred, Findings)> {
+    infer_view(files, (known, true), options, on_progress)
+}
+
+/// Like [`infer_with`], for rows that are all about one thing.
+///
+/// # Errors
+/// The same, except those about keys.
+pub fn infer_without_keys(
+    files: &[ForeignFile],
+    known: &Known,
+    options: &FileOptions,
+    on_progress: &dyn Fn(InferProgress),
+) -> Result<(Inferred, Findings)> {
+    infer_view(files, (known, false), options, on_progress)
+}
+
+/// `known` also says whether the view has keys.
+fn infer_view(
+    files: &[ForeignFile],
+    known: (&Known, bool),
+    options: &FileOptions,
+    on_progress: &dyn Fn(InferProgress),
+) -> Result<(Inferred, Findings)> {
     let dialect = Dialect::default().stating(options.clone());
     dialect.check()?;
     let all: BTreeSet<String> =
@@ -167,7 +190,7 @@ pub fn infer_with(
 
 fn infer_partitioned(
     files: &[ForeignFile],
-    known: &Known,
+    (known, has_keys): (&Known, bool),
     dialect: &Dialect,
     partitions: &[String],
     on_progress: &dyn Fn(InferProgress),
@@ -203,7 +226,7 @@ fn infer_partitioned(
         }
     }
     let names = names::of_columns(columns.iter().map(|column| column.name.as_str()));
-    let candidates = roles::candidates(&columns, known)?;
+    let candidates = roles::candidates(&columns, known, has_keys)?;
     let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
     let counted = rows::count((files, &options), &columns, &names, &candidates, most_rows, &mut keys)?;
     let chosen = roles::choose(&columns, &candidates, &counted, known)?;

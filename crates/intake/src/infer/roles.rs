@@ -20,7 +20,7 @@ const MOST_ROWS_PER_ENTITY: u64 = 10;
 const NO_KEY: &str = "no column says what a row is about";
 /// What to do if no key is found.
 const KEY_ADVICE: &str = "name the key with --key, or add one, in pandas `df[\"id\"] = df.index` if each row is about another \
-                          thing, or `df[\"station\"] = \"seattle\"` if all are about one";
+                          thing, or pass --no-key if all are about one";
 
 /// Columns that may be keys and times, by position.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,20 +40,22 @@ pub(super) struct Chosen {
 }
 
 /// Finds the event time by types and names, and every column that may be a key.
-pub(super) fn candidates(columns: &[Column], known: &Known) -> Result<Candidates> {
+pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> Result<Candidates> {
     let times = || columns.iter().enumerate().filter(|(_, column)| has_times(column) && !column.is_index);
     let event_time = match &known.event_time {
         Some(name) => position(columns, name)?,
+        None if !has_keys => event_time(columns)?,
         None => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
     };
     let created = times().filter(|(position, _)| *position != event_time);
     let created_time =
         created.filter(|(_, column)| names::is_created_time(&column.name)).map(|(at, _)| at).min();
     let keys = match known.keys.as_slice() {
+        _ if !has_keys => Vec::new(),
         [] => key_candidates(columns, |position| position == event_time || Some(position) == created_time),
         keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
     };
-    if keys.is_empty() {
+    if keys.is_empty() && has_keys {
         return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
     }
     Ok(Candidates { keys, event_time, created_time })
@@ -165,7 +167,7 @@ pub(super) fn choose(
     }
     let created_time = created_time.filter(|_| counted.is_created_later);
     let chosen = |keys| Ok(Chosen { keys, event_time, created_time });
-    if !known.keys.is_empty() {
+    if keys.is_empty() || !known.keys.is_empty() {
         let wrong = keys.iter().filter_map(|at| columns.get(*at)).find(|column| match &column.found {
             Found::Type(data_type) => KeyType::of(&key_type(data_type)).is_none(),
             _ => true,

@@ -108,7 +108,7 @@ impl Text {
             guess.is_epoch() && !column.is_type(&DataType::Timestamp) && !column.is_type(&DataType::Date);
         column.is_foreign_date = guess.is_foreign_date();
         column.not_a_number = guess.types.not_a_number().map(str::to_owned);
-        column.doubt = guess.types.doubt();
+        column.doubt = guess.doubt();
         column.is_index = is_row_index(name);
         let (order, mark) = guess.spelling();
         found.order.see(order);

@@ -4,7 +4,7 @@
 //! `IST` each stand for several.
 
 use arrow::array::timezone::Tz;
-use chrono::{FixedOffset, Month, NaiveDate, NaiveTime, Weekday};
+use chrono::{DateTime, FixedOffset, Month, NaiveDate, NaiveTime, Weekday};
 use lineate_types::DateOrder;
 
 /// The zone that a time names.
@@ -28,6 +28,11 @@ pub(crate) struct Readings {
 impl Readings {
     /// `None` if the text is not a date or a time in one of the usual spellings. Digits alone are not.
     pub(crate) fn of(text: &str) -> Option<Self> {
+        // The JSON of PowerShell.
+        if let Some(millis) = text.strip_prefix("/Date(").and_then(|rest| rest.strip_suffix(")/")) {
+            let time = DateTime::from_timestamp_millis(millis.parse().ok()?)?;
+            return Some(Self::certain(time.date_naive(), Some(time.time()), zone_of("UTC")));
+        }
         let mut rest = Rest(text);
         let mut readings = rest.date()?;
         if !rest.0.is_empty() {

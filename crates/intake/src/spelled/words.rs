@@ -5,9 +5,21 @@ const NULLS: [&str; 16] = [
     "NA", "N/A", "#N/A", "#NA", "<NA>", "N.A.", "NULL", "(null)", "<null>", "\\N", "\\\\N", "None", "nil",
     "NaT", "NaN", "-NaN",
 ];
-/// Each word for true with its word for false.
-const BOOLEANS: [(&str, &str); 6] =
-    [("true", "false"), ("t", "f"), ("yes", "no"), ("y", "n"), ("on", "off"), ("1", "0")];
+/// Each word for true with its word for false. Spreadsheets write them in their language.
+const BOOLEANS: [(&str, &str); 12] = [
+    ("true", "false"),
+    ("t", "f"),
+    ("yes", "no"),
+    ("y", "n"),
+    ("on", "off"),
+    ("1", "0"),
+    ("wahr", "falsch"),
+    ("vrai", "faux"),
+    ("waar", "onwaar"),
+    ("verdadero", "falso"),
+    ("verdadeiro", "falso"),
+    ("vero", "falso"),
+];
 
 /// The usual spelling of a word for a missing value, which can be in any case. An empty text is one, too.
 pub(crate) fn null(text: &str) -> Option<&'static str> {

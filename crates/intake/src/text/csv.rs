@@ -11,7 +11,7 @@ use super::{
     records::{Record, Records},
 };
 use crate::{
-    Error, ForeignFile, Intake, Notices, Result,
+    Error, ForeignFile, Intake, NoticeKind, Notices, Result,
     conversion_error::{RowNumbers, excerpt},
     dialect::{Change, Dialect},
     files::Packing,
@@ -28,6 +28,7 @@ pub(crate) struct CsvRecords {
     header: Vec<String>,
     header_line: u64,
     keeps_all_rows: bool,
+    has_noted_escapes: bool,
     dialect: Dialect,
     notices: Notices,
     /// The changes that were noted.
@@ -42,14 +43,19 @@ impl CsvRecords {
     pub(crate) fn open(file: &ForeignFile, dialect: &Dialect, notices: &Notices) -> Result<Self> {
         let packing = Packing::of(file)?;
         let layout = Layout::find(Lines::new(packing.open(&file.without_progress())?), &dialect.stated)?;
-        let mut records = Records::new(Lines::new(packing.open(file)?), layout);
+        let again = file.without_progress();
+        let reopen = Box::new(move || packing.open(&again).map(Lines::new));
+        let mut records = Records::new(Lines::new(packing.open(file)?), layout, reopen);
         if !records.advance()? {
             let below =
                 dialect.stated.skip_rows.map(|lines| format!(" below the {lines} lines that are skipped"));
             return Err(Error::Format(format!("the file is empty{}", below.unwrap_or_default())));
         }
         let header = records.current()?;
-        let (header_line, header) = (header.line, header.fields().map(|(name, _)| name.to_owned()).collect());
+        // Like the index of a data frame, row names have an empty name.
+        let names =
+            layout.has_row_names.then_some("").into_iter().chain(header.fields().map(|(name, _)| name));
+        let (header_line, header) = (header.line, names.map(str::to_owned).collect());
         let (dialect, notices) = (dialect.clone(), notices.clone());
         packing.record(&notices);
         if layout.separator != b',' {
@@ -62,6 +68,7 @@ impl CsvRecords {
             header,
             header_line,
             keeps_all_rows: false,
+            has_noted_escapes: false,
             dialect,
             notices,
             changes: Vec::new(),
@@ -69,6 +76,7 @@ impl CsvRecords {
         let changes = [
             layout.has_title.then_some(Change::Title(layout.above)),
             layout.is_padded[0].then_some(Change::Spaces),
+            layout.has_row_names.then_some(Change::RowNames),
         ];
         for change in changes.into_iter().chain([opened.records.change().1]).flatten() {
             opened.note(change, header_line)?;
@@ -107,6 +115,11 @@ impl CsvRecords {
                 break;
             }
         }
+        if !self.has_noted_escapes && self.records.may_have_escapes() {
+            self.has_noted_escapes = true;
+            let message = "backslashes outside quotes are kept as text; if they are escapes such as `\\n`, export CSV with quotes instead";
+            self.notices.add(NoticeKind::Converted, "", message);
+        }
         let record = self.records.current()?;
         if record.len() == self.header.len() {
             return Ok(Some(record));
@@ -131,9 +144,32 @@ impl CsvRecords {
         match () {
             () if self.keeps_all_rows => None,
             () if fields().all(|field| field.trim_ascii().is_empty()) => Some(Change::EmptyRows),
+            () if self.is_decoration() => Some(Change::Decoration),
             () => (fields().zip(&self.header).all(is_name) && fields().len() == self.header.len())
                 .then_some(Change::RepeatedHeaders),
         }
+    }
+
+    /// Whether the current record is the rule below the header or the count of rows, as `psql` and `sqlcmd` print them.
+    fn is_decoration(&self) -> bool {
+        let mut fields = self.records.bytes();
+        if self.records.change().0 == self.header_line + 1 && self.header.len() > 1 {
+            let is_rule =
+                |field: &[u8]| field.starts_with(b"-") && field.iter().all(|byte| b"-+ ".contains(byte));
+            if self.records.bytes().all(is_rule) {
+                return true;
+            }
+        }
+        let is_count = |line: &[u8]| {
+            let words = std::str::from_utf8(line)
+                .ok()
+                .and_then(|line| line.trim().strip_prefix('(')?.split_once(' '));
+            words.is_some_and(|(count, rows)| {
+                count.parse::<u64>().is_ok()
+                    && ["row)", "rows)", "row affected)", "rows affected)"].contains(&rows)
+            })
+        };
+        fields.len() == 1 && self.header.len() > 1 && fields.next().is_some_and(is_count)
     }
 
     fn note(&mut self, change: Change, line: u64) -> Result<()> {
@@ -170,6 +206,8 @@ pub(crate) struct CsvTable {
     points: Vec<Option<Points>>,
     header: Vec<String>,
     lines: Vec<u64>,
+    /// Whether all fields so far have quotes, also numbers and times. Then `""` is probably how the file spells null.
+    quotes_all: bool,
 }
 
 impl CsvTable {
@@ -185,6 +223,7 @@ impl CsvTable {
             columns: Vec::new(),
             points: Vec::new(),
             lines: Vec::new(),
+            quotes_all: true,
         })
     }
 
@@ -215,6 +254,7 @@ impl CsvTable {
                 self.header.iter().zip(&mut self.columns).zip(&mut self.points).zip(record.fields())
             {
                 bytes += text.len() + 1;
+                self.quotes_all &= quoted;
                 let Some(column) = column else { continue };
                 if let Some(points) = points {
                     points.see(text);
@@ -228,6 +268,11 @@ impl CsvTable {
             self.lines.push(record.line);
         }
         if self.lines.is_empty() {
+            self.columns
+                .iter()
+                .flatten()
+                .filter(|_| self.quotes_all)
+                .for_each(|column| column.options.note_empty_texts());
             return self.check_points().map(|()| None);
         }
         let columns = self.columns.iter_mut().map(|column| column.as_mut().map(Builder::finish).transpose());

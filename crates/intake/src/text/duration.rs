@@ -95,6 +95,13 @@ fn nanoseconds(text: &str) -> Result<i128, Fault> {
     if text.split(|character: char| !character.is_alphabetic()).any(|word| word == "M") {
         return Err(Fault::Form);
     }
+    // .NET writes the days before a point.
+    if let Some((days, time)) = unsigned
+        .split_once('.')
+        .filter(|(days, time)| !days.contains([':', ' ']) && time.contains(':') && !time.contains(' '))
+    {
+        return Ok(sign.unwrap_or(1) * (scaled(days, DAY_NS)? + clock(time)?));
+    }
     if text.contains(':') {
         // In Python, pandas and PostgreSQL, the days and the clock each have their own sign.
         let (days, time) = text.rsplit_once(' ').unwrap_or(("", text));

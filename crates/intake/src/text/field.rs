@@ -17,12 +17,13 @@ impl Builder {
     /// Appends a field of CSV.
     pub(crate) fn push_field(&mut self, text: &str, is_quoted: bool) -> Result<(), ValueError> {
         let is_text = matches!(self.column, Column::String(_));
-        // Programs quote a text to tell it from their word for null.
-        let may_be_null = !(is_text && is_quoted);
+        // Programs quote a text to tell it from their word for null. An empty field needs no option, so stating it means `""`.
+        let may_be_null = !(is_text && is_quoted) || text.is_empty();
         if may_be_null && self.options.dialect.is_null(text) {
             return self.push_null_for(Change::StatedNulls, text);
         }
         if is_text && may_be_null {
+            self.options.has_empty_text |= is_quoted;
             self.options.see_text(text);
         }
         if self.is_integer().is_some() && self.options.needs_mark(text) && self.push_number(text)? {
@@ -101,7 +102,7 @@ impl Builder {
         if self.is_integer().is_some() && self.push_number(text)? {
             return Ok(());
         }
-        let may_be_null = !is_nested && text.chars().all(|next| !next.is_ascii_digit());
+        let may_be_null = !is_nested && text.chars().all(|next| !matches!(next, '1'..='9'));
         let advice =
             if may_be_null { "; if it stands for a missing value, name it with `--null-text`" } else { "" };
         Err(ValueError { why: format!("{}{advice}", plain.why), ..plain })
@@ -121,7 +122,14 @@ impl Builder {
         let mark = self.options.mark_of(&readings, text, self.is_integer() == Some(true))?;
         let Some(number) = readings.with(mark.unwrap_or(DecimalMark::Point)) else { return Ok(false) };
         if number == text {
-            return self.push_cell(number, false).map(|()| true);
+            let may_be_grouped = readings.is_ambiguous() && self.is_integer() == Some(true);
+            let advice = if may_be_grouped {
+                "; if the point separates thousands, say `--decimal-mark comma`"
+            } else {
+                ""
+            };
+            self.push_cell(number, false).map_err(|error| format!("{}{advice}", error.why))?;
+            return Ok(true);
         }
         self.options.change(Change::Numbers(mark), text)?;
         let pushed = self.push_cell(number, false);

@@ -3,7 +3,7 @@
 
 use lineate_types::{DataType, DateOrder, DecimalMark};
 
-use super::{Cell, Points, infer::TypeInference, value};
+use super::{Cell, Points, duration::duration, infer::TypeInference, value};
 use crate::{
     dialect::Dialect,
     digit_dates::{DigitDate, DigitDates},
@@ -16,6 +16,11 @@ pub(crate) struct TextGuess {
     pub(crate) types: TypeInference,
     is_epoch: bool,
     is_like_date: bool,
+    /// Whether all values are unsigned numbers of 64 bits, and whether all are whole numbers in strings of JSON.
+    is_unsigned: bool,
+    is_quoted_number: bool,
+    /// Whether all values are durations in a spelling that nothing else has.
+    is_duration: bool,
     digit_dates: DigitDates,
     points: Points,
     /// The length of the longest value, in bytes.
@@ -28,6 +33,9 @@ impl TextGuess {
             types: TypeInference::new(true, dialect),
             is_epoch: true,
             is_like_date: true,
+            is_unsigned: true,
+            is_quoted_number: true,
+            is_duration: true,
             digit_dates: DigitDates::default(),
             points: Points::default(),
             longest: None,
@@ -48,6 +56,15 @@ impl TextGuess {
                 raw.get().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(raw.get())
             }
         };
+        let is_string = matches!(cell, Cell::Json(raw) if raw.get().starts_with('"'));
+        let is_printed = |number: &dyn ToString| number.to_string() == text;
+        self.is_unsigned =
+            self.is_unsigned && !is_string && text.parse::<u64>().is_ok_and(|number| is_printed(&number));
+        self.is_quoted_number =
+            self.is_quoted_number && is_string && text.parse::<i64>().is_ok_and(|number| is_printed(&number));
+        self.is_duration = self.is_duration
+            && (text.trim_start_matches('-').starts_with('P') || text.contains("day") && text.contains(':'))
+            && duration(text).is_ok();
         self.is_epoch = self.is_epoch
             && value::decimal(text, 38, 3 * epoch::FRACTION_DIGITS)
                 .is_ok_and(|number| epoch::EpochUnit::of(number / 1_000_000_000_000).is_some());
@@ -61,8 +78,20 @@ impl TextGuess {
     pub(crate) fn data_type(&self) -> Option<DataType> {
         Some(match self.types.has_cells().then(|| self.types.data_type())? {
             DataType::String if self.types.has_words_for_bools() => DataType::Bool,
+            DataType::String | DataType::Json if self.longest.is_some() && self.is_unsigned => {
+                DataType::UInt64
+            }
+            DataType::String if self.longest.is_some() && self.is_duration => DataType::Duration,
             found => found,
         })
+    }
+
+    /// Why it stays text, if that is unexpected.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        let quoted = "its values are whole numbers in quotes, as BigQuery exports them; if they are numbers, make its type int64";
+        self.types
+            .doubt()
+            .or_else(|| (self.longest.is_some() && self.is_quoted_number).then(|| quoted.to_owned()))
     }
 
     /// Whether some of its times have no zone.

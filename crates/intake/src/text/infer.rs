@@ -45,6 +45,8 @@ struct Bools {
     values: Shown<bool>,
     /// Whether one was in another case than `true` and `false`.
     other_case: bool,
+    /// The first value that is none.
+    other: Option<String>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -230,6 +232,12 @@ impl TypeInference {
         if *values == 0 || self.data_type() != DataType::String {
             return None;
         }
+        if let Some(other) = self.bools.other.as_ref().filter(|_| self.bools.are_most(*values)) {
+            return Some(format!(
+                "most of its values are booleans, but {} is not; if it stands for a missing value, name it with `--null-text`",
+                excerpt(other)
+            ));
+        }
         match (&times.other, &times.ambiguous, &numbers.ambiguous) {
             (None, ..) if times.count == *values && times.order == Shown::Both => Some(
                 "some of its dates have the day first, and others or the stated order the month".to_owned(),
@@ -257,7 +265,14 @@ impl Bools {
             self.words.see(Some(words));
             self.values.see(Some(value));
             self.other_case |= text != words.0 && text != words.1;
+        } else if self.other.is_none() {
+            self.other = Some(text.chars().take(SHOWN_CHARACTERS).collect());
         }
+    }
+
+    /// Whether nine in ten of so many values are words of one pair.
+    fn are_most(&self, values: u64) -> bool {
+        self.words.only().is_some_and(|words| words != ("1", "0")) && 10 * self.count >= 9 * values
     }
 }
 

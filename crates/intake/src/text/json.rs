@@ -160,7 +160,9 @@ impl Builder {
                         continue;
                     }
                     // Spark leaves out nulls at any depth. A misspelled field is unknown, and so refused.
-                    if raw.is_none() && (options.dialect.allows_absent || options.dialect.survey.is_some()) {
+                    if raw.is_none()
+                        && (options.dialect.allows_absent || options.dialect.rows_for_absent().is_some())
+                    {
                         options.change(Change::Absent, text)?;
                         column.push_null();
                         continue;

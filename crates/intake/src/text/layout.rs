@@ -32,6 +32,8 @@ pub(crate) struct Layout {
     pub(crate) has_title: bool,
     /// Whether spaces at the start of fields are padding, and those at their end.
     pub(crate) is_padded: [bool; 2],
+    /// Whether rows begin with their number, for which the header has no name. R's `write.table` does that.
+    pub(crate) has_row_names: bool,
 }
 
 /// A line that is not blank.
@@ -72,11 +74,18 @@ impl Layout {
         let separator_of = |line: &Line| named.unwrap_or_else(|| line.separator(wanted));
         let at = if stated.skip_rows.is_some() { 0 } else { header(&sample, separator_of) };
         let Some(header) = sample.get(at) else {
-            return Ok(Self { separator: b',', above, has_title: false, is_padded: [false; 2] });
+            return Ok(Self {
+                separator: b',',
+                above,
+                has_title: false,
+                is_padded: [false; 2],
+                has_row_names: false,
+            });
         };
         let separator = separator_of(header);
         let is_padded = padding(header, sample.get(at + 1), separator);
-        Ok(Self { separator, above: header.number - 1, has_title: at > 0, is_padded })
+        let has_row_names = sample.get(at + 1).is_some_and(|row| has_row_name(header, row, separator));
+        Ok(Self { separator, above: header.number - 1, has_title: at > 0, is_padded, has_row_names })
     }
 }
 
@@ -122,6 +131,15 @@ fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
     found
 }
 
+fn has_row_name(header: &Line, row: &Line, separator: u8) -> bool {
+    let (names, values) = (header.fields(separator), row.fields(separator));
+    let is_number = |first: &&str| first.starts_with('"') && bare(first).parse::<u64>().is_ok();
+    names.iter().all(|name| name.starts_with('"'))
+        && values.len() == names.len() + 1
+        && values.first().is_some_and(is_number)
+        && values.last().is_some_and(|last| !last.is_empty())
+}
+
 /// Fields are padded if every name of the header after the first is, or every field of the first row and a number or time among them.
 fn padding(header: &Line, row: Option<&Line>, separator: u8) -> [bool; 2] {
     let all_begin = |fields: &[&str]| {
@@ -136,11 +154,13 @@ fn padding(header: &Line, row: Option<&Line>, separator: u8) -> [bool; 2] {
 }
 
 impl Line {
-    /// The stated separator if the line has it, and otherwise what occurs most often outside quotes.
+    /// The stated separator if the line has it, and otherwise what occurs most often outside quotes. Spaces only separate quoted names.
     fn separator(&self, stated: Option<u8>) -> u8 {
         let count = |separator: &u8| self.fields(*separator).len();
         let most = SEPARATORS.into_iter().rev().max_by_key(count).filter(|found| count(found) > 1);
-        stated.filter(|stated| count(stated) > 1).or(most).or(stated).unwrap_or(b',')
+        let spaces =
+            (self.text.starts_with('"') && self.text.contains("\" \"") && count(&b' ') > 1).then_some(b' ');
+        stated.filter(|stated| count(stated) > 1).or(most).or(stated).or(spaces).unwrap_or(b',')
     }
 
     /// The fields with their quotes and spaces.

@@ -31,6 +31,8 @@ pub(super) struct TextOptions {
     changes: Vec<Change>,
     /// Whether a text was noted that may stand for null.
     has_null_text: bool,
+    /// Whether an empty text was kept.
+    pub(super) has_empty_text: bool,
     pub(super) settled: Settled,
     /// The numbers that stand for times, and for dates.
     pub(super) epoch: EpochColumn,
@@ -50,6 +52,7 @@ impl From<ConversionOptions<'_>> for TextOptions {
             noted: None,
             changes: Vec::new(),
             has_null_text: false,
+            has_empty_text: false,
             settled: options.notices.settled(options.column),
             epoch: EpochColumn::default(),
             epoch_dates: EpochDates::default(),
@@ -88,6 +91,15 @@ impl TextOptions {
             self.note(&format!(
                 "`{null}` is kept as a text; if it stands for a missing value, say `--null-text '{null}'`"
             ));
+        }
+    }
+
+    /// Notes empty texts, in a file that has no other way to write null.
+    pub(super) fn note_empty_texts(&self) {
+        if self.has_empty_text {
+            self.note(
+                "`\"\"` is kept as an empty text; if it stands for a missing value, say `--null-text ''`",
+            );
         }
     }
 

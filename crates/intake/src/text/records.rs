@@ -1,7 +1,7 @@
 //! Reads the records of a CSV text, according to RFC 4180.
 //!
 //! Beyond the RFC: lines can have any end, blank ones are skipped, the [`Layout`] says what separates and pads fields, a quote can stand
-//! inside an unquoted field, and a backslash can escape quotes, as Spark writes them.
+//! inside an unquoted field, and backslashes can escape quotes, as Spark writes them. They do so in a whole file or not at all.
 
 use super::{
     Layout,
@@ -10,10 +10,20 @@ use super::{
 };
 use crate::{Error, Result, dialect::Change};
 
+/// Opens the text once more.
+pub(crate) type Reopen = Box<dyn Fn() -> Result<Lines> + Send>;
+
+/// Whether backslashes escape inside quotes.
+enum Escapes {
+    Known(bool),
+    /// No line has needed an answer.
+    Unknown(Reopen),
+}
+
 /// Reads records one by one.
-#[derive(Debug)]
 pub(crate) struct Records {
     lines: Lines,
+    escapes: Escapes,
     layout: Layout,
     fields: Fields,
     /// The number of fields of the first record.
@@ -30,6 +40,8 @@ struct Fields {
     spans: Vec<Span>,
     /// What was needed to read them.
     change: Option<Change>,
+    /// Whether they have a backslash.
+    has_backslash: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -75,8 +87,19 @@ enum State {
 }
 
 impl Records {
-    pub(crate) fn new(lines: Lines, layout: Layout) -> Self {
-        Self { lines, layout, fields: Fields::default(), width: None, line: 0 }
+    pub(crate) fn new(lines: Lines, layout: Layout, reopen: Reopen) -> Self {
+        Self::with(lines, layout, Escapes::Unknown(reopen))
+    }
+
+    fn with(lines: Lines, layout: Layout, escapes: Escapes) -> Self {
+        Self { lines, escapes, layout, fields: Fields::default(), width: None, line: 0 }
+    }
+
+    /// Reads the next record, and returns whether it is regular. `None` at the end.
+    fn advance_regularly(&mut self) -> Result<Option<bool>> {
+        let has_record = self.advance()?;
+        let is_whole = Some(self.fields.spans.len()) == self.width;
+        Ok(has_record.then_some(is_whole && self.fields.change != Some(Change::BareQuotes)))
     }
 
     /// Reads the next record. Returns false at the end.
@@ -104,11 +127,22 @@ impl Records {
                     continue;
                 }
                 self.line = number;
-                if self.fields.split_whole(body, self.layout, self.width) {
+                if memchr::memchr2(b'"', b'\\', body).is_none() {
+                    self.fields.split_plain(body, self.layout.separator);
                     break;
                 }
             }
-            let split = self.fields.split(body, self.layout, &mut state, false);
+            let has_backslash = memchr::memchr(b'\\', body).is_some();
+            self.fields.has_backslash |= has_backslash;
+            let may_escape = has_backslash && (state == State::Quoted || body.contains(&b'"'));
+            if let Escapes::Unknown(reopen) = &self.escapes
+                && may_escape
+                && (body.ends_with(b"\\")
+                    || body.windows(2).any(|pair| matches!(pair, [b'\\', b'"' | b'\\'])))
+            {
+                self.escapes = Escapes::Known(has_escapes(reopen, self.layout)?);
+            }
+            let split = self.fields.split(body, self.layout, &mut state, self.escapes.are_known());
             split.map_err(|why| Error::Format(format!("line {number}: {why}")))?;
             if state != State::Quoted {
                 break;
@@ -119,7 +153,7 @@ impl Records {
                 .map_err(|why| Error::Format(format!("line {}: {why}", self.line)))?;
         }
         self.fields.trim(self.layout);
-        self.width.get_or_insert(self.fields.spans.len());
+        self.width.get_or_insert(self.fields.spans.len() + usize::from(self.layout.has_row_names));
         Ok(true)
     }
 
@@ -136,9 +170,39 @@ impl Records {
         self.fields.spans.iter().map(|span| self.fields.text.get(span.start..span.end).unwrap_or_default())
     }
 
+    /// Whether the current record has backslashes outside quotes that may be escapes, as databases write them between tabs.
+    pub(crate) fn may_have_escapes(&self) -> bool {
+        let is_escaped = |(field, span): (&[u8], &Span)| {
+            let is_escape = |pair: &[u8]| matches!(pair, [b'\\', b'\\' | b'n' | b't' | b'r']);
+            !span.is_quoted && field != b"\\\\N" && field.windows(2).any(is_escape)
+        };
+        self.fields.has_backslash
+            && (self.layout.separator == b'\t' || self.escapes.are_known())
+            && self.bytes().zip(&self.fields.spans).any(is_escaped)
+    }
+
     /// The first line of the current record, and what was needed to read it.
     pub(crate) fn change(&self) -> (u64, Option<Change>) {
         (self.line, self.fields.change)
+    }
+}
+
+impl Escapes {
+    fn are_known(&self) -> bool {
+        matches!(self, Self::Known(true))
+    }
+}
+
+/// Reads a text in both ways, up to the first record that is regular in only one. If there is none, backslashes are text.
+fn has_escapes(reopen: &Reopen, layout: Layout) -> Result<bool> {
+    let mut plain = Records::with(reopen()?, layout, Escapes::Known(false));
+    let mut escaped = Records::with(reopen()?, layout, Escapes::Known(true));
+    loop {
+        match (plain.advance_regularly(), escaped.advance_regularly()) {
+            (Ok(Some(one)), Ok(Some(other))) if one == other => {}
+            (Err(_) | Ok(Some(false)), Ok(Some(true))) => return Ok(true),
+            _ => return Ok(false),
+        }
     }
 }
 
@@ -146,34 +210,17 @@ impl Fields {
     fn clear(&mut self) {
         self.text.clear();
         self.spans.clear();
-        self.change = None;
+        (self.change, self.has_backslash) = (None, false);
     }
 
-    /// Splits a line that has no quotes, or whose quotes only fit if backslashes escape them. Returns false for any other line.
-    fn split_whole(&mut self, body: &[u8], layout: Layout, width: Option<usize>) -> bool {
-        if memchr::memchr(b'"', body).is_none() {
-            self.text.extend_from_slice(body);
-            let mut start = 0;
-            for end in memchr::memchr_iter(layout.separator, body).chain([body.len()]) {
-                self.spans.push(Span { start, end, is_quoted: false });
-                start = end + 1;
-            }
-            return true;
+    /// Splits a line that has no quotes.
+    fn split_plain(&mut self, body: &[u8], separator: u8) {
+        self.text.extend_from_slice(body);
+        let mut start = 0;
+        for end in memchr::memchr_iter(separator, body).chain([body.len()]) {
+            self.spans.push(Span { start, end, is_quoted: false });
+            start = end + 1;
         }
-        if !memchr::memchr_iter(b'\\', body).any(|at| body.get(at + 1) == Some(&b'"')) {
-            return false;
-        }
-        for has_backslashes in [false, true] {
-            let mut state = State::Start;
-            let is_whole =
-                self.split(body, layout, &mut state, has_backslashes).is_ok() && state != State::Quoted;
-            if is_whole && Some(self.spans.len()) == width && self.change.is_none() {
-                self.change = has_backslashes.then_some(Change::Backslashes);
-                return true;
-            }
-            self.clear();
-        }
-        false
     }
 
     /// Splits a line without its end. The record goes on if the state is then [`State::Quoted`].
@@ -188,10 +235,16 @@ impl Fields {
         while let Some(byte) = bytes.next() {
             *state = match (*state, byte) {
                 (State::Quoted, b'"') => State::Quote,
+                // At the end of a line, it escapes the line break.
+                (State::Quoted, b'\\')
+                    if has_backslashes && bytes.peek().is_none_or(|next| b"\"\\".contains(next)) =>
+                {
+                    self.text.extend(bytes.next());
+                    self.change.get_or_insert(Change::Backslashes);
+                    State::Quoted
+                }
                 (State::Quoted, _) => {
-                    let escaped =
-                        bytes.next_if(|next| has_backslashes && byte == b'\\' && b"\"\\".contains(next));
-                    self.text.push(escaped.unwrap_or(byte));
+                    self.text.push(byte);
                     State::Quoted
                 }
                 (state, _) if byte == layout.separator => {
@@ -263,8 +316,10 @@ mod tests {
 
     /// The records, with bars between fields and apostrophes around quoted ones.
     fn records(text: &str) -> Result<Vec<String>> {
-        let lines = || Lines::new(Box::new(std::io::Cursor::new(text.as_bytes().to_vec())));
-        let mut records = Records::new(lines(), Layout::find(lines(), &FileOptions::default())?);
+        let bytes = text.as_bytes().to_vec();
+        let lines = move || Lines::new(Box::new(std::io::Cursor::new(bytes.clone())));
+        let layout = Layout::find(lines(), &FileOptions::default())?;
+        let mut records = Records::new(lines(), layout, Box::new(move || Ok(lines())));
         let mut all = Vec::new();
         while records.advance()? {
             let fields = records.current()?.fields();
@@ -288,7 +343,11 @@ mod tests {
             ("a  | b\nx  | y ", &["a|b", "x|y"]),
             ("a,b\nx, y", &["a|b", "x| y"]),
             ("a\tb\n1\t5\" wide", &["a|b", "1|5\" wide"]),
-            ("a,b\n1,\"5\\\", \\\\\\\"\"\n2,\"C:\\\"", &["a|b", "1|'5\", \\\"'", "2|'C:\\'"]),
+            ("a,b\n1,\"C:\\\\\"\n2,\"5\\\", x\\\ny\"", &["a|b", "1|'C:\\'", "2|'5\", x\ny'"]),
+            ("a,b\n1,\"x\\\\y\"\n2,\"C:\\\"", &["a|b", "1|'x\\\\y'", "2|'C:\\'"]),
+            ("a,b\n1,\"x\\\\y\"", &["a|b", "1|'x\\\\y'"]),
+            ("a,b\n1,\"\"\"x\\\"\"y\"\"\"", &["a|b", "1|'\"x\\\"y\"'"]),
+            ("\"a\" \"b c\"\n1 \"x,y\"", &["'a'|'b c'", "1|'x,y'"]),
             ("Sales, by day\n# it's 5\"\n\na;b;c\n1;2;3", &["a|b|c", "1|2|3"]),
             ("Report:,Sales,\nMade:,2024-01-01,\n,,\na,b,c\n1,2,3", &["a|b|c", "1|2|3"]),
             ("a,b,c\n1,2024-01-01,2\nd,e,f,g\n1,2,3,4", &["a|b|c", "1|2024-01-01|2", "d|e|f|g", "1|2|3|4"]),

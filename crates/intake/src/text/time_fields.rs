@@ -199,6 +199,7 @@ pub(crate) fn unknown_spelling(text: &str) -> Option<&'static str> {
     let numbers = || text.split(|next: char| !next.is_ascii_digit()).filter(|digits| !digits.is_empty());
     match numbers().count() {
         0 | 1 => None,
+        _ if numbers().all(|digits| digits.bytes().all(|digit| digit == b'0')) => None,
         _ if numbers().take(3).all(|digits| digits.len() <= 2) => Some(
             "a year of two digits is ambiguous: state the format, such as `--time-format '%m/%d/%y %H:%M'`",
         ),

@@ -13,6 +13,8 @@ const DAY_US: i64 = 86_400_000_000;
 const FLOAT_WHOLE: u128 = 1 << 53;
 /// The same with 32 bits.
 const SINGLE_WHOLE: u128 = 1 << 24;
+/// From this number on, spreadsheets save only six digits.
+const SHORTENED_FROM: u128 = 100_000_000_000;
 
 /// What to do about times without a zone.
 pub(crate) const ZONE_ADVICE: &str =
@@ -56,7 +58,7 @@ pub(crate) fn integer<T: std::str::FromStr>(text: &str, name: &str) -> Parsed<T>
 /// Parses a whole number that is written with a point or an exponent. `None` if it has a fraction, or is written in another way.
 ///
 /// # Errors
-/// It is beyond 2^53, so it may have been rounded when it was a float.
+/// It is beyond 2^53, so it may have been rounded when it was a float, or it is how a spreadsheet shortens a long number.
 pub(crate) fn whole_float(text: &str, name: &str) -> Parsed<Option<i128>> {
     if !text.contains(['.', 'e', 'E']) {
         return Ok(None);
@@ -66,8 +68,18 @@ pub(crate) fn whole_float(text: &str, name: &str) -> Parsed<Option<i128>> {
             "{} may have been rounded: a float does not tell whole numbers beyond 2^53 apart; write it as {name}",
             excerpt(text)
         )),
+        Ok(whole) if whole.unsigned_abs() >= SHORTENED_FROM && is_shortened(text) => Err(format!(
+            "{} has probably lost digits in a spreadsheet; give the column a format without an exponent there, and save it again",
+            excerpt(text)
+        )),
         whole => Ok(whole.ok()),
     }
+}
+
+/// Whether a number is like `1.23457E+15`. With fewer digits, it is more probably a round one.
+fn is_shortened(text: &str) -> bool {
+    let fraction = text.split_once("E+").and_then(|(digits, _)| digits.split_once('.'));
+    fraction.is_some_and(|(_, fraction)| (3..=5).contains(&fraction.len()) && !fraction.ends_with('0'))
 }
 
 /// Parses a number, `NaN`, `Infinity`, `-Infinity` or `inf`, ignoring case. Finite numbers must not overflow.

@@ -72,6 +72,57 @@ fn lines_inside_a_field_that_begins_like_a_comment_are_no_header() {
 }
 
 #[test]
+fn exports_of_r_databases_and_spreadsheets_are_read_or_their_loss_is_named() {
+    for (data_type, text, expected) in [
+        ("bool", "\"origin\" \"at\" \"x\"\n\"1\" \"a b\" 2024-01-01 TRUE\n", "a b 2024-01-01 true"),
+        ("bool", "origin;at;x\na;2024-01-01;FALSCH\n", "a 2024-01-01 false"),
+        ("int64", "origin,at,x\n------,--,-\na,2024-01-01,1\n\n(1 rows affected)\n", "a 2024-01-01 1"),
+        (
+            "int64",
+            " origin | at         | x \n--------+------------+---\n a      | 2024-01-01 | 1\n(1 row)\n",
+            "a 2024-01-01 1",
+        ),
+        ("int64", r#"{"origin":"a","at":"\/Date(1704067200000)\/","x":1}"#, "a 2024-01-01 1"),
+        ("duration", "origin,at,x\na,2024-01-01,-1.00:00:01.5\n", "a 2024-01-01 -PT86401.5S"),
+        ("int64", "origin,at,x\na,2024-01-01,1E+12\n", "a 2024-01-01 1000000000000"),
+        ("int64", "origin,at,x\na,2024-01-01,1.23457E+15\n", "lost digits in a spreadsheet"),
+        ("int64", "origin\tat\tx\na\t2024-01-01\t1.234\n", "`--decimal-mark comma`"),
+        ("float64", "origin,at,x\na,2024-01-01,#DIV/0!\n", "`--null-text`"),
+        ("date", "origin,at,x\na,2024-01-01,0000-00-00\n", "`--null-text`"),
+    ] {
+        assert_has(&shown(intake(&[("x", data_type)]).open(&file("rows", text))), expected);
+    }
+}
+
+#[test]
+fn texts_that_may_mean_something_else_are_reported() {
+    let (view, quoted) =
+        (|| intake(&[("x", "string")]), "\"origin\",\"at\",\"x\"\n\"a\",\"2024-01-01\",\"\"\n");
+    let notices = |text: &str| {
+        let mut batches = view().open(&file("rows", text)).expect("opens");
+        batches.by_ref().for_each(|batch| drop(batch.expect("is read")));
+        format!("{:?}", batches.notices())
+    };
+    assert_has(&notices(quoted), "--null-text ''");
+    assert!(!notices("origin,at,x\na,2024-01-01,\"\"\n").contains("--null-text"));
+    assert_has(&notices("origin\tat\tx\na\t2024-01-01\tb\\nc\n"), "backslashes outside quotes");
+    let stated = view().with_file_options(options(|options| options.nulls = vec![String::new()]));
+    assert_eq!(shown(stated.open(&file("rows", quoted))), "a 2024-01-01 -");
+}
+
+#[test]
+fn partitions_are_values_of_the_directories_that_the_file_is_in() {
+    let view = || intake(&[("x", "int64")]);
+    let used = |path| {
+        view().partitions_used(&file(path, "origin,at\na,2024-01-01\n")).map_err(|why| why.to_string())
+    };
+    assert_eq!(used("x=01/p.csv"), Ok(vec![("x".to_owned(), Some("1".to_owned()))]));
+    assert_eq!(used("x=1/x=2/./../p.csv"), used("x=1/p.csv"));
+    assert_eq!(used("x=2/../p.csv"), Ok(Vec::new()));
+    assert_has(&used("x=1/__deleted=true/p.csv").expect_err("refused"), "write it into the files");
+}
+
+#[test]
 fn json_is_read_in_every_layout() {
     let row = |x: &str| format!(r#"{{"origin":"a}}NaN","at":"2024-01-01 00:00:00 UTC","x":{x},"n":"7"}}"#);
     let view = || intake(&[("x", "float64"), ("n", "int64")]);

@@ -7,7 +7,9 @@ use std::{
 
 use clap::Args;
 use lineate_client::v1::{Progress, progress::Unit};
-use lineate_intake::infer::{InferProgress, Inferred, InferredColumn, Known, Role, infer_with, stem};
+use lineate_intake::infer::{
+    InferProgress, Inferred, InferredColumn, Known, Role, infer_with, infer_without_keys, stem,
+};
 use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
 use serde_json::{Value, json};
 
@@ -44,6 +46,9 @@ pub(crate) struct Arguments {
     /// The column that says what a row is about; can be repeated
     #[arg(long = "key", value_name = "COLUMN")]
     keys: Vec<String>,
+    /// All rows are about one thing, such as a rate of interest
+    #[arg(long, conflicts_with = "keys")]
+    no_key: bool,
     /// The column that says when a row happened
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
@@ -62,7 +67,7 @@ pub(crate) async fn run(
     project: Option<Name>,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { files, keys, time, label, view, options } = arguments;
+    let Arguments { files, keys, no_key, time, label, view, options } = arguments;
     let of_file = files.first().and_then(|path| table_name(path));
     let named = |text: String| Name::new(text).map_err(|cause| Error::Usage(cause.to_string()));
     let view = match view {
@@ -74,7 +79,8 @@ pub(crate) async fn run(
     let names = files.iter().map(|path| path.display().to_string()).collect();
     let reading = progress::blocking(move |show| {
         let known = Known { keys, event_time: time, label };
-        infer_with(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
+        let infer = if no_key { infer_without_keys } else { infer_with };
+        infer(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });
     let (inferred, findings) = reading.await??;
     let definition = Definition { project, view, inferred, options: findings.options, files: names };
@@ -185,7 +191,10 @@ impl Definition {
             let short = ["_id", "_key", "_code"].iter().find_map(|end| name.strip_suffix(end));
             short.unwrap_or(name).to_owned()
         });
-        stem(&words.collect::<Vec<_>>().join("_")).unwrap_or_else(|| "entity".to_owned())
+        match words.collect::<Vec<_>>().join("_").as_str() {
+            "" => "global".to_owned(),
+            joined => stem(joined).unwrap_or_else(|| "entity".to_owned()),
+        }
     }
 
     /// Keys and times that have another name in the data.
@@ -208,19 +217,24 @@ impl Report for Definition {
         let words: Vec<String> = files.iter().map(String::as_str).map(shell_word).collect();
         page.line(&format!("#   lineate apply {view}.yaml && lineate ingest {view} {}", words.join(" ")));
         page.line(&format!("project: {}", quoted_name(project.as_str())));
-        page.line("entities:");
         let entity = quoted_name(&self.entity());
-        page.line(&format!(
-            "  - name: {entity}  # what a row is about; there are {} in the data",
-            number::count(inferred.entities)
-        ));
-        page.line("    keys:");
-        for line in inferred.columns.iter().filter_map(key_line) {
-            page.line(&format!("      {line}"));
+        let has_keys = inferred.columns.iter().any(|column| matches!(column.role, Role::Key(_)));
+        if has_keys {
+            page.line("entities:");
+            page.line(&format!(
+                "  - name: {entity}  # what a row is about; there are {} in the data",
+                number::count(inferred.entities)
+            ));
+            page.line("    keys:");
+            for line in inferred.columns.iter().filter_map(key_line) {
+                page.line(&format!("      {line}"));
+            }
         }
         page.line("views:");
         page.line(&format!("  - name: {}", quoted_name(view.as_str())));
-        page.line(&format!("    entity: {entity}"));
+        if has_keys {
+            page.line(&format!("    entity: {entity}"));
+        }
         if let Some(column) = self.name_of(&Role::EventTime) {
             let name = quoted_name(column.name.as_str());
             page.line(&format!("    event_time: {name}  # when it happened"));

@@ -122,6 +122,8 @@ fn options_mean_the_same_on_every_route_and_are_recorded() {
     assert!(shop.run(&format!("push sales {GERMAN_OPTIONS}"), line).error().1.contains("--allow-absent"));
     shop.run(&format!("push sales {GERMAN_OPTIONS} --allow-absent"), line).json();
     assert_eq!(shop.rows_of("Aue"), of("Aue"));
+    let both = format!("[{}, {line}]", line.replace('}', r#", "note": "a"}"#));
+    assert!(shop.run(&format!("push sales {GERMAN_OPTIONS}"), &both).error().1.contains("--allow-absent"));
 
     let files = "files: {nulls: ['-', -999], date_order: mdy, time_zone: Europe/Berlin}\n    from: {at";
     let defined = SHOP.replace("from: {at", files);
@@ -140,6 +142,9 @@ fn options_mean_the_same_on_every_route_and_are_recorded() {
         json!({"nulls": ["-", "-999"], "date_order": "mdy", "time_zone": "Europe/Berlin"})
     );
     assert_eq!(view["shares_history"], true);
+    shop.run("apply - --yes", &defined.replace("from: {at", "naive_times: utc\n    from: {at")).json();
+    shop.write("local.csv", "city,event_timestamp\nUlm,2024-04-03 11:00:00\n");
+    assert!(shop.run("dataset create d --service m --spine local.csv", "").error().1.contains("--time-zone"));
     shop.write("de.csv", &GERMAN.replace("Ulm", "Erl"));
     shop.json("ingest sales de.csv --date-order dmy");
     assert_eq!(shop.rows_of("Erl"), of("Erl"));
@@ -170,6 +175,7 @@ fn labels_in_several_files_are_traced_and_erased() {
         shop.run(&format!("{create} labels --output labels/city=Kiel/p.csv --force"), "").code,
         Some(2)
     );
+    assert!(shop.run(&format!("{create} labels labels/city=Kiel"), "").error().1.contains("named twice"));
     let second = shop.json("show dataset:d@v1")["fields"]["spine"]["further_sources"][0]["id"].clone();
     let second = format!("show {}", second.as_str().expect("an id"));
     let source = &shop.json(&second)["fields"];
@@ -184,7 +190,10 @@ fn labels_in_several_files_are_traced_and_erased() {
     shop.json("erase --entity city=Kiel --order request --yes");
     assert_eq!(shop.json(&second)["fields"]["hashes"]["state"], "erased");
     assert_eq!(shop.run("trace --file labels/city=Kiel/p.csv", "").error().0, "not_found");
-    shop.json("erase dataset:d@v1 --what path --yes");
     assert_eq!(shop.json(&second)["fields"]["path"]["state"], "erased");
+    assert!(shop.json("trace dataset:d@v1").to_string().contains("t/city=Bonn/p.csv"));
+    shop.json("erase --entity city=Bonn --order request --yes");
+    assert!(!shop.json("trace dataset:d@v1").to_string().contains("Bonn"));
+    assert_eq!(shop.json("ingest sales t")["already_loaded"], true);
     assert_eq!(shop.json("verify")["verified"], true);
 }

@@ -99,6 +99,35 @@ fn a_missing_time_and_a_missing_key_are_reported_together() {
 }
 
 #[test]
+fn a_view_without_keys_gets_unsigned_numbers_and_durations() {
+    let place = Place::new();
+    let row = |day| {
+        format!(
+            "2024-01-{day},1844674407370955{day}15,PT{day}S,{}\n",
+            if day == 10 { "maybe" } else { "true" }
+        )
+    };
+    place.write(
+        "a.csv",
+        &format!(
+            "date,total,took,ok\n{}",
+            (10..16).chain(10..15).map(row).collect::<String>().replacen("maybe", "true", 1)
+        ),
+    );
+    let found = run_in(place.path(), &["infer", "a.csv", "--no-key"], "");
+    for part in ["{name: total, type: uint64}", "{name: took, type: duration}"] {
+        assert!(found.stdout.contains(part) && !found.stdout.contains("entity:"), "{}", found.stdout);
+    }
+    assert!(found.stderr.contains("booleans, but `maybe` is not"), "{}", found.stderr);
+    let in_store = |words: &[&str], input| {
+        run_in(place.path(), &[&["--data-dir", "s", "--format", "json"], words].concat(), input).json()
+    };
+    in_store(&["init"], "");
+    in_store(&["apply", "-"], &found.stdout);
+    assert_eq!(in_store(&["ingest", "a", "a.csv"], "")["rows"], 11);
+}
+
+#[test]
 fn text_and_years_that_should_be_something_else_are_named() {
     let place = Place::new();
     place.write(

@@ -219,10 +219,11 @@ impl Loading<'_> {
         }
         let Receiver { view, earlier, .. } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), view, &self.request.reading);
-        let (intake, all) = (sources.intake(view, reading), sources.files.clone());
+        let (intake, all, view) = (sources.intake(view, reading), sources.files.clone(), view.clone());
         let looking = tokio::task::spawn_blocking(move || {
             let complete = all.iter().filter(|source| {
-                files.contains(&source.identity) && has_all_columns(&intake, &source.path, &source.upload)
+                files.contains(&source.identity)
+                    && source.open().is_ok_and(|file| has_all_columns(&intake, &view, &file))
             });
             complete.map(|source| source.identity).collect()
         });

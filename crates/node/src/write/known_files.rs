@@ -10,7 +10,7 @@ use lineate_state::{
 };
 use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
-use super::{Upload, fill::same_feature};
+use super::fill::same_feature;
 use crate::api::{Notice, NoticeKind};
 
 /// Of some files that a view has, those that were only loaded when it lacked some of its features. In their rows, these are null.
@@ -59,9 +59,13 @@ pub(super) fn replaces_its_rows(catalog: &Catalog, view: &ViewDefinition) -> boo
 }
 
 /// Whether a file has all columns of the view. Reads its first rows, since each row of NDJSON names its columns.
-pub(super) fn has_all_columns(intake: &Intake, path: &str, upload: &Upload) -> bool {
-    let opened = ForeignFile::open_as(upload.path(), path).and_then(|file| intake.open(&file));
-    opened.is_ok_and(|mut batches| batches.next().is_none_or(|first| first.is_ok()))
+pub(super) fn has_all_columns(intake: &Intake, view: &ViewDefinition, file: &ForeignFile) -> bool {
+    // Opening alone would take a column as null that another file of the load has.
+    let has_features = |present: BTreeSet<String>| {
+        view.features.iter().all(|feature| present.contains(feature.name.as_str()))
+    };
+    intake.columns_in(file).is_ok_and(has_features)
+        && intake.open(file).is_ok_and(|mut batches| batches.next().is_none_or(|first| first.is_ok()))
 }
 
 /// Returns notices about files that are all in a view already: why their rows may not be what the view returns.

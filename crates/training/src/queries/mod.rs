@@ -2,7 +2,7 @@
 //!
 //! A query is a sealed text: the name of labels or of another source, or a parameter of a run.
 //! It is erased if it has a key as a literal. The query for the labels of a training set is also erased if the set has lost rows, because
-//! it can select the person in other ways.
+//! it can select the person in other ways. A path counts as a query if its directories name a key, such as `user=17/`.
 //!
 //! Records with an event of another system are not searched. Erasing any of their texts makes MLflow and OpenLineage forget the whole
 //! event, with the metrics, outputs or model files that it names.
@@ -12,6 +12,7 @@ mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lineate_intake::folded;
 use lineate_ledger::{Commitment, Record, record::Kind};
 use lineate_node::{
     Cancellation, Node, OpenedText, WantedEntity, WantedKeys,
@@ -42,6 +43,8 @@ struct Entity {
     /// The names of its views, and of the columns that services read its keys from.
     views: BTreeSet<Name>,
     columns: BTreeSet<Name>,
+    /// What data can call these columns, without case and punctuation.
+    names_in_data: BTreeSet<String>,
 }
 
 struct QuerySearch<'a> {
@@ -122,8 +125,20 @@ fn entities(node: &Node, wanted: &WantedKeys) -> Vec<Entity> {
         let mapped =
             features.filter(|feature| views.contains_key(&feature.view)).flat_map(|feature| &feature.keys);
         let columns = mapped.map(|key| &key.column).chain(definition.keys.iter().map(|key| &key.name));
-        let columns = columns.cloned().collect();
-        Some(Entity { definition: definition.clone(), keys, views: views.into_values().collect(), columns })
+        let columns: BTreeSet<Name> = columns.cloned().collect();
+        let sources = catalog.every_view().filter(|view| view.project == definition.project);
+        let sources = sources
+            .flat_map(|view| view.sources.iter().flatten())
+            .filter(|(column, _)| columns.contains(*column));
+        let names = sources.map(|(_, source)| source.as_str()).chain(columns.iter().map(Name::as_str));
+        let names_in_data = names.map(folded).collect();
+        Some(Entity {
+            definition: definition.clone(),
+            keys,
+            views: views.into_values().collect(),
+            columns,
+            names_in_data,
+        })
     };
     catalog.entities().filter_map(entity).collect()
 }
@@ -154,7 +169,11 @@ impl QuerySearch<'_> {
                     query.names_a_table() && entity.has_key_in(query, project, literals)
                 })
             };
-            if self.text(text)?.is_some_and(|text| queries_in(&text).iter().any(has_key)) {
+            let is_path = matches!(record, Record::Source(_));
+            let is_found = |text: String| {
+                queries_in(&text).iter().any(has_key) || is_path && self.has_key_in_path(&text, project)
+            };
+            if self.text(text)?.is_some_and(is_found) {
                 self.found.texts.entry(id).or_default().insert(text.0);
             }
         }
@@ -164,7 +183,11 @@ impl QuerySearch<'_> {
     fn search_labels(&mut self, dataset: Hash, source: Hash, project: &Name) -> Result<()> {
         self.labels.insert(source);
         let Some(Record::Source(source)) = self.record(&source)? else { return Ok(()) };
-        let Some(query) = self.text(source.path)?.as_deref().and_then(Query::parse) else { return Ok(()) };
+        let Some(path) = self.text(source.path)? else { return Ok(()) };
+        if self.has_key_in_path(&path, project) {
+            self.found.texts.entry(dataset).or_default().insert(source.path.0);
+        }
+        let Some(query) = Query::parse(&path) else { return Ok(()) };
         let has_lost_rows =
             self.losing.contains(&dataset) || self.node.meta().read().erased_rows(&dataset) > 0;
         if has_lost_rows
@@ -173,6 +196,13 @@ impl QuerySearch<'_> {
             self.found.texts.entry(dataset).or_default().insert(source.path.0);
         }
         Ok(())
+    }
+
+    fn has_key_in_path(&self, path: &str, project: &Name) -> bool {
+        self.entities.iter().any(|entity| {
+            let condition = Query::of_path(path, |column| entity.names_in_data.contains(&folded(column)));
+            entity.has_key_in(&condition, project, Literals::All)
+        })
     }
 
     fn record(&self, id: &Hash) -> Result<Option<Record>> {

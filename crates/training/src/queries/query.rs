@@ -78,6 +78,13 @@ impl Query {
         Some(query)
     }
 
+    /// The condition that a path states with directories such as `user=17/`, for the columns that are wanted.
+    pub(super) fn of_path(path: &str, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let values = lineate_intake::partitions_in(path).into_iter().filter(|(column, _)| is_wanted(column));
+        let literals = values.filter_map(|(_, value)| Some(Literal::new(&value?, true))).collect();
+        Self { words: BTreeSet::new(), literals }
+    }
+
     /// Its keywords and names, in lower case.
     pub(super) fn words(&self) -> &BTreeSet<String> {
         &self.words

@@ -114,6 +114,7 @@ pub(crate) async fn run(
     let written = arguments.output.file();
     let mut formulas = arguments.formulas.for_file(written.as_ref().map(file::OutputFile::path))?;
     let file_options = arguments.options.message()?;
+    written.iter().try_for_each(|file| file.format().map(drop))?;
     let inputs = Inputs::find(&[arguments.labels.spine, arguments.further].concat()).await?;
     if let Some(file) = &written {
         file.check(inputs.same_as(file.path()))?;

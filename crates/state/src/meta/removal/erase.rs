@@ -18,8 +18,6 @@ use crate::{
 
 /// The kind of the text with the hashes of data.
 const HASHES: &str = "hashes";
-/// The kind of the text with the path of a file.
-const PATH: &str = "path";
 
 /// A text of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,24 +164,11 @@ impl Meta {
         }
         let erased: Vec<&Text> = of_node.iter().filter(|text| gone.contains(&text.commitment.0)).collect();
         self.forget_imports(&erased.iter().map(|text| text.record).collect(), batch);
-        // Values in a path could be guessed from the identity of its file.
-        let identified = self.sources_with_identities();
-        let is_revealing =
-            |text: &&&Text| text.what == HASHES || (text.what == PATH && identified.contains(&text.record));
-        self.forget_files(&erased.iter().filter(is_revealing).map(|text| text.record).collect(), batch);
+        let with_hashes = erased.iter().filter(|text| text.what == HASHES);
+        self.forget_files(&with_hashes.map(|text| text.record).collect(), batch);
         self.erased_at = at.index;
         batch.put(layout::erased(), codec::encode(&at.index));
         Ok(Reply::Erased { record: Some(record) })
-    }
-
-    /// Returns the sources that loads know by values in their paths, too.
-    fn sources_with_identities(&self) -> BTreeSet<Hash> {
-        let loads = self.loads.values().filter(|load| load.contents.is_some());
-        let of_loads = loads.flat_map(|load| {
-            let files = self.ledger.inputs_of_load(&load.record).into_iter().zip(&load.files);
-            files.filter(|(_, file)| file.is_some_and(|file| load.content_of(file) != file))
-        });
-        of_loads.map(|(source, _)| source).collect()
     }
 
     /// Removes the hashes of the files of some sources, whose hashes were erased. These files can no longer be found by their
@@ -261,7 +246,7 @@ fn add_texts_of_record(record: &Record, id: Hash, texts: &mut Vec<Text>) {
         foreign.event.iter().for_each(|event| add("event", None, *event));
     }
     match record {
-        Record::Source(source) => add(PATH, None, source.path),
+        Record::Source(source) => add("path", None, source.path),
         Record::Model(Model { artifact: Some(artifact), .. }) => add("file_list", None, artifact.manifest),
         Record::Erasure(Erasure { order: Some(order), .. }) => add("order", None, *order),
         Record::Run(Run { code, environment, parameters, .. })
