@@ -20,6 +20,7 @@ pub mod blobs;
 mod cancellation;
 mod error;
 pub mod expressions;
+pub mod fair_queue;
 mod foreign_keys;
 pub mod peers;
 pub mod read;

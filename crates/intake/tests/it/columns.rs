@@ -37,7 +37,7 @@ fn integers_of_every_width_convert_if_they_fit() {
     same(UInt64Array::from(vec![i64::MAX as u64]), "int64", Int64Array::from(vec![i64::MAX]));
     same(Int64Array::from(vec![i64::from(i32::MIN)]), "int32", Int32Array::from(vec![i32::MIN]));
     let why = rejected(UInt64Array::from(vec![Some(1), None, Some(u64::MAX)]), "int64");
-    assert_eq!(why, "row 3, column `temp`: 18446744073709551615 does not fit int64");
+    assert_eq!(why, "row 3, column `temp`: 18446744073709551615 does not fit int64; use the type `uint64`");
     let why = rejected(Int64Array::from(vec![1 << 31]), "int32");
     assert_eq!(why, "row 1, column `temp`: 2147483648 does not fit int32");
 }

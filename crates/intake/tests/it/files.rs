@@ -189,7 +189,10 @@ fn files_of_other_formats_are_refused() {
         .assert_eq(&error(Bytes::from_static(b" [[1]]")));
     expect!["rows: the file is of an unknown file format; expected parquet, arrow, json or csv"]
         .assert_eq(&error(Bytes::from_static(b"\x7fELF\x02\x01\x01\x00")));
-    expect![[r#"rows: line 1 is not valid UTF-8 at byte 2; save the file as UTF-8, in Excel as "CSV UTF-8""#]].assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
+    expect![[
+        r#"rows: line 1 is not valid UTF-8 at byte 2; save the file as UTF-8, in Excel as "CSV UTF-8""#
+    ]]
+    .assert_eq(&error(Bytes::from_static(b"a\xe9,b\n")));
 }
 
 #[test]

@@ -189,11 +189,8 @@ fn what_would_change_a_value_is_refused_with_its_line() {
         .assert_eq(&error("1.2345678901234567e18,2013-06-01,1"));
     expect!["rows.txt: line 3, column `ts`: `20130601` is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like 2013-06-01T12:00:00Z, or say `--time-format %Y%m%d`"]
         .assert_eq(&error("1,20130601,1"));
-    expect!["rows.txt: line 3, column `amount`: expected float64, found `1,5`"]
-        .assert_eq(&error("1,2013-06-01,\"1,5\""));
-    for date in ["31.12.2024", "2024.12.31"] {
-        let why = error(&format!("1,{date},1"));
-        assert!(why.contains("is not a time with an offset"), "{why}");
+    for (row, option) in [("1,2013-06-01,\"1,500\"", "--decimal-mark"), ("1,01.12.2024,1", "--date-order")] {
+        assert!(error(row).contains(option), "{}", error(row));
     }
 }
 

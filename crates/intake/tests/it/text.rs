@@ -133,7 +133,8 @@ fn csv_errors_contain_line_column_and_type() {
     expect!["rows.txt: line 4, column `origin`: must not be null"].assert_eq(&rows(",0us,,1,x"));
     expect!["rows.txt: line 4, column `at`: must not be null"].assert_eq(&rows("JFK,,,1,x"));
     expect!["rows.txt: line 4 has 4 fields; the header has 5"].assert_eq(&rows("JFK,0us,,1"));
-    expect!["rows.txt: line 4: text after the closing quote of a field; inside quotes, write a quote twice"].assert_eq(&rows("\"J\"FK,0us,,1,x"));
+    expect!["rows.txt: line 4: text after the closing quote of a field; inside quotes, write a quote twice"]
+        .assert_eq(&rows("\"J\"FK,0us,,1,x"));
     let why = rows("JFK,2013-06-01T12:00:00,,1,x");
     assert!(why.starts_with("rows.txt: line 4, column `at`: `2013-06-01T12:00:00` is not a time"), "{why}");
     expect!["rows.txt: column `temp` (int64) of view `weather@v1` is missing; every row needs all columns; did you mean `tmp`? `--column temp=tmp` says so"]

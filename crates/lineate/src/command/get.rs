@@ -52,6 +52,7 @@ Without --output, it is printed as NDJSON.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("whose"))]
+#[command(mut_arg("output", |file| file.requires("whose")), mut_arg("escape_formulas", |flag| flag.requires("whose")))]
 #[command(mut_group("file_options", |group| group.conflicts_with_all(["entities", "all"])))]
 pub(crate) struct Arguments {
     /// The service: [project/]name[@vN], or model:[PROJECT/]NAME[@ALIAS]

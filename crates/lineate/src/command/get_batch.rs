@@ -38,7 +38,7 @@ use crate::{
 
 /// Which entities are in the table, and where it is written.
 #[derive(Debug, Args)]
-#[group(id = "table", requires = "whose")]
+#[group(id = "table")]
 pub(super) struct TableArguments {
     /// A table of the entities in this file, directory or pattern, or in -
     #[arg(long = "entities", value_name = "FILE", group = "whose")]

@@ -4,7 +4,6 @@
 //! state.
 
 mod earlier_version;
-mod fair_queue;
 mod fill;
 mod ingest;
 mod known_files;
@@ -17,9 +16,9 @@ mod uploads;
 mod withdraw;
 
 pub(crate) use earlier_version::{Receiver, receivers};
-pub(crate) use fair_queue::FairQueue;
 pub(crate) use fill::{Versions, fill};
 pub(crate) use ingest::{ValueFill, ingest, plan};
+pub(crate) use lineate_replica::fair_queue::FairQueue;
 pub use push::{InputRows, Push, Pusher, Written};
 pub(crate) use range_writer::RangeWriter;
 pub use recent_notices::RecentNotices;

@@ -1,6 +1,6 @@
 //! Pushes of streamed rows. Each batch is one command, and is acknowledged when it is durable and applied.
 //!
-//! Batches are prepared concurrently, and then queued in the log when the [fair queue](super::fair_queue) admits them.
+//! Batches are prepared concurrently, and then queued in the log when the [fair queue](FairQueue) admits them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,8 +29,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::{
+    FairQueue,
     earlier_version::{EarlierVersion, Receiver},
-    fair_queue::FairQueue,
 };
 use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
 

@@ -4,14 +4,17 @@ use expect_test::expect;
 use lineate_ledger::Record;
 use lineate_state::{
     LoadId,
+    catalog::authored::Definitions,
     command::{Command, CreateDataset, Reply, SourceDraft},
     level::{Level, RaiseLevel},
 };
 use lineate_types::{DateOrder, DecimalMark, FileOptions, Hash, HistoryId};
+use serde_json::json;
 
 use crate::{
     golden::line,
     host::{Host, load},
+    plans::{base, read, with},
     stored::dataset,
 };
 
@@ -23,6 +26,25 @@ fn partitioned(partition: u8) -> (Command, SourceDraft) {
     source.read_as = Some(vec![("separator".into(), ";".into())]);
     let source = source.clone();
     (Command::Load(load), source)
+}
+
+#[test]
+fn new_types_and_views_without_keys_need_level_4() {
+    let catalog = Host::default().store.meta.catalog().clone();
+    let level = |file: &Definitions| catalog.plan(file).expect("is valid").resolved.level();
+    assert_eq!(level(&read(base())), Level::FIRST);
+    for (pointer, value) in [
+        ("/views/0/features/0/type", json!("uint64")),
+        ("/views/0/features/0/type", json!("map<string,struct<a:list<duration>>>")),
+        ("/entities/1/keys/0/type", json!("uint64")),
+        ("/entities/1/keys", json!([])),
+    ] {
+        assert_eq!(level(&with(pointer, value)), Level::FILES, "{pointer}");
+    }
+    let mut file = json!({"project": "p", "views": [{"name": "fx", "event_time": "t", "features": []}]});
+    assert_eq!(level(&read(file.clone())), Level::FILES);
+    file["entities"] = json!([{"name": "global", "keys": [{"name": "k", "type": "int64"}]}]);
+    assert!(catalog.plan(&read(file)).expect_err("has keys").to_string().contains("`keys: []`"));
 }
 
 #[test]

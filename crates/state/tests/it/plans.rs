@@ -4,7 +4,6 @@ use expect_test::{Expect, expect};
 use lineate_state::{
     catalog::{Catalog, Plan, authored::Definitions},
     command::{AssertionDraft, Command, Define, Reply},
-    level::Level,
 };
 use lineate_types::{Hash, MatchMode, ViewId};
 use serde_json::{Value, json};
@@ -30,7 +29,7 @@ pub(crate) fn base() -> Value {
 }
 
 /// Returns the base definitions with one value replaced.
-fn with(pointer: &str, value: Value) -> Definitions {
+pub(crate) fn with(pointer: &str, value: Value) -> Definitions {
     let mut file = base();
     *file.pointer_mut(pointer).expect("the place exists") = value;
     read(file)
@@ -423,25 +422,6 @@ fn descriptions_of_features_are_notes_and_those_of_entities_are_not() {
         entity.details,
         ["keys origin string", "the descriptions of an entity and its keys are not stored"]
     );
-}
-
-#[test]
-fn new_types_and_views_without_keys_need_level_4() {
-    let catalog = Host::default().store.meta.catalog().clone();
-    let level = |file: &Definitions| catalog.plan(file).expect("is valid").resolved.level();
-    assert_eq!(level(&read(base())), Level::FIRST);
-    for (pointer, value) in [
-        ("/views/0/features/0/type", json!("uint64")),
-        ("/views/0/features/0/type", json!("map<string,struct<a:list<duration>>>")),
-        ("/entities/1/keys/0/type", json!("uint64")),
-        ("/entities/1/keys", json!([])),
-    ] {
-        assert_eq!(level(&with(pointer, value)), Level::FILES, "{pointer}");
-    }
-    let mut file = json!({"project": "p", "views": [{"name": "fx", "event_time": "t", "features": []}]});
-    assert_eq!(level(&read(file.clone())), Level::FILES);
-    file["entities"] = json!([{"name": "global", "keys": [{"name": "k", "type": "int64"}]}]);
-    assert!(catalog.plan(&read(file)).expect_err("has keys").to_string().contains("`keys: []`"));
 }
 
 #[test]

@@ -46,8 +46,12 @@ const TYPES: [&str; 16] = [
 
 /// Defines a view with a key and a feature of every type, and all optional fields.
 fn define_wide(host: &mut Host) {
-    let keys: Vec<_> =
-        KeyType::ALL.iter().map(|key| json!({"name": format!("k_{key}"), "type": key.to_string()})).collect();
+    // Those of level 1.
+    let keys: Vec<_> = KeyType::ALL
+        .iter()
+        .filter(|key| **key != KeyType::UInt64)
+        .map(|key| json!({"name": format!("k_{key}"), "type": key.to_string()}))
+        .collect();
     let features: Vec<_> = (0..)
         .zip(TYPES)
         .map(|(number, data_type)| json!({"name": format!("f{number}"), "type": data_type}))

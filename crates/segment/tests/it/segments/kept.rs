@@ -82,7 +82,7 @@ fn kept_view() -> ViewDefinition {
     let key = |key_type: KeyType| KeyColumn { name: name(&format!("k_{key_type}")), key_type };
     let feature = |(column, text): (&str, &str)| Feature::new(name(column), text.parse().expect(text));
     ViewDefinition {
-        keys: KeyType::ALL.map(key).into(),
+        keys: KeyType::ALL.into_iter().filter(|key_type| *key_type != KeyType::UInt64).map(key).collect(),
         features: FEATURES.map(feature).into(),
         ..view(true)
     }

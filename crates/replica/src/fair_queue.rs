@@ -15,10 +15,10 @@ const SMALL_BYTES: usize = 64 * 1024;
 const LOG_BYTES: usize = 2 * 1024 * 1024;
 
 /// Decides which push enters the log next.
-#[derive(Clone, Default)]
-pub(crate) struct FairQueue(Arc<Mutex<QueueState>>);
+#[derive(Debug, Clone, Default)]
+pub struct FairQueue(Arc<Mutex<QueueState>>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct QueueState {
     /// When the last push that entered the log was due.
     clock: u64,
@@ -30,25 +30,27 @@ struct QueueState {
     waiting: BTreeMap<(u64, u64), Waiting>,
 }
 
+#[derive(Debug)]
 struct Waiting {
     bytes: usize,
     caller: oneshot::Sender<Permit>,
 }
 
 /// The permission for a push to be in the log. Dropping it releases it.
-pub(super) struct Permit {
+#[derive(Debug)]
+pub struct Permit {
     queue: FairQueue,
     bytes: usize,
 }
 
 impl FairQueue {
     /// Whether a push of this size must wait for a permit.
-    pub(super) fn is_needed(bytes: usize) -> bool {
+    pub fn is_needed(bytes: usize) -> bool {
         bytes > SMALL_BYTES
     }
 
     /// Waits for a permit. It can be granted while the future is not polled, and others may then wait for it.
-    pub(super) async fn acquire(&self, bytes: usize) -> Permit {
+    pub async fn acquire(&self, bytes: usize) -> Permit {
         let (caller, permit) = oneshot::channel();
         self.change(|state| {
             state.arrivals += 1;
