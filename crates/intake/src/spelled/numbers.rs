@@ -22,6 +22,18 @@ impl<'a> Readings<'a> {
         {
             return None;
         }
+        // Most numbers are plain, and have no three digits after their point that could be thousands.
+        let unsigned = text.strip_prefix('-').unwrap_or(text);
+        match unsigned.split_at(unsigned.bytes().take_while(u8::is_ascii_digit).count()) {
+            ("", _) => {}
+            (_, "") => return Some(Self { point: Some(text.into()), comma: Some(text.into()) }),
+            (_, rest)
+                if rest.strip_prefix('.').is_some_and(|digits| digits.len() != 3 && are_digits(digits)) =>
+            {
+                return Some(Self { point: Some(text.into()), comma: None });
+            }
+            _ => {}
+        }
         let (point, comma) = (plain(text, '.', ','), plain(text, ',', '.'));
         (point.is_some() || comma.is_some()).then_some(Self { point, comma })
     }

@@ -23,7 +23,11 @@ const BOOLEANS: [(&str, &str); 12] = [
 
 /// The usual spelling of a word for a missing value, which can be in any case. An empty text is one, too.
 pub(crate) fn null(text: &str) -> Option<&'static str> {
-    if text.is_empty() { Some("") } else { NULLS.into_iter().find(|null| null.eq_ignore_ascii_case(text)) }
+    match text.as_bytes() {
+        [] => Some(""),
+        [b'0'..=b'9', ..] => None,
+        _ => NULLS.into_iter().find(|null| null.eq_ignore_ascii_case(text)),
+    }
 }
 
 /// The word for a missing value that a program has probably written among texts.
@@ -33,7 +37,10 @@ pub(crate) fn null_among_texts(text: &str) -> Option<&'static str> {
 
 /// A boolean in any case, and the two words of its kind.
 pub(crate) fn boolean(text: &str) -> Option<(bool, (&'static str, &'static str))> {
-    BOOLEANS.into_iter().find_map(|words @ (yes, no)| {
+    if let [b'0'..=b'9' | b'-', _, ..] = text.as_bytes() {
+        return None;
+    }
+    BOOLEANS.iter().copied().find_map(|words @ (yes, no)| {
         let is_true = yes.eq_ignore_ascii_case(text);
         (is_true || no.eq_ignore_ascii_case(text)).then_some((is_true, words))
     })

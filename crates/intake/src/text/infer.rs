@@ -21,6 +21,8 @@ const FLOAT_WHOLE: u64 = 1 << 53;
 const TELEPHONE_DIGITS: usize = 7;
 /// The maximum length of a value that is shown, in characters.
 const SHOWN_CHARACTERS: usize = 30;
+/// After so many values that look like nothing else, a column is certainly text.
+const TELLING_TEXTS: u64 = 1_000;
 const MARKS: [DecimalMark; 2] = [DecimalMark::Point, DecimalMark::Comma];
 
 /// The types that match all values of a column so far.
@@ -103,6 +105,9 @@ impl TypeInference {
             return false;
         }
         self.values += 1;
+        if self.values > TELLING_TEXTS && self.bools.count + self.numbers.alike + self.times.count == 0 {
+            return true;
+        }
         self.bools.see(text);
         let is_number = self.numbers.see(text);
         self.times.see(text, is_number, dialect);

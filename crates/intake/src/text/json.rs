@@ -41,6 +41,8 @@ impl Builder {
     /// Appends a value that is of the kind that JSON has for the type of the column.
     fn push_of_kind(&mut self, text: &str, json: Json) -> Result<(), ValueError> {
         let Self { column, options } = self;
+        // Without the cost of an error for each string.
+        let digits = || (!text.starts_with('"')).then(|| number(text, "").ok()).flatten();
         match column {
             Column::Bool(values) => match text {
                 "true" => values.append_value(true),
@@ -71,14 +73,14 @@ impl Builder {
             }
             Column::Bytes(values) => values.append_value(value::bytes(&string(text, "bytes as base64")?)?),
             Column::Timestamp(values) => {
-                let time = match number(text, "") {
-                    Ok(number) => Cow::Borrowed(number),
-                    Err(_) => string(text, "timestamp as a string")?,
+                let time = match digits() {
+                    Some(number) => Cow::Borrowed(number),
+                    None => string(text, "timestamp as a string")?,
                 };
                 values.append_value(options.timestamp(&time)?);
             }
             Column::Date(values) => {
-                let digits = number(text, "").ok().filter(|_| options.dialect.tolerance != Tolerance::Exact);
+                let digits = digits().filter(|_| options.dialect.tolerance != Tolerance::Exact);
                 let date = digits
                     .map_or_else(|| string(text, "date as a string"), |digits| Ok(Cow::Borrowed(digits)))?;
                 values.append_value(options.date(&date)?);

@@ -238,7 +238,7 @@ impl Names {
         let left_out = left_out.map(|(name, _)| name.as_str()).collect();
         match &self.intake {
             Some(intake) => {
-                let is_pushed = intake.dialect().survey.is_none()
+                let is_pushed = intake.dialect().rows_for_absent().is_none()
                     && intake.columns().get(at).is_some_and(|of| of.nullable);
                 let or_allow =
                     if is_pushed { "; `--allow-absent` takes absent features as null" } else { "" };

@@ -58,8 +58,14 @@ impl TextTypes {
             if cells.is_json() {
                 cells = Cells::open(&file.without_progress(), dialect)?;
             }
+            // The types of keys and of the time are known.
+            let open: Vec<Option<usize>> = names
+                .iter()
+                .zip(positions)
+                .map(|(name, at)| intake.wanted(name).is_none().then_some(at))
+                .collect();
             let mut see = |at: usize, cell: Cell<'_>| {
-                if let Some((_, inference, _)) = positions.get(at).and_then(|at| self.columns.get_mut(*at)) {
+                if let Some((_, inference, _)) = open.get(at).and_then(|at| self.columns.get_mut((*at)?)) {
                     inference.see(cell, dialect);
                 }
             };
