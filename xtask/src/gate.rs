@@ -15,7 +15,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{Error, background, layers, lint, packages, process, programs, python, skips, tidy, tree::Tree};
+use crate::{
+    Error, background, layers, lint, long, packages, process, programs, python, skips, tidy, tree::Tree,
+};
 
 /// What a step may use.
 #[derive(Debug)]
@@ -100,10 +102,10 @@ pub const STEPS: &[Step] = &[
         about: "ruff, mypy and Biome find nothing in new Python and JavaScript",
         run: Work::Here(lint_step),
     },
-    Step { name: "test", about: "all Rust tests", run: Work::Here(test) },
+    Step { name: "test", about: "the Rust tests, except the long ones", run: Work::Here(test) },
     Step {
         name: "python",
-        about: "the Python tests, in .venv (needs python3)",
+        about: "the Python tests, except the long ones, in .venv (needs python3)",
         run: Work::Here(python_step),
     },
     Step { name: "bench", about: "every benchmark works, tried once and tiny", run: Work::Here(bench) },
@@ -344,7 +346,11 @@ fn test(context: &Context) -> Result<Outcome, Error> {
     let all: &[&str] = if context.arguments.is_empty() { &["--workspace"] } else { &[] };
     let run = |words: &[&str]| {
         let mut command = process::cargo(&context.root);
-        process::show(command.args(words).arg("--locked").args(all).args(&context.arguments))
+        command.args(words).arg("--locked").args(all).args(&context.arguments);
+        if context.arguments.is_empty() {
+            command.args(long::rust_without());
+        }
+        process::show(&mut command)
     };
     if !context.nextest {
         return run(&["test"]).map(|finished| Outcome::Passed { skips: finished.skips });
@@ -360,7 +366,9 @@ fn python_step(context: &Context) -> Result<Outcome, Error> {
         return Ok(Outcome::Skipped { reason });
     }
     python::prepare(&context.root)?;
-    let finished = python::test(&context.root, &context.arguments)?;
+    let without_long = long::python_without();
+    let arguments = if context.arguments.is_empty() { &without_long[..] } else { &context.arguments };
+    let finished = python::test(&context.root, arguments)?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
 

@@ -7,7 +7,7 @@ use std::{path::Path, process::ExitCode};
 use xtask::{
     explore, fuzz,
     gate::{self, Context, STEPS, Step},
-    picture, programs, tidy, tree, wheel,
+    long, picture, programs, tidy, tree, wheel,
 };
 
 fn main() -> ExitCode {
@@ -17,6 +17,7 @@ fn main() -> ExitCode {
         Some(("cluster", rest)) => return run_cluster(rest),
         Some(("explore", rest)) => return run_explore(rest),
         Some(("fuzz", rest)) => return run_fuzz(rest),
+        Some(("long", [])) => return exit_code(long::run(&tree::root())),
         Some(("wheel", rest)) => return pack(rest),
         _ => {}
     }
@@ -73,7 +74,12 @@ fn run_explore(arguments: &[String]) -> ExitCode {
         eprintln!("write `cargo xtask explore [ROUNDS]`");
         return ExitCode::from(2);
     };
-    match explore::run(&tree::root(), rounds) {
+    exit_code(explore::run(&tree::root(), rounds))
+}
+
+/// Prints an error.
+fn exit_code(result: Result<(), xtask::Error>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{}", gate::explain(&error));
@@ -93,13 +99,7 @@ fn run_fuzz(arguments: &[String]) -> ExitCode {
         }
         Err(error) => Err(error),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{}", gate::explain(&error));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(done)
 }
 
 /// Builds the wheel.
@@ -172,6 +172,7 @@ The tasks of this repository.
 
   cargo xtask ci [--keep-going] [--nextest]     the whole gate: every step below, in order
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
+  cargo xtask long                              the tests that take too long for the gate, chiefly of clusters
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
   cargo xtask fuzz [TARGET] [--minutes N]       fuzz each parser for N minutes of processor time
