@@ -177,7 +177,7 @@ def test_sessions_are_used_again_and_replaced_if_the_store_is_another(opened, tm
         (lambda store: store.ingest("v", frame(1), columns=["x"]), lineate.WrongTypeError, "dictionary of names"),
         (lambda store: store.push("v", frame(1), columns={"x": 1}), lineate.WrongTypeError, "dictionary of names"),
         (lambda store: store.training_set(frame(1), "s", time=3), lineate.WrongTypeError, "text for `time`"),
-        (lambda store: store.training_set([__file__] * 2, "s"), lineate.InvalidError, "into one table"),
+        (lambda store: store.training_set([__file__] * 2, "s"), lineate.InvalidError, "named twice"),
         (lambda store: store.dataset(3), lineate.WrongTypeError, "expected a name"),
         (lambda store: store.sql(3), lineate.WrongTypeError, "text for `statement`"),
         (lambda store: store.history("v").to_arrow(columns="x"), lineate.WrongTypeError, "a list of columns"),

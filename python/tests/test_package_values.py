@@ -128,12 +128,17 @@ def test_objects_mean_the_same_in_every_form(shared, form, data_type, values, ex
 
 
 @every_form
+def test_nanoseconds_are_rounded_down_with_a_warning(shared, form):
+    with pytest.warns(lineate.DataWarning, match="rounded down"):
+        assert pushed(shared, form, "timestamp", [pd.Timestamp(NOON) + pd.Timedelta("999ns")]) == [NOON]
+
+
+@every_form
 @pytest.mark.parametrize(
     ("data_type", "values", "why"),
     [
         ("timestamp", [NOON, NAIVE], "no zone"),
         ("list<timestamp>", [[NOON], [NAIVE]], "no zone"),
-        ("timestamp", [pd.Timestamp(NOON) + pd.Timedelta("1ns")], "microsecond"),
         ("date", [NOON.date(), NAIVE], "expected a date"),
         ("int64", [np.datetime64(NAIVE, "ns")], "expected int64"),
         ("int64", [np.timedelta64(5, "ns")], "expected int64|cannot be sent"),

@@ -148,7 +148,7 @@ class Case:
 
 AS_TEXT = ("csv", "ndjson", "feast")
 CASES = [
-    Case("flag", 1),
+    Case("flag", 1, unlike=("ingest csv", "ingest ndjson", "labels csv", "labels ndjson")),
     Case("small", 2**31),
     Case("large", 2**63, arrow=pa.uint64()),
     Case("large", True),
@@ -173,7 +173,7 @@ CASES = [
     Case("raw", "gold", unlike=(*AS_TEXT, "lookup", "dictionaries", "push each")),
     Case("instant", NOON.replace(tzinfo=None)),
     Case("instant", NOON.astimezone(datetime.timezone(datetime.timedelta(hours=9))), NOON),
-    Case("instant", "2024-01-01T12:00:00.0000001Z"),
+    Case("instant", "2024-01-01T12:00:00.0000001Z", NOON, unlike=("lookup", "flight sql")),
     Case("instant", 1_704_110_400_000, NOON),
     Case("instant", 157_766_400_000, datetime.datetime(1975, 1, 1, tzinfo=UTC)),
     Case("instant", 202_401_131_000),

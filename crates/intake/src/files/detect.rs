@@ -145,7 +145,7 @@ fn refused(head: &[u8]) -> Option<&'static str> {
         None if matches!(head, [_, _, _, 0, 0x0c..=0x18, 0, 0, 0, ..]) => {
             Some("an arrow stream in the format before version 0.15; write it again with a later library")
         }
-        None if first_line.is_some_and(|line| line.contains(&0)) => {
+        None if first_line.is_some_and(|line| line.contains(&0) || is_binary(line) && head.contains(&0)) => {
             Some("of an unknown file format; expected parquet, arrow, json or csv")
         }
         None => None,
