@@ -67,9 +67,10 @@ def _message(files: FileOptions | None) -> Any:
 
 
 def _of_message(message: Any) -> FileOptions:
-    return FileOptions(
-        **{field.name: list(value) if field.name in _FLAGS else value for field, value in message.ListFields()}
-    )
+    stated: dict[str, Any] = {
+        field.name: list(value) if field.name in _FLAGS else value for field, value in message.ListFields()
+    }
+    return FileOptions(**stated)
 
 
 def _words(files: FileOptions | None) -> Iterator[str]:
