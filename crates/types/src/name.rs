@@ -59,8 +59,11 @@ impl Name {
         }
         candidates
             .into_iter()
+            .filter(|candidate| candidate.len() <= MISTYPED_BYTES)
             .map(|candidate| (strsim::damerau_levenshtein(wanted, candidate), candidate))
-            .filter(|(distance, candidate)| *distance <= 1 + candidate.len().max(wanted.len()) / 3)
+            .filter(|(distance, candidate)| {
+                *distance <= 1 + candidate.chars().count().max(wanted.chars().count()) / 3
+            })
             .min()
             .map(|(_, candidate)| candidate)
     }

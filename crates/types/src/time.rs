@@ -82,7 +82,11 @@ impl FromStr for TimestampUs {
         let nanos = match text.parse::<Timestamp>() {
             Ok(timestamp) => timestamp.as_nanosecond(),
             Err(cause) => on_the_last_day(text).ok_or_else(|| {
-                error(format!("{cause}; write it like 2013-06-01T12:00:00Z or 2013-06-01T12:00:00+02:00"))
+                // The cause can quote all of the text.
+                let cause = cause.to_string();
+                error(format!(
+                    "{cause:.400}; write it like 2013-06-01T12:00:00Z or 2013-06-01T12:00:00+02:00"
+                ))
             })?,
         };
         if nanos % 1_000 != 0 {

@@ -254,6 +254,8 @@ impl Places {
                     for place in (row..end).step_by(WORD_ROWS) {
                         mark(&mut words, place, u64::MAX >> (WORD_ROWS - WORD_ROWS.min(end - place)));
                     }
+                } else if run != [0] {
+                    return Err(damaged("a page has a level that its column does not have"));
                 }
                 row = end;
             }
@@ -339,5 +341,11 @@ mod tests {
             assert!(Places::of(&[0x8c, 0x01, 1], rows).expect("whole").is_none(), "{rows} rows have a value");
         }
         assert!(Places::of(&[0x8c, 0x01, 0], 70).expect("whole").is_some(), "all are null");
+    }
+
+    #[test]
+    fn a_level_beyond_that_of_a_value_is_damage_and_not_null() {
+        assert!(Places::of(&[6, 0], 3).is_ok_and(|places| places.is_some()));
+        assert!(Places::of(&[6, 2], 3).is_err());
     }
 }

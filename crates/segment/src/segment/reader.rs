@@ -310,7 +310,7 @@ impl Segment {
         }
         let batch = match batches.as_slice() {
             [batch] => batch.clone(),
-            batches => concat_batches(&decoded, batches)?,
+            batches => reading.decoding(|| concat_batches(&decoded, batches))?,
         };
         if batch.num_rows() != rows {
             return Err(self
@@ -359,7 +359,9 @@ impl Segment {
         let batch = self.read(&ranges, schema)?;
         match batch.num_rows() == rows.len() && places.is_sorted_by(|a, b| a < b) {
             true => Ok(batch),
-            false => Ok(take_record_batch(&batch, &UInt32Array::from(places))?),
+            false => {
+                self.file.for_one_read().decoding(|| take_record_batch(&batch, &UInt32Array::from(places)))
+            }
         }
     }
 
