@@ -21,9 +21,7 @@ use parquet::{
     basic::{Compression, Type},
     errors::ParquetError,
     file::{
-        metadata::{
-            ColumnChunkMetaData, FileMetaData, ParquetMetaData, ParquetStatisticsPolicy, RowGroupMetaData,
-        },
+        metadata::{ColumnChunkMetaData, FileMetaData, ParquetMetaData, RowGroupMetaData},
         reader::{ChunkReader, Length},
     },
 };
@@ -56,14 +54,9 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     Ok(TypedBatches { schema, batches: Box::new(batches), total_rows: Some(total_rows), losses })
 }
 
-/// Reads the footer, and mends what some writers get wrong in it and other readers overlook.
+/// Reads the footer, and counts the rows if only the row groups declare them, as with some writers.
 fn read_footer(file: &ForeignFile) -> Result<ArrowReaderMetadata> {
-    let load = |options| guarded(|| ArrowReaderMetadata::load(file, options));
-    let skip = || ParquetStatisticsPolicy::SkipAll;
-    let found = load(ArrowReaderOptions::new()).or_else(|error| {
-        let options = ArrowReaderOptions::new().with_size_stats_policy(skip());
-        load(options.with_column_stats_policy(skip()).with_encoding_stats_policy(skip())).map_err(|_| error)
-    })?;
+    let found = guarded(|| ArrowReaderMetadata::load(file, ArrowReaderOptions::new()))?;
     let (whole, groups) = (found.metadata().file_metadata(), found.metadata().row_groups());
     let rows = groups.iter().map(RowGroupMetaData::num_rows).fold(0, i64::saturating_add);
     if whole.num_rows() != 0 || rows <= 0 {
