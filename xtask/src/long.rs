@@ -1,6 +1,4 @@
 //! The tests that take too long for the gate. `cargo xtask long` runs them.
-//!
-//! Each has a shorter relative in the gate: another test of a real cluster, the simulation, or the short matrix.
 
 use std::path::Path;
 

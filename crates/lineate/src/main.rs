@@ -28,6 +28,7 @@ mod signing;
 mod target;
 mod telemetry;
 mod this_build;
+mod yaml_text;
 
 use std::process::ExitCode;
 

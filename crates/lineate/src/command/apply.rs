@@ -204,15 +204,9 @@ fn read(path: PathBuf) -> Result<DefinitionFile, Error> {
     Ok(DefinitionFile { name: path.display().to_string(), yaml })
 }
 
-/// Decodes UTF-8, or what a byte order mark says. PowerShell writes UTF-16 for `>`.
 fn decode(bytes: &[u8]) -> std::io::Result<String> {
-    match encoding_rs::UTF_8.decode(bytes) {
-        (text, _, false) => Ok(text.into_owned()),
-        (_, encoding, true) => {
-            let why = format!("it is not valid {}; save it as UTF-8", encoding.name());
-            Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why))
-        }
-    }
+    let text = crate::yaml_text::decode(bytes).map(String::from);
+    text.map_err(|why| std::io::Error::new(std::io::ErrorKind::InvalidData, why))
 }
 
 impl Report for Plan {

@@ -1,8 +1,7 @@
 //! The configuration file of a server: YAML, every setting optional, none unknown.
 
-use std::{borrow::Cow, collections::BTreeMap, fs, net::SocketAddr, path::Path, path::PathBuf};
+use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, path::PathBuf};
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use lineate_server::{AllowedHost, ListenAddress};
 use lineate_types::{DurationUs, Name};
 use serde::Deserialize;
@@ -170,18 +169,7 @@ pub(super) fn read(path: &Path) -> Result<File, Error> {
         return Err(wrong(path, &format!("it has {bytes} bytes; the limit is {FILE_BYTES}")));
     }
     let content = fs::read(path).map_err(unreadable)?;
-    decode(&content).and_then(|text| parse(&text)).map_err(|why| wrong(path, &why))
-}
-
-/// Finds the encoding as YAML does: by a byte order mark, or by the zero in a first character of ASCII.
-fn decode(content: &[u8]) -> Result<Cow<'_, str>, String> {
-    let (encoding, mark_bytes) = Encoding::for_bom(content).unwrap_or(match content {
-        [0, _, ..] => (UTF_16BE, 0),
-        [_, 0, ..] => (UTF_16LE, 0),
-        _ => (UTF_8, 0),
-    });
-    let text = encoding.decode_without_bom_handling_and_without_replacement(content.split_at(mark_bytes).1);
-    text.ok_or_else(|| format!("it is not valid {}; save it as UTF-8", encoding.name()))
+    crate::yaml_text::decode(&content).and_then(|text| parse(&text)).map_err(|why| wrong(path, &why))
 }
 
 fn parse(text: &str) -> Result<File, String> {
