@@ -30,12 +30,14 @@ def infer(
     time: str | None = None,
     label: str | None = None,
     files: FileOptions | None = None,
+    no_key: bool = False,
 ) -> tuple[View, Service]:
     """Finds keys, times, types and a time to live in data, and returns a view and a service with all its features.
 
     `data` and `files` are as in `Store.ingest`. `keys` and `time` name the columns that say what a row is about and
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
-    become a feature. Print the view, and use `dataclasses.replace` to change it.
+    become a feature. With `no_key`, all rows are about one thing. Print the view, and use `dataclasses.replace` to
+    change it.
 
     A `DataWarning` says if each time begins a day, because values of the whole day are known at its end, which
     `created_time="date + 1d"` says. Another one says if times have no zone, because they are read as UTC.
@@ -43,6 +45,7 @@ def infer(
     words = [word for key in ([keys] if isinstance(keys, str) else keys) for word in ("--key", key)]
     words += ["--time", time] if time else []
     words += ["--label", label] if label else []
+    words += ["--no-key"] if no_key else []
     words += _words(files)
     with tempfile.TemporaryDirectory(prefix="lineate-") as directory:
         paths = [_readable(path, Path(directory, str(number))) for number, path in enumerate(paths_of(data))]

@@ -173,7 +173,7 @@ _CLASSES: dict[str, type[LineateError]] = {
 
 _IN_PYTHON = [
     (re.compile(r"`--column ([^`=]+)=([^`]+)`"), r'`columns={"\1": "\2"}`'),
-    (re.compile(r"`--null-text ([^`]+)`"), r'`files=FileOptions(nulls=["\1"])`'),
+    (re.compile(r"`--null-text '([^`]*)'`"), r'`files=FileOptions(nulls=["\1"])`'),
     (re.compile(r"`?--null-text\b`?"), "`FileOptions.nulls`"),
     (re.compile(r"`--time-format '?([^`']+)'?`"), r'`files=FileOptions(time_formats=["\1"])`'),
     (re.compile(r"`?--time-format\b`?"), "`FileOptions.time_formats`"),
@@ -185,6 +185,7 @@ _IN_PYTHON = [
     (re.compile(r"`?--allow-absent\b`?"), "`allow_absent=True`"),
     (re.compile(r"`?--(time|label)\b(?!-)`?"), r"`\1`"),
     (re.compile(r"`?--key\b`?"), "`keys`"),
+    (re.compile(r"`?--no-key\b`?"), "`no_key=True`"),
     (re.compile(r"`lineate apply --yes`"), "`yes=True`"),
     (re.compile(r"`lineate apply FILE`"), "`store.apply`"),
     (re.compile(r"`lineate (fill|refresh|remove|retire) ([^` ]+)`"), r'`store.\1("\2")`'),

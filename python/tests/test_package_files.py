@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 import lineate
 import pytest
 from lineate._paths import sources_of
+from lineate.errors import in_python
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -66,3 +67,13 @@ def test_options_and_partitions_on_every_route(opened, tmp_path, monkeypatch):
     assert (rows["ts"], rows["v__x"], rows["v__note"]) == ([NOON] * 3, [1.5, 4.0, 3.0], [None] * 3)
     with pytest.raises(lineate.InvalidError, match="Mars"):
         opened.ingest("v", tmp_path / "t", files=lineate.FileOptions(time_zone="Mars"))
+
+
+def test_advice_names_what_python_takes(tmp_path):
+    for text in ("NA", ""):
+        assert in_python(f"say `--null-text '{text}'`") == f'say `files=FileOptions(nulls=["{text}"])`'
+    write(tmp_path, "rates.csv", "date,rate\n2024-01-01,1.5\n2024-01-02,2.5\n")
+    with pytest.raises(lineate.InvalidError, match="`no_key=True`"):
+        lineate.infer(tmp_path / "rates.csv", "rates")
+    view, _ = lineate.infer(tmp_path / "rates.csv", "rates", no_key=True)
+    assert (view.entity.keys, view.features) == ({}, {"rate": "float64"})
