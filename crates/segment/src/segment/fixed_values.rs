@@ -294,7 +294,7 @@ fn mark(words: &mut [(u64, u32)], row: usize, bits: u64) {
     }
 }
 
-fn varint(bytes: &mut &[u8]) -> ParquetResult<u32> {
+pub(super) fn varint(bytes: &mut &[u8]) -> ParquetResult<u32> {
     let mut number = 0;
     for shift in (0..u32::BITS).step_by(7) {
         let byte = bytes.try_get_u8().map_err(|_| cut_short())?;

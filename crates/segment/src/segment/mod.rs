@@ -4,6 +4,7 @@ mod checked_file;
 mod fixed_values;
 mod info;
 mod layout;
+mod list_pages;
 mod read_ahead;
 mod read_counts;
 mod reader;

@@ -24,8 +24,9 @@ use parquet::{
     arrow::{
         ProjectionMask,
         arrow_reader::{
-            ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReaderBuilder, RowSelection,
+            ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder, RowSelection,
         },
+        parquet_to_arrow_field_levels,
     },
     file::metadata::{PageIndexPolicy, ParquetMetaData},
 };
@@ -35,6 +36,7 @@ use super::{
     checked_file::CheckedFile,
     fixed_values::FixedColumn,
     layout::{CREATED_TIME_KEY, EVENT_TIME_KEY, FORMAT_KEY, SEGMENT_FORMAT_VERSION},
+    list_pages::CheckedGroups,
     read_ahead::{ReadAhead, pages_of},
 };
 use crate::{
@@ -294,14 +296,8 @@ impl Segment {
             [all] if varying == 0 => pages_of(self.metadata.metadata(), all, &roots),
             _ => Vec::new(),
         };
-        let projection = ProjectionMask::roots(self.metadata.parquet_schema(), roots);
-        let file = ReadAhead::new(&reading, in_turn);
-        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
-            .with_projection(projection)
-            .with_row_groups(row_groups)
-            .with_row_selection(selection)
-            .with_batch_size(rows.clamp(1, rows_at_once));
-        let mut reader = reading.decoding(|| builder.build())?;
+        let (file, batch_rows) = (ReadAhead::new(&reading, in_turn), rows.clamp(1, rows_at_once));
+        let mut reader = reading.decoding(|| self.decoder(file, &roots, row_groups, selection, batch_rows))?;
         let mut batches = Vec::new();
         let mut column_bytes = vec![0; decoded.fields().len()];
         while let Some(batch) = reading.decoding(|| reader.next().transpose())? {
@@ -318,6 +314,31 @@ impl Segment {
                 .corrupt(format!("only {} of {rows} rows could be decoded", batch.num_rows())));
         }
         Ok(batch)
+    }
+
+    /// Returns a decoder for some root columns of the rows that are selected in some row groups.
+    fn decoder(
+        &self,
+        file: ReadAhead,
+        roots: &[usize],
+        groups: Vec<usize>,
+        selection: RowSelection,
+        batch_rows: usize,
+    ) -> parquet::errors::Result<ParquetRecordBatchReader> {
+        let (schema, fields) = (self.metadata.parquet_schema(), self.stored_schema().fields());
+        let projection = ProjectionMask::roots(schema, roots.iter().copied());
+        if roots.iter().filter_map(|root| fields.get(*root)).any(|field| field.data_type().is_nested()) {
+            let levels = parquet_to_arrow_field_levels(schema, projection, Some(fields))?;
+            let groups = CheckedGroups { file: Arc::new(file), metadata: self.metadata.metadata(), groups };
+            return ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, batch_rows, Some(selection));
+        }
+        // The builder reuses the levels of the columns, which take long to find in a wide file.
+        ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
+            .with_projection(projection)
+            .with_row_groups(groups)
+            .with_row_selection(selection)
+            .with_batch_size(batch_rows)
+            .build()
     }
 
     /// The approximate number of rows in a range of buckets.

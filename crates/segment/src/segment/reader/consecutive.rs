@@ -6,7 +6,6 @@
 use std::{ops::Range, slice};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use parquet::arrow::{ProjectionMask, arrow_reader::ParquetRecordBatchReaderBuilder};
 
 use super::{COLUMN_BYTES, Segment};
 use crate::{
@@ -75,12 +74,8 @@ impl Segment {
         let most_rows = if varying <= COLUMN_BYTES as u64 { rows.len() } else { SAFE_ROWS };
         let reading = self.file.for_one_read();
         let file = ReadAhead::side_by_side(&reading, pages_of(metadata, rows, roots));
-        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())
-            .with_projection(ProjectionMask::roots(self.metadata.parquet_schema(), roots.iter().copied()))
-            .with_row_groups(row_groups)
-            .with_row_selection(selection)
-            .with_batch_size(batch_rows.min(most_rows));
-        let mut reader = reading.decoding(|| builder.build())?;
+        let batch_rows = batch_rows.min(most_rows);
+        let mut reader = reading.decoding(|| self.decoder(file, roots, row_groups, selection, batch_rows))?;
         let mut decoded = 0;
         while let Some(stored) = reading.decoding(|| reader.next().transpose())? {
             decoded += stored.num_rows();

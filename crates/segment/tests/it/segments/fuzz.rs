@@ -133,6 +133,8 @@ fn read_all(blobs: &MemBlobs, info: &SegmentInfo) -> Result<RecordBatch, Error> 
     segment.keys_of(some_keys.iter().copied())?;
     segment.keys_for(&some_keys[some_keys.len() / 2..], WantedTimes::All)?;
 
+    let some_rows: Vec<u32> = (1..rows).step_by(3).collect();
+    assert_eq!(segment.gather(&some_rows, &schema)?.num_rows(), some_rows.len());
     let gathered = segment.gather(&(0..rows).collect::<Vec<_>>(), &schema)?;
     let mut batches = Vec::new();
     segment.read_rows(0..rows, &schema, 64, |batch| {
@@ -144,9 +146,6 @@ fn read_all(blobs: &MemBlobs, info: &SegmentInfo) -> Result<RecordBatch, Error> 
     for (one, other) in gathered.columns().iter().zip(scanned.columns()) {
         assert_eq!(one, other, "gathered rows differ from scanned ones");
     }
-    // Last, because the library never stops skipping in a page that has fewer repetition levels than it declares. Reading refuses it.
-    let some_rows: Vec<u32> = (1..rows).step_by(3).collect();
-    assert_eq!(segment.gather(&some_rows, &schema)?.num_rows(), some_rows.len());
     Ok(gathered)
 }
 
