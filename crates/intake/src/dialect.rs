@@ -120,6 +120,7 @@ impl Dialect {
             Change::Title(_) | Change::EmptyRows | Change::RepeatedHeaders | Change::Decoration => {
                 NoticeKind::Ignored
             }
+            Change::FieldNames => NoticeKind::Renamed,
             _ => NoticeKind::Converted,
         };
         notices.add(kind, column, change);
@@ -202,6 +203,10 @@ pub(crate) enum Change {
     Zoned,
     NumbersForDates,
     RoundedDown,
+    TimesOfDay,
+    /// The fields of structs, in another case or with other punctuation.
+    FieldNames,
+    IntegerKeys,
 }
 
 impl Change {
@@ -244,6 +249,9 @@ impl Change {
             Self::Zoned => ("times", "stated zone"),
             Self::NumbersForDates => ("times", "numbers"),
             Self::RoundedDown => ("times", "rounded down"),
+            Self::TimesOfDay => ("durations", "times of day"),
+            Self::FieldNames => ("fields", "in another spelling"),
+            Self::IntegerKeys => ("keys", "integers"),
         };
         (topic, value.to_owned())
     }
@@ -283,6 +291,9 @@ impl fmt::Display for Change {
             Self::Zoned => "times without a zone read in the stated one",
             Self::NumbersForDates => "numbers read as dates",
             Self::RoundedDown => "times finer than a microsecond rounded down",
+            Self::TimesOfDay => "times of day read as durations since midnight",
+            Self::FieldNames => "fields found under names that differ in case or punctuation",
+            Self::IntegerKeys => "integers that are keys of maps read as their digits",
         })
     }
 }

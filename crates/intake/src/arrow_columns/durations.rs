@@ -1,4 +1,4 @@
-//! Durations: from those of any unit, from intervals without months, and from text.
+//! Durations: from those of any unit, from intervals without months, from times of day, and from text.
 
 use std::sync::Arc;
 
@@ -6,14 +6,15 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, DurationMicrosecondArray},
     compute::cast,
     datatypes::{
-        DataType as ArrowType, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType, IntervalUnit,
+        DataType as ArrowType, DurationMicrosecondType, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType, IntervalUnit,
         TimeUnit,
     },
 };
 use lineate_types::DataType;
 
-use super::{ConversionError, ConversionOptions, digits, type_name};
+use super::{ConversionError, ConversionOptions, cast_exactly, digits, type_name};
 use crate::{
+    dialect::Change,
     notices::Conversion,
     text::duration::{ROUND_ADVICE, UNIT_ADVICE},
 };
@@ -41,6 +42,16 @@ pub(super) fn durations(
             of_nanoseconds(
                 counts.as_primitive::<Int64Type>().iter().map(|count| Some(i128::from(count?) * unit_ns)),
             )
+        }
+        ArrowType::Time32(_) | ArrowType::Time64(_) => {
+            options.change(Change::TimesOfDay, 0)?;
+            let nanos = cast_exactly(array, &ArrowType::Time64(TimeUnit::Nanosecond), wanted)?;
+            let nanos = cast(&nanos, &ArrowType::Int64)?;
+            let nanos = nanos.as_primitive::<Int64Type>();
+            if let Some(row) = nanos.iter().position(|time| time.is_some_and(|time| time % 1_000 != 0)) {
+                options.change(Change::RoundedDown, row)?;
+            }
+            Ok(Arc::new(nanos.unary::<_, DurationMicrosecondType>(|time| time.div_euclid(1_000))))
         }
         ArrowType::Interval(IntervalUnit::MonthDayNano) => {
             let intervals = array.as_primitive::<IntervalMonthDayNanoType>();

@@ -18,7 +18,11 @@ use lineate_segment::schema::{arrow_field, arrow_type, entries_field, entries_fi
 use lineate_types::{DataType, Field, limits};
 
 use super::{ConversionError, ConversionOptions, convert, layouts::check_total, unpack};
-use crate::conversion_error::{excerpt, hint, type_name};
+use crate::{
+    conversion_error::{excerpt, hint, type_name},
+    dialect::Change,
+    names::similar,
+};
 
 pub(super) fn lists(
     array: &ArrayRef,
@@ -77,7 +81,11 @@ pub(super) fn maps(
     let lists = Lists::of(array, &wanted)?;
     let entries = lists.elements.as_struct_opt().ok_or_else(wrong)?;
     let [keys, values] = entries.columns() else { return Err(wrong()) };
-    let keys = convert(keys, &DataType::String, options).map_err(|error| lists.inside(error, ".keys"))?;
+    let keys = match keys.data_type().is_integer() {
+        true => options.change(Change::IntegerKeys, 0).and_then(|()| Ok(cast(keys, &ArrowType::LargeUtf8)?))?,
+        false => keys.clone(),
+    };
+    let keys = convert(&keys, &DataType::String, options).map_err(|error| lists.inside(error, ".keys"))?;
     let values = convert(values, value, options).map_err(|error| lists.inside(error, ".values"))?;
     check_map_keys(&lists, &keys)?;
     let entries = StructArray::try_new(entries_fields(value), vec![keys, values], None)?;
@@ -116,14 +124,19 @@ pub(super) fn structs(
     if present.len() != found.num_columns() {
         return Err(ConversionError::wrong_type(expected(), "a struct with duplicate field names"));
     }
-    if let Some(extra) = present.iter().find(|name| !wanted.contains(*name)) {
-        let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted));
+    let others = || present.iter().copied().filter(|name| !wanted.contains(name));
+    let renamed = similar(wanted.iter().copied().filter(|name| !present.contains(name)), others());
+    if let Some(extra) = others().find(|name| renamed.values().all(|found| found != name)) {
+        let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });
+    }
+    if !renamed.is_empty() {
+        options.change(Change::FieldNames, 0)?;
     }
     let is_null = is_null(found)?;
     let columns = fields.iter().map(|field| {
         let name = field.name.as_str();
-        let child = found.column_by_name(name).ok_or_else(|| {
+        let child = found.column_by_name(renamed.get(name).copied().unwrap_or(name)).ok_or_else(|| {
             ConversionError::wrong_type(expected(), format!("a struct without field `{name}`"))
         })?;
         let child = if found.null_count() > 0 { nullif(&unpack(child)?, &is_null)? } else { child.clone() };

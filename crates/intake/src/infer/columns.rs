@@ -13,6 +13,7 @@ use lineate_segment::schema::DELETED_COLUMN;
 use lineate_types::{DataType, Field, Name, limits};
 
 use super::{
+    names::stem,
     progress::{Pass, estimated_rows},
     texts::{self, Spellings, Text},
 };
@@ -400,7 +401,7 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         ArrowType::Boolean => DataType::Bool,
         ArrowType::UInt64 => DataType::UInt64,
         found if found.is_integer() => DataType::Int64,
-        ArrowType::Duration(_) | ArrowType::Interval(IntervalUnit::DayTime) => DataType::Duration,
+        ArrowType::Duration(_) | ArrowType::Interval(IntervalUnit::DayTime) | ArrowType::Time32(_) | ArrowType::Time64(_) => DataType::Duration,
         ArrowType::FixedSizeBinary(16) if field.extension_type_name() == Some("arrow.uuid") => DataType::Uuid,
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
@@ -423,14 +424,20 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         }
         ArrowType::Map(entries, _) => match entries.data_type() {
             ArrowType::Struct(fields) => match fields.as_ref() {
-                [key, value] if key.data_type().is_string() => DataType::Map(boxed(value)?),
+                [key, value] if key.data_type().is_string() || key.data_type().is_integer() => DataType::Map(boxed(value)?),
                 _ => return None,
             },
             _ => return None,
         },
         ArrowType::Struct(fields) if !fields.is_empty() => {
+            // A load finds a field under another name only if that leaves no doubt.
+            let renamed = |name: &str| {
+                let alike = fields.iter().filter(|field| folded(field.name()) == folded(name)).count();
+                Name::new(stem(name).filter(|stem| alike == 1 && folded(stem) == folded(name))?).ok()
+            };
             let field = |field: &std::sync::Arc<ArrowField>| {
-                Some(Field { name: Name::new(field.name().as_str()).ok()?, data_type: type_of(field)? })
+                let name = Name::new(field.name().as_str()).ok().or_else(|| renamed(field.name()))?;
+                Some(Field { name, data_type: type_of(field)? })
             };
             DataType::Struct(fields.iter().map(field).collect::<Option<_>>()?)
         }

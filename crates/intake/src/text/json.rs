@@ -14,6 +14,7 @@ use super::{
 use crate::{
     conversion_error::{excerpt, hint},
     dialect::{Change, Tolerance},
+    names::similar,
 };
 
 /// The notice about an object or an array inside a string, which is how a file of `lineate export` has them.
@@ -141,10 +142,15 @@ impl Builder {
             Column::Struct { fields, columns, nulls } => {
                 let mut found: Vec<Option<Raw<'_>>> = vec![None; fields.len()];
                 let mut odd: Option<String> = None;
+                let mut is_renamed = false;
                 let names = || fields.iter().map(|field| field.name.as_str());
                 object(text, "a struct as an object", |key, raw| {
-                    let slot = names().position(|name| name == key).and_then(|at| found.get_mut(at));
-                    match slot {
+                    let position = names().position(|name| name == key).or_else(|| {
+                        let (name, _) = similar(names(), [&*key]).pop_first()?;
+                        is_renamed = true;
+                        names().position(|known| known == name)
+                    });
+                    match position.and_then(|at| found.get_mut(at)) {
                         Some(slot) if slot.is_none() => *slot = Some(raw),
                         Some(_) => odd = Some(format!("field {} occurs twice", excerpt(key))),
                         None => {
@@ -154,6 +160,9 @@ impl Builder {
                 })?;
                 if let Some(why) = odd {
                     return Err(why.into());
+                }
+                if is_renamed {
+                    options.change(Change::FieldNames, text)?;
                 }
                 for ((field, column), raw) in fields.iter().zip(columns).zip(found) {
                     // As in a data frame whose dictionaries have different keys.

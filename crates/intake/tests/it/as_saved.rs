@@ -1,7 +1,7 @@
 //! Files as people save them: containers, options, loads of several files, and what is refused.
 
 use arrow::{
-    array::{Float64Array, Int64Array, TimestampNanosecondArray},
+    array::{Float64Array, Int64Array, Int64Builder, MapBuilder, StructArray, Time64NanosecondArray, TimestampNanosecondArray},
     util::display::array_value_to_string,
 };
 use lineate_intake::{IntakeBatches, Reading, SpineIntake, infer};
@@ -290,6 +290,50 @@ fn columns_with_types_are_rounded_down_and_can_be_without_values() {
     let view = intake(&[("t", "string"), ("day", "date")]);
     assert_eq!(shown(view.open(&rows)), "a/b 1969-12-31T23:59:59.999999Z - 1969-12-31");
     assert_eq!(view.partitions_used(&rows).expect("valid"), [("origin".to_owned(), Some("a/b".to_owned()))]);
+}
+
+#[test]
+fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
+    let number: ArrayRef = Arc::new(Int64Array::from(vec![7]));
+    let fields = |names: &[&str]| -> ArrayRef {
+        let columns = names.iter().map(|name| (*name, number.clone())).collect::<Vec<_>>();
+        Arc::new(StructArray::try_from(columns).expect("valid"))
+    };
+    let mut map = MapBuilder::new(None, Int64Builder::new(), Int64Builder::new());
+    map.keys().append_value(-3);
+    map.values().append_value(4);
+    map.append(true).expect("valid");
+    let rows = parquet(
+        "origin=a/f",
+        vec![
+            ("at", times(vec![Some(0)])),
+            ("opens", Arc::new(Time64NanosecondArray::from(vec![3_601_000_001_999]))),
+            ("counts", Arc::new(map.finish())),
+            ("place", fields(&["ZipCode", "n"])),
+            ("doubtful", fields(&["ID", "Id"])),
+        ],
+    );
+    let known = infer::Known::default();
+    let (inferred, _) =
+        infer::infer_with(std::slice::from_ref(&rows), &known, &FileOptions::default(), &|_| {}).expect("valid");
+    let type_of = |column: &infer::InferredColumn| match &column.role {
+        infer::Role::Feature(data_type) => Some(data_type.to_string()),
+        _ => None,
+    };
+    let types: Vec<String> = inferred.columns.iter().filter_map(type_of).take(3).collect();
+    assert_eq!(types, ["duration", "map<string,int64>", "struct<zip_code:int64,n:int64>"]);
+    assert_has(&format!("{:?}", inferred.columns[4].role), "not supported");
+
+    let view = || intake(&[("opens", &types[0]), ("counts", &types[1]), ("place", &types[2])]);
+    let expected = "a 1970-01-01 PT3601.000001S {-3: 4} {zip_code: 7, n: 7}";
+    assert_eq!(shown(view().open(&rows)), expected);
+    let json = r#"{"origin":"a","at":"1970-01-01","opens":"01:00:01.000001","counts":{"-3":4},"place":{"ZipCode":7,"n":7}}"#;
+    assert_eq!(shown(view().open(&file("rows", json))), expected);
+    let twice = json.replace(r#""n":7"#, r#""n":7,"zip_code":8"#);
+    assert_has(&shown(view().open(&file("rows", twice))), "occurs twice");
+    let strict = view().with_reading(Reading { is_strict: true, ..Reading::default() });
+    assert_has(&shown(strict.open(&file("rows", json))), "a strict reading does not allow this: fields found");
+    assert_has(&shown(intake(&[("doubtful", "struct<id:int64>")]).open(&rows)), "is not in struct<id:int64>");
 }
 
 #[test]
