@@ -59,6 +59,9 @@ pub enum Error {
     /// The echo server cannot be reached or started.
     #[error("the echo server failed")]
     Echo(#[from] tonic::transport::Error),
+    /// A workload cannot run on this machine. It is left out, and the others run.
+    #[error("{}", .0.report)]
+    Skipped(crate::workload::Skip),
     /// Some workloads failed. Why was said before.
     #[error("these workloads failed: {0}")]
     Workloads(String),

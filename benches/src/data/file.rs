@@ -1,8 +1,8 @@
 //! Parquet files: written from generated batches, and read back as the floor of everything that reads them.
 
-use std::{fs::File, path::Path};
+use std::{collections::BTreeMap, fs::File, ops::Range, path::Path};
 
-use arrow::array::RecordBatch;
+use arrow::array::{Array, RecordBatch};
 use parquet::{
     arrow::{ArrowWriter, arrow_reader::ParquetRecordBatchReaderBuilder},
     basic::Compression,
@@ -45,6 +45,34 @@ pub fn rotate(from: &Path, to: &Path, rows: usize) -> Result<u64> {
     };
     let (rest, first) = (open()?.with_offset(rows).build()?, open()?.with_limit(rows).build()?);
     write(to, rest.chain(first).map(|batch| Ok(batch?)))
+}
+
+/// Reads some rows of a file as one batch. `wanted` chooses them, given the number of all.
+///
+/// # Errors
+/// The file cannot be read, or no row is wanted.
+pub fn rows(path: &Path, wanted: impl FnOnce(usize) -> Range<usize>) -> Result<RecordBatch> {
+    let file = ParquetRecordBatchReaderBuilder::try_new(File::open(path).map_err(Error::file(path))?)?;
+    let wanted = wanted(file.metadata().file_metadata().num_rows() as usize);
+    let mut reader = file.with_offset(wanted.start).with_batch_size(wanted.len()).build()?;
+    Ok(reader.next().ok_or_else(|| Error::Wrong(format!("`{}` lacks rows", path.display())))??)
+}
+
+/// Counts the rows of a file, and the nulls of each column.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn nulls(path: &Path) -> Result<(u64, BTreeMap<String, u64>)> {
+    let file = File::open(path).map_err(Error::file(path))?;
+    let (mut rows, mut nulls) = (0, BTreeMap::new());
+    for batch in ParquetRecordBatchReaderBuilder::try_new(file)?.with_batch_size(BATCH_ROWS).build()? {
+        let batch = batch?;
+        rows += batch.num_rows() as u64;
+        for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
+            *nulls.entry(field.name().clone()).or_default() += column.null_count() as u64;
+        }
+    }
+    Ok((rows, nulls))
 }
 
 /// Reads and decodes every column of a file in one thread, and counts its rows.

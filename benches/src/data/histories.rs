@@ -1,36 +1,26 @@
-//! Generated histories of any number and size, with five numbers in each row. All have the same keys.
+//! Histories of any number and size with five features each, and labels for them. `benches/histories.py` writes the files.
 
 use std::{
     fs,
-    ops::Range,
     panic::resume_unwind,
-    path::{Path, PathBuf},
-    sync::{
-        atomic::{AtomicUsize, Ordering},
-        mpsc::sync_channel,
-    },
+    path::Path,
+    process::{Command, Stdio},
+    sync::atomic::{AtomicUsize, Ordering},
     thread,
 };
 
-use arrow::array::{ArrayRef, RecordBatch};
-use lineate_client::{Rows, RowsPayload, ipc};
-
-use super::{
-    Job, Log, file,
-    generate::{START_US, chunks, decimals, event_time_us, hash, integers, label_time_us, texts, times},
-};
+use super::{Job, Log};
 use crate::{Error, Result};
 
-const FEATURES: [&str; 5] = ["a", "b", "c", "d", "e"];
-const EVENT_TIME: &str = "event_timestamp";
+/// The column with the event times.
+pub const EVENT_TIME: &str = "event_timestamp";
+const SCRIPT: &str = "benches/histories.py";
 /// Labels find no row if the last one is older.
 const TTL: &str = "7d";
-/// Entities with the same second text.
-const REGION_ENTITIES: u64 = 1_000;
-/// Batches that are made while a file is written.
-const BATCHES_AHEAD: usize = 2;
+/// The seed of the labels. Histories have their numbers as seeds, from 1.
+const LABELS_SEED: usize = 0;
 
-/// How many histories there are, and how large they are.
+/// How many histories there are, and what they are like. All have the same keys.
 #[derive(Debug, Clone)]
 pub struct Histories {
     histories: usize,
@@ -40,15 +30,18 @@ pub struct Histories {
     entities: u64,
     /// Labels to join with the histories.
     labels: u64,
-    /// The keys are two texts, and not one integer.
-    text_keys: bool,
+    shape: Shape,
 }
 
-/// What a file has.
-enum Content {
-    /// The rows of the history with this number.
-    History(u64),
-    Labels,
+/// How histories differ from those with one integer as key, five floats and one file for 90 days.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Usual,
+    TextKeys,
+    UuidKeys,
+    SkewedKeys,
+    TextsAndNulls,
+    DailyFiles,
 }
 
 impl Histories {
@@ -58,7 +51,7 @@ impl Histories {
         history_rows: 4_000_000,
         entities: 100_000,
         labels: 1_000_000,
-        text_keys: false,
+        shape: Shape::Usual,
     };
     /// Many histories, and few labels.
     pub const W2: Self = Self { histories: 20, history_rows: 2_000_000, labels: 100_000, ..Self::W1 };
@@ -70,7 +63,17 @@ impl Histories {
     pub(crate) const WITHDRAWN: Self =
         Self { histories: 1, history_rows: 20_000_000, labels: 1_000, ..Self::W1 };
     /// Like W1, with two texts as keys.
-    pub const W7: Self = Self { text_keys: true, ..Self::W1 };
+    pub const W7: Self = Self { shape: Shape::TextKeys, ..Self::W1 };
+    /// Like W1, with one difference each.
+    pub(crate) const VARIANTS: [(&str, Self); 7] = [
+        ("two texts as keys", Self::W7),
+        ("UUIDs as keys", Self { shape: Shape::UuidKeys, ..Self::W1 }),
+        ("skewed keys", Self { shape: Shape::SkewedKeys, ..Self::W1 }),
+        ("100 keys", Self { entities: 100, ..Self::W1 }),
+        ("2 million keys", Self { entities: 2_000_000, ..Self::W1 }),
+        ("texts and nulls", Self { shape: Shape::TextsAndNulls, ..Self::W1 }),
+        ("365 daily files", Self { shape: Shape::DailyFiles, ..Self::W1 }),
+    ];
 
     /// As many histories, with a share of the rows, keys and labels.
     #[must_use]
@@ -84,16 +87,15 @@ impl Histories {
         }
     }
 
-    /// Writes the definitions, the histories and the labels into a directory, several files at a time. Histories and labels that are
-    /// there already are used again.
+    /// Writes the definitions, the histories and the labels into a directory, several at a time. Histories and labels that are there
+    /// already are used again.
     ///
     /// # Errors
     /// A file cannot be written.
-    pub fn write(&self, name: &'static str, directory: &Path) -> Result<Job> {
+    pub fn write(&self, root: &Path, python: &Path, name: &'static str, directory: &Path) -> Result<Job> {
         fs::create_dir_all(directory).map_err(Error::file(directory))?;
-        let keys = if self.text_keys { "texts" } else { "integers" };
         let path_of = |what: &str, rows: u64| {
-            directory.join(format!("{what}-{rows}-of-{}-{keys}.parquet", self.entities))
+            directory.join(format!("{what}-{rows}-of-{}-{:?}.parquet", self.entities, self.shape))
         };
         let log = |history: usize| {
             let view = format!("history_{history}");
@@ -101,11 +103,22 @@ impl Histories {
         };
         let logs: Vec<Log> = (1..=self.histories).map(log).collect();
         let spine = path_of("labels", self.labels);
-        let histories =
-            (1..).zip(&logs).map(|(history, log)| (log.path.as_path(), Content::History(history)));
-        let missing =
-            histories.chain([(spine.as_path(), Content::Labels)]).filter(|(path, _)| !path.exists());
-        self.write_files(&missing.collect::<Vec<_>>())?;
+        let files = (1..).zip(logs.iter().map(|log| &log.path)).chain([(LABELS_SEED, &spine)]);
+        let (missing, next): (Vec<_>, _) =
+            (files.filter(|(_, path)| !path.exists()).collect(), AtomicUsize::new(0));
+        let work = || -> Result<()> {
+            while let Some((seed, path)) = missing.get(next.fetch_add(1, Ordering::Relaxed)) {
+                self.write_file(Command::new(python).arg(root.join(SCRIPT)), *seed, path)?;
+            }
+            Ok(())
+        };
+        let threads = thread::available_parallelism().map_or(1, usize::from);
+        thread::scope(|scope| {
+            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })?;
         let definitions = directory.join(format!("{name}.yaml"));
         fs::write(&definitions, self.definitions(&logs)).map_err(Error::file(&definitions))?;
         Ok(Job { name, definitions, service: "everything", logs, spine })
@@ -128,72 +141,42 @@ impl Histories {
         Self { history_rows, ..self.clone() }
     }
 
-    /// The key of the last row of each history.
-    ///
-    /// # Errors
-    /// None in practice: the columns are equally long.
-    pub fn last_key(&self) -> Result<RecordBatch> {
-        let key = self.keys([(self.history_rows - 1) % self.entities].into_iter());
-        Ok(RecordBatch::try_from_iter_with_nullable(key)?)
-    }
-
-    /// The event time of the last row of a history.
-    pub fn last_time_us(&self, history: u64) -> i64 {
-        self.time_us(history, self.history_rows - 1)
-    }
-
-    /// Some rows for a history, as a batch to push. Their event times are a microsecond apart, so that no clock is ever behind them.
-    ///
-    /// # Errors
-    /// None in practice: the columns are equally long.
-    pub fn pushed(&self, history: u64, rows: Range<u64>) -> Result<Rows> {
-        let batch = self.rows_at(history, rows.clone(), |row| START_US + row as i64)?;
-        Ok(Rows { payload: RowsPayload::ArrowIpc(ipc::encode(&batch)?), first_row: rows.start + 1 })
-    }
-
-    fn write_files(&self, files: &[(&Path, Content)]) -> Result<()> {
-        let next = AtomicUsize::new(0);
-        let work = || -> Result<()> {
-            while let Some((path, content)) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
-                self.write_file(path, content)?;
-            }
-            Ok(())
-        };
-        let threads = thread::available_parallelism().map_or(1, usize::from).min(files.len());
-        thread::scope(|scope| {
-            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            let ended =
-                threads.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
-            ended.collect()
-        })
-    }
-
-    /// Writes a file, while another thread makes its rows. It has its name when it is whole.
-    fn write_file(&self, path: &Path, content: &Content) -> Result<()> {
-        let unfinished: PathBuf = path.with_extension("unfinished");
-        let (sender, batches) = sync_channel(BATCHES_AHEAD);
-        thread::scope(|scope| {
-            scope.spawn(move || {
-                let rows = if let Content::Labels = content { self.labels } else { self.history_rows };
-                let batch = |rows| match content {
-                    Content::History(history) => self.rows(*history, rows),
-                    Content::Labels => self.spine(rows),
-                };
-                // The receiver is gone if the file cannot be written.
-                chunks(rows).map(batch).try_for_each(|batch| sender.send(batch))
-            });
-            file::write(&unfinished, batches.into_iter())
-        })?;
+    /// Lets the script write a file, or a directory of daily ones. It has its name when it is whole.
+    fn write_file(&self, script: &mut Command, seed: usize, path: &Path) -> Result<()> {
+        let above = path.parent().unwrap_or(path);
+        let place = tempfile::tempdir_in(above).map_err(Error::file(above))?;
+        let (unfinished, is_labels) = (place.path().join("rows"), seed == LABELS_SEED);
+        let rows = if is_labels { self.labels } else { self.history_rows };
+        script.arg("--output").arg(&unfinished).args(is_labels.then_some("--labels"));
+        script.args([format!("--seed={seed}"), format!("--rows={rows}"), format!("--entities={}", self.entities)]);
+        script.args(match self.shape {
+            Shape::Usual => &[] as &[&str],
+            Shape::TextKeys => &["--keys=texts"],
+            Shape::UuidKeys => &["--keys=uuids"],
+            Shape::SkewedKeys => &["--skewed"],
+            Shape::TextsAndNulls => &["--mixed"],
+            Shape::DailyFiles => &["--daily", "--days=365"],
+        });
+        let done = script.stdin(Stdio::null()).output().map_err(Error::run(SCRIPT))?;
+        if !done.status.success() {
+            return Err(Error::program(SCRIPT, String::from_utf8_lossy(&done.stderr).trim()));
+        }
         fs::rename(&unfinished, path).map_err(Error::file(path))
     }
 
     fn definitions(&self, logs: &[Log]) -> String {
-        let keys = match self.text_keys {
-            true => "{name: region, type: string}, {name: id, type: string}",
-            false => "{name: id, type: int64}",
+        let keys = match self.shape {
+            Shape::TextKeys => "{name: region, type: string}, {name: id, type: string}",
+            Shape::UuidKeys => "{name: id, type: uuid}",
+            _ => "{name: id, type: int64}",
         };
-        let features = FEATURES.map(|feature| format!("{{name: {feature}, type: float64}}")).join(", ");
-        let times = format!("event_time: {EVENT_TIME}, ttl: {TTL}");
+        let types = match self.shape {
+            Shape::TextsAndNulls => ["float64", "float64", "int64", "string", "string"],
+            _ => ["float64"; 5],
+        };
+        let features = ('a'..).zip(types).map(|(name, kind)| format!("{{name: {name}, type: {kind}}}"));
+        let features = features.collect::<Vec<_>>().join(", ");
+        let times = format!("event_time: {EVENT_TIME}, created_time: created_timestamp, ttl: {TTL}");
         let view =
             |log: &Log| format!("  - {{name: {}, entity: thing, {times}, features: [{features}]}}", log.view);
         let views: Vec<String> = logs.iter().map(view).collect();
@@ -205,75 +188,5 @@ impl Histories {
              views:\n{views}\n\
              services:\n  - {{name: everything, features: [{wanted}]}}\n"
         )
-    }
-
-    /// These rows of a history.
-    fn rows(&self, history: u64, rows: Range<u64>) -> Result<RecordBatch> {
-        self.rows_at(history, rows, |row| self.time_us(history, row))
-    }
-
-    /// The event time of a row of a history.
-    fn time_us(&self, history: u64, row: u64) -> i64 {
-        event_time_us(row, self.history_rows, self.entities, column(history, 0))
-    }
-
-    fn rows_at(
-        &self,
-        history: u64,
-        rows: Range<u64>,
-        event_time_us: impl Fn(u64) -> i64,
-    ) -> Result<RecordBatch> {
-        let keys = self.keys(rows.clone().map(|row| row % self.entities));
-        let features = (1..)
-            .zip(FEATURES)
-            .map(|(feature, name)| (name, decimals(&rows, column(history, feature), 1 << 40, 1_000.0), true));
-        let time = (EVENT_TIME, times(rows.clone().map(event_time_us)), false);
-        Ok(RecordBatch::try_from_iter_with_nullable(keys.into_iter().chain([time]).chain(features))?)
-    }
-
-    /// These labels.
-    fn spine(&self, rows: Range<u64>) -> Result<RecordBatch> {
-        let keys = self.keys(rows.clone().map(|row| hash(row, 1) % self.entities));
-        let time = (EVENT_TIME, times(rows.clone().map(|row| label_time_us(row, 2))), false);
-        let target = ("target", integers(rows.map(|row| (hash(row, 3) % 2) as i64)), false);
-        Ok(RecordBatch::try_from_iter_with_nullable(keys.into_iter().chain([time, target]))?)
-    }
-
-    /// The key columns of some entities, which are never null.
-    fn keys(&self, entities: impl Iterator<Item = u64> + Clone) -> Vec<(&'static str, ArrayRef, bool)> {
-        if self.text_keys {
-            let regions = entities.clone().map(|entity| format!("region-{:04}", entity / REGION_ENTITIES));
-            let ids = entities.map(|entity| format!("thing-{entity:09}"));
-            vec![("region", texts(regions), false), ("id", texts(ids), false)]
-        } else {
-            vec![("id", integers(entities.map(|entity| entity as i64)), false)]
-        }
-    }
-}
-
-/// The number of a feature of a history, which its values depend on. The event time is 0.
-const fn column(history: u64, feature: u64) -> u64 {
-    history * 100 + feature
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn files_hold_the_rows_asked_for() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let two = Histories { histories: 2, history_rows: 700, entities: 90, labels: 300, text_keys: true };
-        let job = two.write("two", directory.path()).expect("writes");
-        let rows =
-            |job: &Job| -> Vec<u64> { job.files().map(|path| file::decode(path).expect("reads")).collect() };
-        assert_eq!(rows(&job), [700, 700, 300]);
-        let labels = job.spine.metadata().and_then(|metadata| metadata.modified()).expect("is there");
-        let three = Histories { histories: 3, ..two };
-        let job = three.write("three", directory.path()).expect("writes");
-        assert_eq!(rows(&job), [700, 700, 700, 300]);
-        let again = job.spine.metadata().and_then(|metadata| metadata.modified()).expect("is there");
-        assert_eq!(labels, again, "files are used again");
-        assert_eq!(three.scaled(0.1).labels, 30);
     }
 }

@@ -7,6 +7,7 @@ pub mod file;
 pub mod flights;
 mod generate;
 pub mod histories;
+pub mod history_rows;
 pub mod payments;
 pub mod tpch;
 pub mod wide;
@@ -33,7 +34,7 @@ pub struct Job {
 pub struct Log {
     /// The view.
     pub view: String,
-    /// Its rows, a Parquet file.
+    /// Its rows: a Parquet file, or for commands and peers also a directory of them.
     pub path: PathBuf,
 }
 

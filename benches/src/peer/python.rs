@@ -13,8 +13,10 @@ use crate::{
     data::{Job, Log},
 };
 
-/// Scripts in `benches/peers`.
-pub const SCRIPTS: [&str; 2] = ["duckdb_asof.py", "polars_asof.py"];
+/// The scripts in `benches/peers` that make a training set.
+pub const SCRIPTS: [&str; 3] = [DUCKDB_JOIN, "polars_asof.py", POLARS_STREAMING];
+pub(crate) const DUCKDB_JOIN: &str = "duckdb_asof.py";
+pub(crate) const POLARS_STREAMING: &str = "polars_streaming.py";
 /// Sorts histories.
 pub const SORT: &str = "duckdb_sort.py";
 /// Makes a data frame of a training set.
@@ -98,7 +100,8 @@ pub fn run(root: &Path, interpreter: &Path, script: &str, job: &Job, output: &Pa
     command.arg("--definitions").arg(&job.definitions).args(["--service", job.service]);
     command.arg("--spine").arg(&job.spine).arg("--output").arg(output);
     for log in &job.logs {
-        command.arg("--log").arg(format!("{}={}", log.view, log.path.display()));
+        let files = if log.path.is_dir() { log.path.join("*.parquet") } else { log.path.clone() };
+        command.arg("--log").arg(format!("{}={}", log.view, files.display()));
     }
     answer(command, script)
 }

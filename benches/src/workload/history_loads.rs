@@ -5,7 +5,8 @@ use std::time::Instant;
 use super::{Bench, bytes_of, tell};
 use crate::{
     Error, Result,
-    data::{Job, file, histories::Histories},
+    data::{Job, file, histories::Histories, history_rows::LastRow},
+    embedded::Embedded,
     load::{CpuTime, PeakMemory, Spread},
     peer::python::{self, Answer},
     report::{Goal, Section, Table, cell, figure, ratio, whole},
@@ -20,45 +21,88 @@ struct Loaded {
     segments: u64,
 }
 
+/// The seconds of each run, and what else was taken.
+#[derive(Default)]
+struct Taken {
+    served: Vec<Loaded>,
+    commands_s: Vec<f64>,
+    sorted: Vec<Answer>,
+    decode_s: Vec<f64>,
+}
+
+/// Rows of one history, to see how its load grows.
+const GROWING_ROWS: [u64; 2] = [4_000_000, 40_000_000];
+
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let (histories, job) = bench.generate("W1", &Histories::W1)?;
-    let (mut ours, mut sorted, mut decode_s) = (Vec::new(), Vec::new(), Vec::new());
+    let (_, job) = bench.generate("W1", &Histories::W1)?;
+    let mut taken = Taken::default();
     for run in 1..=bench.scale.runs {
         tell(&format!("loads of histories, run {run}"));
         let start = Instant::now();
         for log in &job.logs {
             file::decode(&log.path)?;
         }
-        decode_s.push(start.elapsed().as_secs_f64());
-        ours.push(load(bench, &histories, &job).await?);
-        if let Ok(interpreter) = &bench.python {
-            let output = bench.scratch.join("sorted");
-            sorted.push(python::run(&bench.root, interpreter, python::SORT, &job, &output)?);
-        }
+        taken.decode_s.push(start.elapsed().as_secs_f64());
+        taken.served.push(load(bench, &job).await?);
+        taken.commands_s.push(Embedded::new(&bench.lineate, &bench.scratch, &job)?.load(&job)?);
+        taken.sorted.push(sort_with_duckdb(bench, &job)?);
     }
-    let ours_s = Spread::of(ours.iter().map(|loaded| loaded.seconds));
-    let sorted_s = Spread::of(sorted.iter().map(Answer::total_s));
+    let sorted_s = Spread::of(taken.sorted.iter().map(Answer::total_s));
+    let goal = |how: &str, ours_s: Spread| {
+        let what = format!("loads of the histories of W1{how}: times as fast as DuckDB sorts them");
+        Goal::at_least(1.0, "x", what, sorted_s.over(ours_s))
+    };
+    let mut goals = vec![
+        goal("", Spread::of(taken.served.iter().map(|loaded| loaded.seconds))),
+        goal(" with commands", Spread::of(taken.commands_s.iter().copied())),
+    ];
+    let mut tables = vec![table(&job, &taken)?];
+    let (growth, goal) = growth(bench).await?;
+    tables.push(growth);
+    goals.extend(goal);
     Ok(Section {
         title: "Loads of histories".into(),
         paragraphs: vec![
-            "All histories of W1, one after the other, into an empty store: from the first byte sent to a lookup that \
-             answers with the last row of each. **DuckDB** reads the same files, sorts each by key and time, and \
-             writes it as Parquet, not synced. *Decode floor*: reading and decoding the files in one thread."
+            "All histories of W1, one after the other, into an empty store: from the first byte sent to lookups that \
+             answer with the last row of each. *Commands* are one process for each history, without a server. **DuckDB** \
+             reads the same files, sorts each by key and time, and writes it as Parquet, not synced. *Decode floor*: \
+             reading and decoding the files in one thread."
                 .into(),
         ],
-        goals: vec![Goal::at_least(
-            1.0,
-            "x",
-            "loads of the histories of W1: times as fast as DuckDB sorts them",
-            sorted_s.over(ours_s),
-        )],
-        tables: vec![table(&job, &ours, &sorted, &decode_s)?],
-        skipped: bench.python.as_ref().err().map(|skip| skip.of("DuckDB")).into_iter().collect(),
+        goals,
+        tables,
         ..Section::default()
     })
 }
 
-async fn load(bench: &Bench, histories: &Histories, job: &Job) -> Result<Loaded> {
+/// Lets DuckDB sort the histories into new files, and removes these.
+pub(super) fn sort_with_duckdb(bench: &Bench, job: &Job) -> Result<Answer> {
+    let place = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
+    python::run(&bench.root, bench.python()?, python::SORT, job, &place.path().join("sorted"))
+}
+
+/// Loads one history of each size.
+async fn growth(bench: &Bench) -> Result<(Table, Option<Goal>)> {
+    let mut table = Table::new("One history", &["rows", "seconds", "CPU seconds", "peak MB"]);
+    let mut seconds = Vec::new();
+    for rows in GROWING_ROWS {
+        let (histories, job) = bench.generate("W4", &Histories::W4.with_rows(rows))?;
+        let mut runs = Vec::new();
+        for _ in 0..bench.scale.runs {
+            runs.push(load(bench, &job).await?);
+        }
+        let spread = |figure: fn(&Loaded) -> f64| Spread::of(runs.iter().map(figure));
+        let used = [spread(|run| run.cpu_s), spread(|run| run.peak_mb)].map(|used| figure(used.median));
+        table.row([whole(histories.history_rows()), cell(spread(|run| run.seconds))].into_iter().chain(used));
+        seconds.push(spread(|run| run.seconds));
+    }
+    let what = "ten times as many rows: time of the load, times that before";
+    let grown = seconds.last().zip(seconds.first()).map(|(after, before)| after.over(*before));
+    Ok((table, grown.map(|grown| Goal::at_most(11.0, "x", what, grown))))
+}
+
+async fn load(bench: &Bench, job: &Job) -> Result<Loaded> {
+    let last_rows = job.logs.iter().map(LastRow::of).collect::<Result<Vec<_>>>()?;
     let server = bench.server(job).await?;
     let process_id = server.serving.process.id();
     let (cpu, memory) = (CpuTime::watch(process_id)?, PeakMemory::watch(process_id));
@@ -70,19 +114,17 @@ async fn load(bench: &Bench, histories: &Histories, job: &Job) -> Result<Loaded>
         stored_bytes += report.segment_bytes;
         segments += report.segments;
     }
-    let answer = server.client().get_features_of(job.service, &histories.last_key()?, None).await?;
-    let seconds = start.elapsed().as_secs_f64();
-    for (history, log) in (1..).zip(&job.logs) {
+    for (log, LastRow { key, time_us }) in job.logs.iter().zip(&last_rows) {
+        let answer = server.client().get_features_of(job.service, key, None).await?;
         let found = answer.views.iter().find(|part| part.alias == log.view);
-        let (found, expected) =
-            (found.and_then(|part| part.event_times_us.first()), histories.last_time_us(history));
-        if found != Some(&expected) {
+        let found = found.and_then(|part| part.event_times_us.first());
+        if found != Some(time_us) {
             let view = &log.view;
-            return Err(Error::Wrong(format!("the last row of `{view}` is of {expected}, found {found:?}")));
+            return Err(Error::Wrong(format!("the last row of `{view}` is of {time_us}, found {found:?}")));
         }
     }
     Ok(Loaded {
-        seconds,
+        seconds: start.elapsed().as_secs_f64(),
         cpu_s: cpu.used_s()?,
         peak_mb: memory.megabytes()?,
         stored_mb: stored_bytes as f64 / 1e6,
@@ -90,7 +132,8 @@ async fn load(bench: &Bench, histories: &Histories, job: &Job) -> Result<Loaded>
     })
 }
 
-fn table(job: &Job, ours: &[Loaded], sorted: &[Answer], decode_s: &[f64]) -> Result<Table> {
+fn table(job: &Job, taken: &Taken) -> Result<Table> {
+    let Taken { served: ours, commands_s, sorted, decode_s } = taken;
     let file_bytes = job.logs.iter().map(|log| bytes_of(&log.path)).sum::<Result<u64>>()?;
     let mut table = Table::new(
         format!("{} views in {:.0} MB of files", job.logs.len(), file_bytes as f64 / 1e6),
@@ -110,12 +153,11 @@ fn table(job: &Job, ours: &[Loaded], sorted: &[Answer], decode_s: &[f64]) -> Res
         whole(ours.last().map_or(0, |loaded| loaded.segments)),
     ];
     row("**Lineate**, upload, load and look up", seconds, rest);
-    if !sorted.is_empty() {
+    row("**Lineate**, commands", Spread::of(commands_s.iter().copied()), [none(), none(), none(), none()]);
         let spread = |figure: fn(&Answer) -> f64| Spread::of(sorted.iter().map(figure));
         let used = [spread(|answer| answer.cpu_seconds), spread(|answer| answer.peak_megabytes)];
         let [cpu, peak] = used.map(|spread| figure(spread.median));
         row("**DuckDB**, read, sort and write", spread(Answer::total_s), [cpu, peak, none(), none()]);
-    }
     row("decode floor", Spread::of(decode_s.iter().copied()), [none(), none(), none(), none()]);
     Ok(table)
 }

@@ -17,6 +17,7 @@ mod training;
 mod training_beside_pushes;
 mod training_growth;
 mod training_on_clusters;
+mod variants;
 mod windows;
 mod withdrawal;
 
@@ -88,6 +89,8 @@ pub enum Workload {
     W6,
     /// Loading the histories of W1, beside DuckDB, which sorts them.
     Loads,
+    /// Loads and W1 with other keys, features and files.
+    Variants,
     /// The training set of W1 as a pandas data frame.
     DataFrame,
     /// Training sets of payments, and of the flights of 2013.
@@ -182,6 +185,15 @@ impl Workload {
     /// # Errors
     /// The server or a peer fails, or answers wrongly.
     pub async fn run(self, bench: &Bench) -> Result<Section> {
+        match self.measure(bench).await {
+            Err(Error::Skipped(skip)) => {
+                Ok(Section { skipped: vec![skip.of(&self.name())], ..Section::default() })
+            }
+            measured => measured,
+        }
+    }
+
+    async fn measure(self, bench: &Bench) -> Result<Section> {
         match self {
             Self::W1 => training::run_histories(bench, "W1", &Histories::W1, 7.0).await,
             Self::Wide => lookup::run_wide(bench).await,
@@ -189,6 +201,7 @@ impl Workload {
             Self::Replication => replication::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,
             Self::Loads => history_loads::run(bench).await,
+            Self::Variants => variants::run(bench).await,
             Self::DataFrame => data_frame::run(bench).await,
             Self::Training => training::run(bench).await,
             Self::Beside => beside::run(bench).await,
@@ -234,8 +247,19 @@ impl Bench {
         let directory = self.directory_for(name)?;
         tell(&format!("generating the histories of {name}"));
         let histories = histories.scaled(self.scale.histories);
-        let job = histories.write(name, &directory)?;
+        let job = histories.write(&self.root, self.python()?, name, &directory)?;
         Ok((histories, job))
+    }
+
+    /// Removes generated files, unless all are to be kept.
+    fn forget(&self, name: &str) -> Result<()> {
+        let directory = self.generated.join(name);
+        if self.keeps_generated { Ok(()) } else { fs::remove_dir_all(&directory).map_err(Error::file(directory)) }
+    }
+
+    /// The Python that a workload cannot do without.
+    fn python(&self) -> Result<&Path> {
+        self.python.as_deref().map_err(|skip| Error::Skipped(skip.clone()))
     }
 
     /// A directory for generated files. Before it is made, those with other names are removed if they are not to be kept.

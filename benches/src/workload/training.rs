@@ -5,7 +5,6 @@ use std::{
     fs::{self, File},
     io::Write,
     path::Path,
-    process::Command,
     time::Instant,
 };
 
@@ -17,10 +16,11 @@ use super::{Bench, bytes_of, tell};
 use crate::{
     Error, Result,
     data::{Job, file, histories::Histories},
+    embedded::Embedded,
     load::{CpuTime, PeakMemory, Spread},
     peer::python::{self, Answer},
     report::{Goal, Section, Table, cell, figure, ratio, whole},
-    server::{STORE, Server},
+    server::Server,
 };
 
 /// Everything taken for one job, a figure for each run.
@@ -63,12 +63,10 @@ pub(super) struct Pulled {
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let mut section = section();
     for job in [Some(&bench.payments), bench.flights.as_ref().ok()].into_iter().flatten() {
-        let (mut taken, server) = take(bench, job).await?;
+        let taken = take(bench, job, job.name == "flights").await?;
         if job.name == "flights" {
-            taken.command_s = with_commands(bench, job, server)?;
             section.goals.extend(taken.speed(job.name, 2.0));
-            let of_command = format!("{} with one command and no server", job.name);
-            section.goals.extend(taken.beside_peers(&of_command, 1.0, Spread::of(taken.command_s.clone())));
+            section.goals.extend(taken.speed_of_command(job.name, 1.0));
         }
         section.tables.push(table(job, &taken)?);
         section.notes.extend(notes(job, &taken));
@@ -86,22 +84,25 @@ pub(super) async fn run_histories(
     wanted: f64,
 ) -> Result<Section> {
     let (_, job) = bench.generate(name, histories)?;
-    let (taken, _) = take(bench, &job).await?;
+    let taken = take(bench, &job, name == "W1").await?;
+    let goals = [taken.speed(name, wanted), taken.speed_of_command(name, wanted), taken.memory(name)];
     Ok(Section {
         title: format!("Training set {name}"),
         paragraphs: vec!["[Training sets](#training-sets) says what each row of the table includes.".into()],
-        goals: taken.speed(name, wanted).into_iter().chain(taken.memory(name)).collect(),
+        goals: goals.into_iter().flatten().collect(),
         tables: vec![table(&job, &taken)?],
         notes: notes(&job, &taken),
-        skipped: bench.python.as_ref().err().map(|skip| skip.of("DuckDB and Polars")).into_iter().collect(),
+        ..Section::default()
     })
 }
 
-/// Also returns the server, which has the histories.
-async fn take(bench: &Bench, job: &Job) -> Result<(Taken, Server)> {
+/// With `by_command`, the set is also made by a command, in a store of its own.
+async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
     tell(&format!("training sets of {}, loading", job.name));
     let server = bench.server(job).await?;
     server.ingest(job).await?;
+    let store = by_command.then(|| Embedded::new(&bench.lineate, &bench.scratch, job)).transpose()?;
+    store.as_ref().map(|store| store.load(job)).transpose()?;
     let mut taken = Taken::default();
     for run in 1..=bench.scale.runs {
         tell(&format!("training sets of {}, run {run}", job.name));
@@ -111,6 +112,11 @@ async fn take(bench: &Bench, job: &Job) -> Result<(Taken, Server)> {
         }
         taken.decode_s.push(start.elapsed().as_secs_f64());
         let made = make(&server, job).await?;
+        if let Some(store) = &store {
+            let output = server.beside().join("created.parquet");
+            taken.command_s.push(store.create(job, &output)?);
+            remove_output(&output)?;
+        }
         if let Ok(interpreter) = &bench.python {
             for script in python::SCRIPTS {
                 if taken.failed.contains(&script) {
@@ -133,25 +139,7 @@ async fn take(bench: &Bench, job: &Job) -> Result<(Taken, Server)> {
         }
         taken.made.push(made);
     }
-    Ok((taken, server))
-}
-
-/// Stops the server, and makes the set with `lineate dataset create`, which opens the store itself. Returns the seconds of each run.
-fn with_commands(bench: &Bench, job: &Job, server: Server) -> Result<Vec<f64>> {
-    let directory = server.stop()?;
-    let mut command = Command::new(&bench.lineate);
-    command.arg("--data-dir").arg(directory.path().join(STORE));
-    command.args(["dataset", "create", "bench", "--service", job.service, "--spine"]).arg(&job.spine);
-    command.args(["--force", "--output"]).arg(directory.path().join("created.parquet"));
-    let run = |_| {
-        let start = Instant::now();
-        let output = command.output().map_err(Error::file(&bench.lineate))?;
-        match output.status.success() {
-            true => Ok(start.elapsed().as_secs_f64()),
-            false => Err(Error::program("lineate", String::from_utf8_lossy(&output.stderr))),
-        }
-    };
-    (0..bench.scale.runs).map(run).collect()
+    Ok(taken)
 }
 
 async fn make(server: &Server, job: &Job) -> Result<Made> {
@@ -254,6 +242,12 @@ impl Taken {
         self.beside_peers(name, wanted, Spread::of(self.made.iter().map(Made::to_file_s)))
     }
 
+    /// The goal for the time of a command, if it was taken.
+    fn speed_of_command(&self, name: &str, wanted: f64) -> Option<Goal> {
+        let name = format!("{name} with one command and no server");
+        self.beside_peers(&name, wanted, Spread::of(self.command_s.iter().copied()))
+    }
+
     /// The goal for a time of ours, beside the fastest of the peers that agree with ours.
     fn beside_peers(&self, name: &str, wanted: f64, ours: Spread) -> Option<Goal> {
         let agreeing = self.peers.iter().filter(|(engine, _)| !self.differences.contains(engine));
@@ -288,7 +282,7 @@ fn section() -> Section {
                 .into(),
             "**DuckDB** and **Polars** include: reading the same Parquet files into memory, one ASOF JOIN or \
              join_asof per use of a view, and writing one Parquet file, not synced, rows in any order, nothing \
-             hashed. Starting Python is not included. They use as many threads as they like. Each run is a process \
+             hashed. *Streaming*, Polars does all this in one plan. Starting Python is not included. They use as many threads as they like. Each run is a process \
              of its own, in turns with ours, and its rows and nulls per feature are held against ours."
                 .into(),
             "*Decode floor*: reading and decoding the same files, histories and spine, in one thread.".into(),
@@ -330,18 +324,19 @@ fn table(job: &Job, taken: &Taken) -> Result<Table> {
         let used =
             [spread(&|answer| answer.cpu_seconds).median, spread(&|answer| answer.peak_megabytes).median];
         row(&format!("**{engine}**, read, join and write"), spread(&Answer::total_s), Some(used));
-        let join = |answer: &Answer| answer.seconds.get("join").copied().unwrap_or(f64::NAN);
-        row("- of it join", spread(&join), None);
+        let joins: Vec<f64> = answers.iter().filter_map(|answer| answer.seconds.get("join").copied()).collect();
+        if !joins.is_empty() {
+            row("- of it join", Spread::of(joins), None);
+        }
     }
     row("decode floor", Spread::of(taken.decode_s.iter().copied()), None);
     Ok(table)
 }
 
 fn notes(job: &Job, taken: &Taken) -> Vec<String> {
-    let peers = || taken.peers.keys().cloned().collect::<Vec<_>>().join(" and ");
     let agreement = match (taken.peers.is_empty(), taken.differences.is_empty()) {
         (true, _) => None,
-        (false, true) => Some(format!("{} agree with ours in rows and nulls per feature.", peers())),
+        (false, true) => Some("All peers agree with ours in rows and nulls per feature.".to_owned()),
         (false, false) => Some(format!(
             "**{} does not agree with ours** in rows or nulls per feature; its figures compare nothing.",
             taken.differences.join(", ")

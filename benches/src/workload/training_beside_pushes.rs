@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    data::{Job, histories::Histories},
+    data::{Job, histories::Histories, history_rows::FirstRows},
     load::Spread,
     report::{Goal, Section, Table, cell, figure, ratio, whole},
     server::Server,
@@ -42,8 +42,7 @@ struct Pushes {
 
 /// The batches of one view.
 struct Batches {
-    histories: Histories,
-    history: u64,
+    like: FirstRows,
     /// The number of the next row.
     next_row: u64,
     /// Rows of a batch.
@@ -54,7 +53,7 @@ struct Batches {
 }
 
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let (histories, job) = bench.generate("W1", &Histories::W1)?;
+    let (_, job) = bench.generate("W1", &Histories::W1)?;
     let server = bench.server(&job).await?;
     tell("training sets beside pushes, loading");
     server.ingest(&job).await?;
@@ -62,7 +61,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     for run in 1..=bench.scale.runs as u64 {
         tell(&format!("training sets beside pushes, run {run}"));
         alone.push(create(&server, &job).await?);
-        let pushes = Pushes::begin(&server, &job, &histories, run * ROWS_PER_RUN).await?;
+        let pushes = Pushes::begin(&server, &job, run * ROWS_PER_RUN).await?;
         beside.push(create(&server, &job).await?);
         pushed.push(pushes.end().await?);
     }
@@ -104,13 +103,13 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
 
 impl Pushes {
     /// Begins with the row of this number.
-    async fn begin(server: &Server, job: &Job, histories: &Histories, first_row: u64) -> Result<Self> {
+    async fn begin(server: &Server, job: &Job, first_row: u64) -> Result<Self> {
         let clients = server.clients(job.logs.len()).await?;
+        let first_rows = job.logs.iter().map(FirstRows::of).collect::<Result<Vec<_>>>()?;
         let (should_end, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
-        let views = (1..).zip(&job.logs).zip(clients).map(|((history, log), client)| {
+        let views = first_rows.into_iter().zip(&job.logs).zip(clients).map(|((like, log), client)| {
             let batches = Batches {
-                histories: histories.clone(),
-                history,
+                like,
                 next_row: first_row,
                 rows: (ROWS_PER_SECOND / BATCHES_PER_SECOND / job.logs.len() as u64).max(1),
                 sent: 0,
@@ -146,7 +145,7 @@ impl Batches {
                 return None;
             }
             let next = batches.next_row + batches.rows;
-            let rows = batches.histories.pushed(batches.history, batches.next_row..next);
+            let rows = batches.like.pushed(batches.next_row..next);
             (batches.next_row, batches.sent) = (next, batches.sent + 1);
             Some((rows.map_err(io::Error::other), batches))
         })

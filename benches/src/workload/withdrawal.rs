@@ -7,7 +7,7 @@ use lineate_client::v1::WithdrawRequest;
 use super::{Bench, tell};
 use crate::{
     Error, Result,
-    data::{Job, histories::Histories},
+    data::{Job, histories::Histories, history_rows::LastRow},
     load::Spread,
     report::{Goal, Section, Table, cell, whole},
     server::Server,
@@ -17,16 +17,17 @@ use crate::{
 const MOST_RUNS: usize = 3;
 
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let (histories, job) = bench.generate("withdrawn", &Histories::WITHDRAWN)?;
+    let (_, job) = bench.generate("withdrawn", &Histories::WITHDRAWN)?;
     let server = bench.server(&job).await?;
     let (mut loaded, mut withdrawn, mut looked_up, mut rows) = (Vec::new(), Vec::new(), Vec::new(), 0);
     let log = job.logs.first().ok_or_else(|| Error::Wrong("there is no history".into()))?;
+    let last = LastRow::of(log)?;
     for run in 1..=bench.scale.runs.min(MOST_RUNS) {
         tell(&format!("withdrawal, run {run}"));
         let start = Instant::now();
         let load = server.load(log, server.upload(&log.path).await?).await?;
         loaded.push(start.elapsed().as_secs_f64());
-        expect_last_row(&server, &job, &histories, true).await?;
+        expect_last_row(&server, &job, &last, true).await?;
 
         let request =
             WithdrawRequest { node: format!("load:l{}", load.load_id), ..WithdrawRequest::default() };
@@ -34,7 +35,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         rows = server.client().withdraw(request, |_| ()).await?.rows;
         withdrawn.push(start.elapsed().as_secs_f64());
         let start = Instant::now();
-        expect_last_row(&server, &job, &histories, false).await?;
+        expect_last_row(&server, &job, &last, false).await?;
         looked_up.push(start.elapsed().as_secs_f64());
     }
     let mut table = Table::new(format!("A load of {} rows", whole(rows)), &["what", "ms"]);
@@ -56,10 +57,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     })
 }
 
-async fn expect_last_row(server: &Server, job: &Job, histories: &Histories, is_there: bool) -> Result<()> {
-    let answer = server.client().get_features_of(job.service, &histories.last_key()?, None).await?;
+async fn expect_last_row(server: &Server, job: &Job, last: &LastRow, is_there: bool) -> Result<()> {
+    let answer = server.client().get_features_of(job.service, &last.key, None).await?;
     let found = answer.views.first().and_then(|part| part.event_times_us.first());
-    match (found == Some(&histories.last_time_us(1))) == is_there {
+    match (found == Some(&last.time_us)) == is_there {
         true => Ok(()),
         false => Err(Error::Wrong(format!("the last row is of {found:?}, and loaded is {is_there}"))),
     }

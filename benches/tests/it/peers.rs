@@ -7,7 +7,7 @@ use std::{
 };
 
 use lineate_bench::{
-    data::payments,
+    data::{file, histories::Histories, history_rows::LastRow, payments},
     peer::{
         graph::{Graph, SCRIPTS, trace},
         postgresql, python,
@@ -30,9 +30,27 @@ fn the_peers_make_the_same_training_set() {
         assert_eq!(answer.nulls.len(), 15);
         assert!(answer.nulls.values().all(|nulls| *nulls < data.labels), "{answer:?}");
     }
-    let [duckdb, polars] = answers;
-    assert_eq!(duckdb.nulls, polars.nulls);
+    let [duckdb, polars, streaming] = answers;
+    assert_eq!((&duckdb.nulls, &duckdb.nulls), (&polars.nulls, &streaming.nulls));
     assert_eq!((duckdb.engine.as_str(), polars.engine.as_str()), ("DuckDB", "Polars"));
+}
+
+#[test]
+fn generated_histories_have_the_rows_asked_for_and_are_used_again() {
+    let root = xtask::tree::root();
+    let Some(interpreter) = find_python(&root) else { return };
+    let directory = tempfile::tempdir().expect("a directory");
+    let write = |histories: Histories| histories.write(&root, &interpreter, "few", directory.path());
+    let few = Histories::W4.scaled(0.000_1).with_labels(300);
+    let job = write(few.clone()).expect("writes");
+    let rows: Vec<u64> = job.files().map(|path| file::decode(path).expect("reads")).collect();
+    assert_eq!(rows, [10_000, 300]);
+    let last_day = 1_743_379_200_000_000..1_743_465_600_000_000;
+    assert!(last_day.contains(&LastRow::of(&job.logs[0]).expect("reads").time_us));
+    let written = || job.spine.metadata().and_then(|file| file.modified()).expect("is there");
+    let before = written();
+    let shorter = write(few.with_rows(70)).expect("writes");
+    assert_eq!((file::decode(&shorter.logs[0].path).expect("reads"), written()), (70, before));
 }
 
 #[test]

@@ -1,0 +1,93 @@
+//! Loads and training sets of W1 on other data, with commands and no server.
+
+use std::collections::BTreeMap;
+
+use super::{Bench, history_loads::sort_with_duckdb, tell, training::remove_output};
+use crate::{
+    Error, Result,
+    data::{Job, file, histories::Histories},
+    embedded::Embedded,
+    load::Spread,
+    peer::python,
+    report::{Goal, Section, Table, cell, figure, ratio},
+};
+
+/// There are many variants, and each run of the peers takes long.
+const MOST_RUNS: usize = 3;
+/// The peer that the goals name.
+const DUCKDB: &str = "DuckDB";
+
+/// The seconds of each run.
+#[derive(Default)]
+struct Taken {
+    loads: Vec<f64>,
+    sorts: Vec<f64>,
+    sets: Vec<f64>,
+    /// By engine.
+    peers: BTreeMap<String, Vec<f64>>,
+}
+
+pub(super) async fn run(bench: &Bench) -> Result<Section> {
+    let columns = ["data", "loads", "DuckDB sorts", "ratio", "training set", "DuckDB", "ratio", "Polars, streaming"];
+    let mut table = Table::new("Seconds, and times as fast as DuckDB", &columns);
+    let (mut of_loads, mut of_sets) = (Vec::new(), Vec::new());
+    for (name, histories) in &Histories::VARIANTS {
+        let (_, job) = bench.generate("variant", histories)?;
+        let Taken { loads, sorts, sets, mut peers } = take(bench, name, &job)?;
+        let [loads, sorts, sets, joins] =
+            [loads, sorts, sets, peers.remove(DUCKDB).unwrap_or_default()].map(Spread::of);
+        let beside = |ours: Spread, theirs: Spread| {
+            [cell(ours), figure(theirs.median), ratio(theirs.median, ours.median)]
+        };
+        let polars = peers.into_values().map(|seconds| figure(Spread::of(seconds).median));
+        let cells = [(*name).to_owned()].into_iter().chain(beside(loads, sorts)).chain(beside(sets, joins));
+        table.row(cells.chain(polars));
+        of_loads.push((name, sorts.over(loads)));
+        of_sets.push((name, joins.over(sets)));
+        bench.forget("variant")?;
+        // Lets a signal or the deadline end the workload.
+        tokio::task::yield_now().await;
+    }
+    let worst = |what: &str, least: f64, ratios: Vec<(&&str, Spread)>| {
+        let (name, ratio) = ratios.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median))?;
+        Some(Goal::at_least(least, "x", format!("{what} on the worst data, {name}: times as fast as DuckDB"), ratio))
+    };
+    Ok(Section {
+        title: "W1 on other data".into(),
+        paragraphs: vec![format!(
+            "[Loads](#loads-of-histories) and [W1](#training-set-w1) with commands, {MOST_RUNS} runs each. Rows and nulls per \
+             feature are held against the peers'. Polars runs again only if it beats DuckDB."
+        )],
+        goals: [worst("loads", 0.8, of_loads), worst("W1", 4.0, of_sets)].into_iter().flatten().collect(),
+        tables: vec![table],
+        ..Section::default()
+    })
+}
+
+fn take(bench: &Bench, name: &str, job: &Job) -> Result<Taken> {
+    let (mut taken, output) = (Taken::default(), bench.scratch.join("set.parquet"));
+    let mut scripts = vec![python::DUCKDB_JOIN, python::POLARS_STREAMING];
+    for run in 1..=bench.scale.runs.min(MOST_RUNS) {
+        tell(&format!("W1 with {name}, run {run}"));
+        let store = Embedded::new(&bench.lineate, &bench.scratch, job)?;
+        taken.loads.push(store.load(job)?);
+        taken.sorts.push(sort_with_duckdb(bench, job)?.total_s());
+        taken.sets.push(store.create(job, &output)?);
+        let (rows, nulls) = file::nulls(&output)?;
+        remove_output(&output)?;
+        let mut seconds = Vec::new();
+        for script in &scripts {
+            let answer = python::run(&bench.root, bench.python()?, script, job, &output)?;
+            remove_output(&output)?;
+            if answer.rows != rows || answer.nulls.iter().any(|(name, count)| nulls.get(name) != Some(count)) {
+                return Err(Error::Wrong(format!("with {name}, {} has other rows or nulls", answer.engine)));
+            }
+            seconds.push(answer.total_s());
+            taken.peers.entry(answer.engine.clone()).or_default().push(answer.total_s());
+        }
+        if run == 1 && seconds.is_sorted() {
+            scripts.truncate(1);
+        }
+    }
+    Ok(taken)
+}
