@@ -51,7 +51,7 @@ pub mod values;
 
 pub use dialect::check_file_options;
 pub use file_schema::FileSchema;
-pub use files::{FileFormat, ForeignFile, IntakeBatches, is_json_lines};
+pub use files::{FileFormat, ForeignFile, IntakeBatches, Read, is_json_lines, read_ahead};
 pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::{Reading, folded};

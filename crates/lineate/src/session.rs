@@ -31,6 +31,20 @@ impl Session {
         connection: &ConnectOptions,
         create: bool,
     ) -> Result<Self, Error> {
+        Self::open_with_cache(target, connection, create, None).await
+    }
+
+    /// Opens an existing store for a command that looks nothing up. An embedded store then reads no rows into memory.
+    pub(crate) async fn open_without_cache(target: Target, connection: &ConnectOptions) -> Result<Self, Error> {
+        Self::open_with_cache(target, connection, false, Some(0)).await
+    }
+
+    async fn open_with_cache(
+        target: Target,
+        connection: &ConnectOptions,
+        create: bool,
+        cache_bytes: Option<usize>,
+    ) -> Result<Self, Error> {
         match target {
             Target::Address(address) => {
                 let client = Client::connect_with(&address, connection).await?;
@@ -41,7 +55,7 @@ impl Session {
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
                 let (sql, keep_for_backups) = (crate::this_build::SQL, keep_for_backups()?);
-                let opening = Embedded::open(directory, create, &signing, sql, objects, progress::advance);
+                let opening = Embedded::open_with_cache(directory, create, &signing, sql, objects, progress::advance, cache_bytes);
                 let embedded = Arc::new(opening.await?);
                 if let Some(limit) = keep_for_backups {
                     embedded.set_keep_for_backups(limit);

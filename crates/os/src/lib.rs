@@ -1,6 +1,6 @@
 //! What Unix and Windows do differently with files, clocks and processes (`docs/design/apis.md#windows`).
 //!
-//! `memory` is for all systems, and only has an answer on Linux. The other two modules export the same names. `unix` documents what each
+//! `memory` and `writeback` are for all systems, and only work on Linux. The other two modules export the same names. `unix` documents what each
 //! one promises, and `windows` how it differs.
 //!
 //! Deliberately absent: everything that the standard library does alike on all systems, and everything that needs a runtime. Signals are
@@ -11,6 +11,7 @@ mod memory;
 mod unix;
 #[cfg(windows)]
 mod windows;
+mod writeback;
 
 #[cfg(unix)]
 use unix as system;
@@ -34,3 +35,4 @@ pub use system::{
         raise_descriptor_limit, uptime, user,
     },
 };
+pub use writeback::begin_writeback;

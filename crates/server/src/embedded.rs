@@ -47,8 +47,25 @@ impl Embedded {
         objects: Option<ObjectOptions>,
         on_progress: fn(Progress),
     ) -> Result<Self> {
+        Self::open_with_cache(data_dir, create, signing, sql, objects, on_progress, None).await
+    }
+
+    /// Like [`Self::open`], with so many bytes for lookups, if not the default. The node fills them in the background, which slows other
+    /// work down.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub async fn open_with_cache(
+        data_dir: PathBuf,
+        create: bool,
+        signing: &SigningOptions,
+        sql: Option<SqlPlugin>,
+        objects: Option<ObjectOptions>,
+        on_progress: fn(Progress),
+        cache_bytes: Option<usize>,
+    ) -> Result<Self> {
         let signer = Arc::new(Signer::new(signing)?);
-        let options = node_options(data_dir, create, None, None, sql, objects, signer.wanted_key());
+        let options = node_options(data_dir, create, cache_bytes, None, sql, objects, signer.wanted_key());
         let node = Node::open_with_progress(options, move |step| on_progress(progress_message(step))).await?;
         let opened =
             Opened { store_id: node.data_dir().store_id().to_string(), created: node.data_dir().created() };

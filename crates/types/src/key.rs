@@ -191,6 +191,7 @@ impl EntityKey {
     ///
     /// # Errors
     /// Those of [`EntityKey::encode`].
+    #[inline]
     pub fn encode_into<'v>(
         values: impl IntoIterator<Item = KeyValue<'v>>,
         bytes: &mut Vec<u8>,
@@ -276,6 +277,7 @@ impl Bucket {
     }
 }
 
+#[inline(always)]
 fn encode_value(value: &KeyValue<'_>, bytes: &mut Vec<u8>) {
     bytes.push(value.key_type().tag());
     match value {
@@ -297,11 +299,14 @@ fn ordered_i64(value: i64) -> [u8; 8] {
 
 /// Ends with `00 00`, and escapes a zero byte as `00 FF`, so that a prefix sorts before longer values.
 fn encode_bytes(value: &[u8], bytes: &mut Vec<u8>) {
-    for byte in value {
-        bytes.push(*byte);
-        if *byte == 0 {
-            bytes.push(0xff);
+    // A search that cannot stop early compares many bytes at once.
+    if value.iter().fold(false, |has_zero, byte| has_zero | (*byte == 0)) {
+        for part in value.split_inclusive(|byte| *byte == 0) {
+            bytes.extend_from_slice(part);
+            bytes.extend(part.ends_with(&[0]).then_some(0xff));
         }
+    } else {
+        bytes.extend_from_slice(value);
     }
     bytes.extend([0, 0]);
 }

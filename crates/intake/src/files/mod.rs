@@ -13,12 +13,14 @@ mod detect;
 mod handle;
 mod parquet;
 mod parquet_types;
+mod read_ahead;
 mod unpacking;
 mod view_file;
 
 pub use batches::IntakeBatches;
 pub use detect::{FileFormat, is_json_lines};
 pub use handle::ForeignFile;
+pub use read_ahead::{Read, read_ahead};
 
 pub(super) use batches::ConvertedBatches;
 pub(super) use detect::spans_lines;

@@ -2,9 +2,17 @@
 
 mod plan;
 
-use std::{path::PathBuf, time::Instant};
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Instant,
+};
 
 use clap::Args;
+use futures::{StreamExt, TryStreamExt, stream};
 use lineate_client::{
     Client, IntoView, UploadSource, Uploaded,
     v1::{IngestRequest, LoadReport},
@@ -135,6 +143,9 @@ pub(crate) async fn load(
     Ok(client.load_files(request, uploaded, |progress| bar.show(&progress)).await?)
 }
 
+/// The files that are sent at the same time. A small one mostly waits for answers.
+const UPLOADS_AT_ONCE: usize = 4;
+
 /// Uploads files. The returned client holds them until it is dropped.
 pub(super) async fn upload(
     client: &Client,
@@ -142,16 +153,25 @@ pub(super) async fn upload(
     bar: &mut Bar,
 ) -> Result<(Client, Vec<Uploaded>), Error> {
     let client = client.for_load(files.len()).await?;
-    let mut uploaded = Vec::with_capacity(files.len());
-    for source in files.into_iter().map(Into::into) {
-        let name = match &source {
-            UploadSource::File(path) => path.file_name().unwrap_or(path.as_os_str()).to_string_lossy(),
-            _ => "the rows".into(),
-        };
-        let bytes = source.path().and_then(|path| std::fs::metadata(path).ok()).map(|file| file.len());
-        let sent = bar.bytes(&format!("sending {}", plain(&name)), bytes);
-        uploaded.push(client.upload(source, sent).await?);
-    }
+    let sources: Vec<UploadSource> = files.into_iter().map(Into::into).collect();
+    let name = match sources.as_slice() {
+        [UploadSource::File(path)] => path.file_name().unwrap_or(path.as_os_str()).to_string_lossy(),
+        [] | [_] => "the rows".into(),
+        several => number::counted(several.len() as u64, "file").into(),
+    };
+    let bytes = sources.iter().map(|source| Some(std::fs::metadata(source.path()?).ok()?.len())).sum();
+    let show = Arc::new(bar.bytes(&format!("sending {}", plain(&name)), bytes));
+    let of_all = Arc::new(AtomicU64::new(0));
+    let uploads = sources.into_iter().map(|source| {
+        let (show, of_all, of_file) = (show.clone(), of_all.clone(), AtomicU64::new(0));
+        // An upload that begins again counts what it had sent before only once.
+        client.upload(source, move |sent| {
+            let more = sent.saturating_sub(of_file.fetch_max(sent, Ordering::Relaxed));
+            show(of_all.fetch_add(more, Ordering::Relaxed) + more);
+        })
+    });
+    let uploads: Vec<_> = uploads.collect();
+    let uploaded = stream::iter(uploads).buffered(UPLOADS_AT_ONCE).try_collect().await?;
     Ok((client, uploaded))
 }
 

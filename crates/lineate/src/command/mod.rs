@@ -274,6 +274,9 @@ async fn open(
         Command::Apply(arguments) if arguments.plan => {
             progress::patiently(OPENING, Session::open_to_plan(target, connection, format)).await
         }
+        Command::Ingest(_) | Command::Dataset(_) | Command::Export(_) => {
+            progress::patiently(OPENING, Session::open_without_cache(target, connection)).await
+        }
         // For any other command, a mistyped directory must not become a store.
         _ => {
             let create = matches!(command, Command::Apply(_));

@@ -4,6 +4,7 @@
 use std::{
     fs::{self, File, Permissions},
     io::{self, BufWriter, ErrorKind, Write},
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -44,6 +45,8 @@ pub(crate) struct RowFile {
 pub(crate) struct ReceivedFile {
     output: OutputFile,
     part: NamedTempFile,
+    /// The bytes that the disk was not asked to write yet.
+    unwritten: Range<u64>,
 }
 
 enum Writer {
@@ -292,15 +295,24 @@ impl RowFile {
 }
 
 impl ReceivedFile {
+    /// After so many bytes, the disk writes them while more arrive.
+    const WRITEBACK_BYTES: u64 = 4 * 1024 * 1024;
+
     /// Begins a file.
     pub(crate) fn create(output: OutputFile) -> Result<Self, Error> {
         let part = output.begin()?;
-        Ok(Self { output, part })
+        Ok(Self { output, part, unwritten: 0..0 })
     }
 
     /// Appends bytes.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.part.as_file_mut().write_all(bytes).map_err(|source| self.output.error(source))
+        self.part.as_file_mut().write_all(bytes).map_err(|source| self.output.error(source))?;
+        self.unwritten.end += bytes.len() as u64;
+        if self.unwritten.end - self.unwritten.start >= Self::WRITEBACK_BYTES {
+            lineate_os::begin_writeback(self.part.as_file(), self.unwritten.clone());
+            self.unwritten.start = self.unwritten.end;
+        }
+        Ok(())
     }
 
     /// Finishes the file, makes it durable and renames it to the target. Returns its size in bytes.

@@ -148,7 +148,7 @@ impl Bar {
     }
 
     /// A handle that shows bytes of a phase from elsewhere, such as from a stream that is being sent.
-    pub(crate) fn bytes(&mut self, phase: &str, total: Option<u64>) -> impl Fn(u64) + Send + 'static {
+    pub(crate) fn bytes(&mut self, phase: &str, total: Option<u64>) -> impl Fn(u64) + Send + Sync + 'static {
         self.show(&Progress {
             phase: phase.to_owned(),
             done: 0,

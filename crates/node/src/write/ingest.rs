@@ -6,10 +6,13 @@ mod plan;
 mod sources;
 mod values;
 
-use std::{collections::BTreeSet, sync::mpsc::sync_channel, thread};
+use std::{
+    collections::BTreeSet,
+    mem::{replace, take},
+};
 
 use arrow::array::{Array, RecordBatch};
-use lineate_intake::{Intake, IntakeBatches, Notice, NoticeKind};
+use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
 use lineate_ledger::document::ContentHashes;
 use lineate_replica::{Cancellation, ErasedEntities, ErasedKeys, Replica, notice_of_erased};
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
@@ -390,37 +393,36 @@ fn fill(
     let total = Some(files.iter().map(|file| file.upload.info.bytes).sum());
     let mut source_rows = Vec::with_capacity(files.len());
     let (mut notices, mut read_as) = (Vec::new(), Vec::with_capacity(files.len()));
-    let mut bytes_before = 0;
-    for file @ Source { path, upload, .. } in files {
-        let (rows_before, mut untimed) = (writer.rows(), 0);
-        let batches = intake.open(&file.open()?)?;
-        let mut left_out = 0;
-        let hash = |batch| -> lineate_segment::Result<RecordBatch> {
-            let (rows, of_erased) = erased.leave_out(batch, schema)?;
-            left_out += of_erased;
-            hasher.update(&rows)?;
-            Ok(rows)
-        };
-        let ended = read_ahead(batches, hash, |batch, bytes_read| {
-            cancellation.check()?;
-            untimed += without_created_time(schema, &batch);
-            writer.push(&batch)?;
-            progress(Progress {
-                phase: "reading",
-                done: bytes_before + bytes_read,
-                total,
-                unit: "bytes",
-                rows: writer.rows(),
-            });
-            Ok(())
-        })?;
-        notices.extend(ended.notices());
-        read_as.push(SourceDraft::recorded_facts(ended.read_as(), files.len()));
-        notices.extend(notice_of_untimed(schema, path, untimed));
-        notices.extend(notice_of_erased(path, left_out));
-        bytes_before += upload.info.bytes;
-        source_rows.push(writer.rows() - rows_before);
-    }
+    let (mut bytes_before, mut rows_before, mut untimed, mut left_out) = (0, 0, 0, 0);
+    let mut slicer = writer.slicer();
+    let prepare = |batch| -> Result<_> {
+        let (rows, of_erased) = erased.leave_out(batch, schema)?;
+        hasher.update(&rows)?;
+        Ok((slicer.slice(&rows)?, without_created_time(schema, &rows), of_erased))
+    };
+    let opened = files.iter().map(|file| intake.open(&file.open()?));
+    read_ahead(opened, prepare, |read| {
+        cancellation.check()?;
+        match read {
+            Read::Rows { rows: (slices, without_time, of_erased), bytes_read } => {
+                untimed += without_time;
+                left_out += of_erased;
+                writer.push_slices(slices)?;
+                let (done, rows) = (bytes_before + bytes_read, writer.rows());
+                progress(Progress { phase: "reading", done, total, unit: "bytes", rows });
+            }
+            Read::End { notices: of_file, facts } => {
+                let Source { path, upload, .. } = files.get(source_rows.len()).expect("invariant: a file ends once");
+                notices.extend(of_file);
+                read_as.push(SourceDraft::recorded_facts(facts, files.len()));
+                notices.extend(notice_of_untimed(schema, path, take(&mut untimed)));
+                notices.extend(notice_of_erased(path, take(&mut left_out)));
+                bytes_before += upload.info.bytes;
+                source_rows.push(writer.rows() - replace(&mut rows_before, writer.rows()));
+            }
+        }
+        Ok(())
+    })?;
     let replaced = writer.finish(|written| {
         let (done, total) = (written.segments as u64, Some(written.of as u64));
         progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
@@ -476,45 +478,5 @@ fn replaced_rows(rows: u64) -> Option<Notice> {
         column: String::new(),
         message: format!("{which} the same key and times as a later row of this load, which wins"),
         rows: 0,
-    })
-}
-
-/// How many batches wait for each thread.
-const BATCHES_AHEAD: usize = 1;
-
-/// Takes batch after batch, with the bytes of the file read until then, while one thread hashes the next batch and another reads
-/// the one after that. Returns the batches at their end.
-fn read_ahead(
-    mut batches: IntakeBatches,
-    mut hash: impl FnMut(RecordBatch) -> lineate_segment::Result<RecordBatch> + Send,
-    mut take: impl FnMut(RecordBatch, u64) -> Result<()>,
-) -> Result<IntakeBatches> {
-    // A receiver is gone if its thread failed. Then the threads before it end, too.
-    let (read, to_hash) = sync_channel(BATCHES_AHEAD);
-    let (hashed, to_take) = sync_channel(BATCHES_AHEAD);
-    thread::scope(|scope| {
-        let reading = scope.spawn(move || {
-            while let Some(batch) = batches.next() {
-                if read.send((batch, batches.bytes_read())).is_err() {
-                    break;
-                }
-            }
-            batches
-        });
-        let hashing = scope.spawn(move || {
-            for (batch, bytes_read) in to_hash {
-                let batch = batch.and_then(&mut hash);
-                if hashed.send((batch, bytes_read)).is_err() {
-                    break;
-                }
-            }
-        });
-        // The loop consumes the receiver, so that the threads end before they are joined.
-        for (batch, bytes_read) in to_take {
-            take(batch?, bytes_read)?;
-        }
-        let panicked = |_| Error::Internal("a thread that reads the files panicked".into());
-        hashing.join().map_err(panicked)?;
-        reading.join().map_err(panicked)
     })
 }

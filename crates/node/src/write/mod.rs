@@ -12,6 +12,7 @@ mod push;
 mod range_writer;
 mod recent_notices;
 mod segment_pool;
+mod slicer;
 mod uploads;
 mod withdraw;
 

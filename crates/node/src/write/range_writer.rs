@@ -16,13 +16,15 @@ use arrow::{
     compute::take_record_batch,
 };
 use lineate_segment::{
-    run::{BatchKeys, KeyEncoder, RunSorter, batch_bytes},
+    run::RunSorter,
     schema::ViewSchema,
 };
-use lineate_state::rows::copy_rows;
 use lineate_types::{BucketRange, limits};
 
-use super::segment_pool::{POOL_BYTES, SegmentPool, Written};
+use super::{
+    segment_pool::{POOL_BYTES, SegmentPool, Written},
+    slicer::{Slice, Slicer, Slices},
+};
 use crate::Result;
 
 /// Sorts the canonical rows of a load, and passes sorted parts to a pool.
@@ -30,7 +32,7 @@ pub(crate) struct RangeWriter<'a> {
     pool: &'a SegmentPool,
     schema: &'a ViewSchema,
     bounds: WriterBounds,
-    keys: KeyEncoder,
+    slicer: Slicer<'a>,
     /// All rows, as long as they fit into one segment.
     buffer: Option<Buffer>,
     sorters: BTreeMap<BucketRange, RunSorter>,
@@ -44,13 +46,6 @@ pub(crate) struct RangeWriter<'a> {
 struct Buffer {
     slices: Vec<Slice>,
     bytes: usize,
-}
-
-/// Some rows, with their keys and the ordinal of the first row.
-struct Slice {
-    rows: RecordBatch,
-    keys: BatchKeys,
-    first: u64,
 }
 
 /// The memory limits of a writer.
@@ -96,7 +91,7 @@ impl<'a> RangeWriter<'a> {
             pool,
             schema,
             bounds,
-            keys: KeyEncoder::default(),
+            slicer: Slicer::new(schema, bounds.slice_bytes),
             buffer: Some(Buffer::default()),
             sorters: BTreeMap::new(),
             rows: 0,
@@ -106,7 +101,8 @@ impl<'a> RangeWriter<'a> {
 
     /// The same writer, which also passes its events to the writers of their copies.
     pub(super) fn with_copies(self, copies: Vec<Self>) -> Self {
-        Self { copies, ..self }
+        let writer = Self { copies, ..self };
+        Self { slicer: writer.slicer(), ..writer }
     }
 
     /// Adds rows. Their ordinals continue those of the previous rows.
@@ -114,31 +110,28 @@ impl<'a> RangeWriter<'a> {
     /// # Errors
     /// Returns an error if a segment cannot be written.
     pub(crate) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
-        for copy in &mut self.copies {
-            let rows = copy_rows(batch, copy.schema)?;
-            if rows.num_rows() > 0 {
-                copy.push(&rows)?;
-            }
-        }
-        let mut waiting = vec![batch.clone()];
-        while let Some(rows) = waiting.pop() {
-            let (count, bytes) = (rows.num_rows(), batch_bytes(&rows));
-            if count > 1 && bytes > self.bounds.slice_bytes {
-                waiting.push(rows.slice(count / 2, count - count / 2));
-                waiting.push(rows.slice(0, count / 2));
-                continue;
-            }
-            let slice = Slice { keys: self.keys.encode(&rows, self.schema)?, rows, first: self.rows };
-            self.rows += count as u64;
-            self.push_slice(slice, bytes)?;
-        }
-        Ok(())
+        let slices = self.slicer.slice(batch)?;
+        self.push_slices(slices)
     }
 
-    fn push_slice(&mut self, slice: Slice, bytes: usize) -> Result<()> {
+    /// Returns a slicer for this writer and its copies. It is for a caller that passes all rows to [`Self::push_slices`].
+    pub(super) fn slicer(&self) -> Slicer<'a> {
+        let mut slicer = Slicer::new(self.schema, self.bounds.slice_bytes);
+        slicer.copies = self.copies.iter().map(Self::slicer).collect();
+        slicer
+    }
+
+    /// Like [`Self::push`], for rows that were prepared.
+    pub(super) fn push_slices(&mut self, slices: Slices) -> Result<()> {
+        self.copies.iter_mut().zip(slices.copies).try_for_each(|(copy, slices)| copy.push_slices(slices))?;
+        slices.own.into_iter().try_for_each(|slice| self.push_slice(slice))
+    }
+
+    fn push_slice(&mut self, slice: Slice) -> Result<()> {
+        self.rows += slice.rows.num_rows() as u64;
         let Some(mut buffer) = self.buffer.take() else { return self.split(&slice) };
+        buffer.bytes += slice.bytes;
         buffer.slices.push(slice);
-        buffer.bytes += bytes;
         if buffer.bytes <= self.bounds.buffer_bytes {
             self.buffer = Some(buffer);
             return Ok(());
@@ -149,7 +142,7 @@ impl<'a> RangeWriter<'a> {
     /// Distributes rows to the sorters of their ranges.
     fn split(&mut self, slice: &Slice) -> Result<()> {
         let mut rows_of_ranges = vec![Vec::new(); usize::from(limits::BUCKET_RANGES)];
-        for (row, bucket) in (0_u32..).zip(self.keys.buckets(&slice.keys)) {
+        for (row, bucket) in (0_u32..).zip(slice.keys.buckets()) {
             let rows = rows_of_ranges.get_mut(usize::from(bucket.range().0));
             rows.expect("invariant: every bucket is in one of the ranges").push(row);
         }
@@ -159,7 +152,7 @@ impl<'a> RangeWriter<'a> {
             let sorter = self.sorters.entry(range).or_insert_with(|| RunSorter::new(self.schema.clone()));
             let keyed = rows.values().iter().map(|row| {
                 let row = *row as usize;
-                (self.keys.key_of_range(&slice.keys, row), slice.ordinal(row))
+                (slice.keys.key_of_range(row), slice.ordinal(row))
             });
             sorter.push_keyed(&part, keyed)?;
         }
@@ -210,7 +203,7 @@ impl<'a> RangeWriter<'a> {
             let mut sorter = RunSorter::new(self.schema.clone());
             for slice in &buffer.slices {
                 let rows = 0..slice.rows.num_rows();
-                let keyed = rows.map(|row| (self.keys.key(&slice.keys, row), slice.ordinal(row)));
+                let keyed = rows.map(|row| (slice.keys.key(row), slice.ordinal(row)));
                 sorter.push_keyed(&slice.rows, keyed)?;
             }
             self.pool.write(sorter)?;
@@ -219,12 +212,5 @@ impl<'a> RangeWriter<'a> {
             self.pool.write(sorter)?;
         }
         Ok(self.pool)
-    }
-}
-
-impl Slice {
-    /// The ordinal of a row.
-    fn ordinal(&self, row: usize) -> i64 {
-        (self.first + row as u64).cast_signed()
     }
 }

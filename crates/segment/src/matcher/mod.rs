@@ -29,7 +29,7 @@ pub use visibility::{Candidate, Outcome, Visibility, WithdrawalTimes};
 use self::winners::Winners;
 use crate::{
     Result,
-    run::{CommitTimes, KeyRef, RowSource, RunKeys, WantedTimes},
+    run::{CommitTimes, CreatedTimes, KeyRef, RowSource, RunKeys, WantedTimes},
 };
 
 /// The winning row of one probe.
@@ -145,8 +145,8 @@ fn match_run(
     }
 }
 
-/// How many rows a cursor skips one by one before it gallops.
-const ROWS_BEFORE_GALLOP: usize = 4;
+/// How many rows a cursor compares before it gallops.
+const ROWS_BEFORE_GALLOP: usize = 12;
 
 /// Walks the rows of one key from the highest rank down, for descending times.
 struct Cursor<'a> {
@@ -156,8 +156,15 @@ struct Cursor<'a> {
     event_times: &'a [i64],
     /// The index of the first of them.
     first: usize,
-    /// Whether a row can be invisible although its event time has been reached.
-    may_be_late: bool,
+    lateness: Lateness<'a>,
+}
+
+/// What can make a row invisible although its event time has been reached.
+enum Lateness<'a> {
+    Nothing,
+    /// Only its created time. These are the times of all rows of the run.
+    Created(&'a [i64]),
+    Anything,
 }
 
 impl<'a> Cursor<'a> {
@@ -172,41 +179,57 @@ impl<'a> Cursor<'a> {
             }
             may_be_withdrawn = withdrawn_from.is_some();
         }
+        let by_commit = !all_committed || may_be_withdrawn || visibility.uses_commit_time();
+        let lateness = match (by_commit, visibility.uses_created_time(), &run.times().created) {
+            (false, false, _) => Lateness::Nothing,
+            (false, true, Some(CreatedTimes { values, nulls: None })) => Lateness::Created(values),
+            _ => Lateness::Anything,
+        };
         Some(Self {
             run,
             visibility,
             first: rows.start,
             event_times: run.times().event.get(rows).expect("invariant: every key has rows"),
-            may_be_late: !all_committed
-                || may_be_withdrawn
-                || visibility.uses_created_time()
-                || visibility.uses_commit_time(),
+            lateness,
         })
     }
 
     /// The last row visible at a time, which must be at or before that of the previous call.
+    #[inline]
     fn seek(&mut self, at: TimestampUs) -> Option<usize> {
         self.drop_later_events(at);
-        if self.may_be_late {
-            while let Some((_, earlier)) = self.event_times.split_last() {
-                if self.visibility.admits(&self.run.rank(self.first + earlier.len()), at) {
-                    break;
-                }
-                self.event_times = earlier;
+        loop {
+            let (_, earlier) = self.event_times.split_last()?;
+            let last = self.first + earlier.len();
+            let is_visible = match self.lateness {
+                Lateness::Nothing => true,
+                Lateness::Created(times) => times.get(last).is_some_and(|created| *created <= at.0),
+                Lateness::Anything => self.visibility.admits(&self.run.rank(last), at),
+            };
+            if is_visible {
+                return Some(last);
             }
+            self.event_times = earlier;
         }
-        self.event_times.len().checked_sub(1).map(|last| self.first + last)
     }
 
-    /// Skips the rows whose event time is after `at`: one by one at first, since often few rows are between two labels, then with
-    /// a galloping search from the end.
+    /// Skips the rows whose event time is after `at`. Often few rows are between two labels. These are counted, because the processor
+    /// cannot predict where a loop would stop.
+    #[inline]
     fn drop_later_events(&mut self, at: TimestampUs) {
-        for _ in 0..ROWS_BEFORE_GALLOP {
-            match self.event_times.split_last() {
-                Some((last, earlier)) if *last > at.0 => self.event_times = earlier,
-                _ => return,
-            }
+        let count = |times: &[i64]| times.iter().map(|time| usize::from(*time > at.0)).sum::<usize>();
+        let later = match self.event_times.last_chunk::<ROWS_BEFORE_GALLOP>() {
+            Some(last) => count(last),
+            None => count(self.event_times),
+        };
+        (self.event_times, _) = self.event_times.split_at(self.event_times.len() - later);
+        if later == ROWS_BEFORE_GALLOP {
+            self.gallop(at);
         }
+    }
+
+    /// Skips any number of rows whose event time is after `at`, with a galloping search from the end.
+    fn gallop(&mut self, at: TimestampUs) {
         let times = self.event_times;
         let mut low = times.len();
         let mut step = 1;

@@ -81,8 +81,7 @@ impl Spine {
             )));
         }
         let mut distinct = DistinctKeys::default();
-        let mut number_of = |key: KeyRef<'_>| distinct.number_of(key.bytes, || key.bucket);
-        let numbers = parts.iter().map(|part| part.distinct.keys().iter().map(&mut number_of).collect());
+        let numbers = parts.iter().map(|part| distinct.numbers_of(part.distinct.keys().iter()));
         let numbers = numbers.collect::<Vec<Vec<u32>>>();
         let groups = KeyGroups::of(distinct.keys())?;
         let places = places_of_rows(parts, &numbers, &groups.rows);

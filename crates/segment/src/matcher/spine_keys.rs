@@ -12,7 +12,7 @@ use arrow::{
 use foldhash::quality::RandomState;
 use lineate_types::{Bucket, EntityKey, KeyType, KeyValue};
 
-use crate::{Error, Result, run::distinct_keys::DistinctKeys, schema::EntityKeys, text_numbers::TextNumbers};
+use crate::{Error, Result, run::{EncodedKeys, KeyRef, distinct_keys::DistinctKeys}, schema::EntityKeys, text_numbers::TextNumbers};
 
 /// The number for rows with a null key. There are fewer than `u32::MAX` rows.
 pub(super) const NO_KEY: u32 = u32::MAX;
@@ -99,15 +99,17 @@ impl SpineKeys {
         let mut numbered = columns.iter().map(|column| &column.rows);
         let first = numbered.next().cloned().unwrap_or_default();
         let rows = numbered.fold(first, |rows, column| combine(&rows, column));
-        let (mut distinct, mut bytes) = (DistinctKeys::default(), Vec::new());
+        let (mut keys, mut bytes) = (EncodedKeys::default(), Vec::new());
         for (row, number) in rows.iter().enumerate() {
             // A new key has the next number.
-            if *number as usize == distinct.keys().len() {
+            if *number as usize == keys.len() {
                 bytes.clear();
                 EntityKey::encode_into(columns.iter().map(|column| column.value(row)), &mut bytes)?;
-                distinct.number_of(&bytes, || Bucket::of_key(&bytes));
+                keys.push(KeyRef { bucket: Bucket::of_key(&bytes), bytes: &bytes });
             }
         }
+        let mut distinct = DistinctKeys::default();
+        distinct.numbers_of(keys.iter());
         Ok(Self { distinct, rows })
     }
 

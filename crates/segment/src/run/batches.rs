@@ -1,6 +1,6 @@
 //! Batches of canonical rows with consecutive row numbers, from which rows are gathered by number.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array},
@@ -87,19 +87,20 @@ impl RowBatches {
     }
 
     /// Joins all batches to one. They must have the columns of `schema`. `order` lists each row once, and sorts each column while it is
-    /// still in the cache. Only one column at a time takes its memory twice.
+    /// still in the cache. Only one column at a time takes its memory twice. `ready` has the columns that are done, by position.
     ///
     /// # Errors
     /// The batches have other columns.
-    pub(crate) fn into_batch(self, schema: &SchemaRef, order: Option<&UInt32Array>) -> Result<RecordBatch> {
+    pub(crate) fn into_batch(self, schema: &SchemaRef, order: Option<&UInt32Array>, mut ready: BTreeMap<usize, ArrayRef>) -> Result<RecordBatch> {
         let columns_of = |placed: SizedBatch| placed.batch.into_parts().1.into_iter();
         let mut parts: Vec<_> = self.batches.into_iter().map(columns_of).collect();
         let mut columns = Vec::with_capacity(schema.fields().len());
-        for field in schema.fields() {
-            let column = joined(field, parts.iter_mut().filter_map(Iterator::next).collect())?;
-            columns.push(match order {
-                Some(order) => take(&column, order, None)?,
-                None => column,
+        for (position, field) in schema.fields().iter().enumerate() {
+            let parts = parts.iter_mut().filter_map(Iterator::next).collect();
+            columns.push(match (ready.remove(&position), order) {
+                (Some(column), _) => column,
+                (None, Some(order)) => take(&joined(field, parts)?, order, None)?,
+                (None, None) => joined(field, parts)?,
             });
         }
         let options = RecordBatchOptions::new().with_row_count(Some(self.rows as usize));
@@ -430,7 +431,7 @@ mod tests {
     fn consecutive_rows_of_sorted_columns_are_not_copied() {
         let schema = batch(0, 0, 2).schema();
         let order = UInt32Array::from(vec![4, 0, 3, 1, 2]);
-        let sorted = pushed([(2, 2), (3, 2)]).into_batch(&schema, Some(&order)).expect("alike");
+        let sorted = pushed([(2, 2), (3, 2)]).into_batch(&schema, Some(&order), BTreeMap::new()).expect("alike");
         let batches = RowBatches::of(sorted.clone(), 0).expect("few");
         let values = |batch: &RecordBatch| batch.column(1).as_primitive::<Int64Type>().values().clone();
         let gathered = |rows: &[u32]| batches.slice_or_gather(rows, &schema).map(|rows| values(&rows));

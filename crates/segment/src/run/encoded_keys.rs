@@ -5,7 +5,7 @@ use std::ops::Range;
 use arrow::array::RecordBatch;
 use lineate_types::Bucket;
 
-use super::KeyRef;
+use super::{KeyRef, key_lookup::KEYS_AT_ONCE};
 use crate::{
     Error, Result,
     schema::{EntityKeys, ViewSchema},
@@ -26,18 +26,27 @@ impl EncodedKeys {
     /// # Errors
     /// A key column has another Arrow type or holds a null, or a key is too long.
     pub fn of(batch: &RecordBatch, schema: &ViewSchema) -> Result<Self> {
-        let columns = key_columns(batch, schema)?;
-        let rows = batch.num_rows();
-        let mut keys =
-            Self { bytes: Vec::new(), ends: Vec::with_capacity(rows), buckets: Vec::with_capacity(rows) };
-        for row in 0..rows {
-            let start = keys.bytes.len();
-            encode_key(&columns, row, &mut keys.bytes)?;
-            let (_, key) = keys.bytes.split_at(start);
-            keys.buckets.push(Bucket::of_key(key));
-            keys.ends.push(keys.bytes.len());
+        Self::with_buckets(batch, schema, |keys, buckets| buckets.extend(keys.iter().map(|key| Bucket::of_key(key))))
+    }
+
+    /// Like [`Self::of`]. `add_buckets` gets up to [`KEYS_AT_ONCE`] keys at a time, and must add the bucket of each.
+    pub(super) fn with_buckets(
+        batch: &RecordBatch,
+        schema: &ViewSchema,
+        mut add_buckets: impl FnMut(&[&[u8]], &mut Vec<Bucket>),
+    ) -> Result<Self> {
+        let (columns, rows) = (key_columns(batch, schema)?, batch.num_rows());
+        let (mut bytes, mut ends, mut buckets) = (Vec::new(), Vec::with_capacity(rows), Vec::with_capacity(rows));
+        for first in (0..rows).step_by(KEYS_AT_ONCE) {
+            let mut start = bytes.len();
+            for row in first..rows.min(first + KEYS_AT_ONCE) {
+                encode_key(&columns, row, &mut bytes)?;
+                ends.push(bytes.len());
+            }
+            let key = |end: &usize| bytes.get(std::mem::replace(&mut start, *end)..*end).unwrap_or_default();
+            add_buckets(&ends.iter().skip(first).map(key).collect::<Vec<_>>(), &mut buckets);
         }
-        Ok(keys)
+        Ok(Self { bytes, ends, buckets })
     }
 
     /// Appends the key of the next row.
@@ -58,6 +67,7 @@ impl EncodedKeys {
     }
 
     /// Returns the key of a row.
+    #[inline]
     pub fn get(&self, row: usize) -> Option<KeyRef<'_>> {
         let end = *self.ends.get(row)?;
         let start = match row.checked_sub(1) {
@@ -112,7 +122,7 @@ impl EncodedKeys {
 ///
 /// # Errors
 /// A column has another Arrow type.
-pub(super) fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<EntityKeys<'a>> {
+fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Result<EntityKeys<'a>> {
     let columns: Vec<_> =
         batch.columns().iter().zip(schema.keys()).map(|(column, key)| (column, key.key_type)).collect();
     EntityKeys::of_rows(&columns, batch.num_rows())
@@ -122,7 +132,8 @@ pub(super) fn key_columns<'a>(batch: &'a RecordBatch, schema: &ViewSchema) -> Re
 ///
 /// # Errors
 /// A part of the key is null, or it is too long.
-pub(super) fn encode_key(columns: &EntityKeys<'_>, row: usize, bytes: &mut Vec<u8>) -> Result<()> {
+#[inline]
+fn encode_key(columns: &EntityKeys<'_>, row: usize, bytes: &mut Vec<u8>) -> Result<()> {
     match columns.encode_into(row, bytes)? {
         true => Ok(()),
         false => Err(Error::Invalid(format!("row {} has a null key", row + 1))),

@@ -18,14 +18,17 @@ const FACTOR: u64 = 0x1319_8a2e_0370_7345;
 
 impl<'a> HashedKey<'a> {
     /// Hashes the canonical bytes of a key (`docs/formats/key.md`).
+    #[inline]
     pub fn of(bytes: &'a [u8]) -> Self {
         let (words, rest) = bytes.as_chunks::<8>();
-        let mut last = [0; 8];
-        last.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
+        // Reading some bytes twice is quicker than copying the rest.
+        let last = match bytes.last_chunk() {
+            Some(word) => u64::from_le_bytes(*word),
+            None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        };
         let start = SEED ^ bytes.len() as u64;
-        let hash =
-            words.iter().chain([&last]).fold(start, |hash, word| mix(hash ^ u64::from_le_bytes(*word)));
-        Self { bytes, hash: mix(hash) }
+        let hash = words.iter().fold(start, |hash, word| mix(hash ^ u64::from_le_bytes(*word)));
+        Self { bytes, hash: mix(mix(hash ^ last)) }
     }
 
     /// The bytes of the key.

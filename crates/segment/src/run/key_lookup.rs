@@ -4,7 +4,7 @@
 //! never wait long: tables are small, so that growing one is quick, and a search visits few slots for any hashes. Keys
 //! without a free slot nearby, such as those chosen to collide, are stored in an ordered map.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, hint::black_box};
 
 use super::HashedKey;
 
@@ -27,6 +27,8 @@ struct Table {
     used: usize,
 }
 
+/// The keys that are found together. What is read for them stays in the cache.
+pub(super) const KEYS_AT_ONCE: usize = 512;
 const TABLES: usize = 32;
 /// The maximum number of slots that a search visits.
 const REACH: usize = 32;
@@ -48,6 +50,24 @@ impl KeyLookup {
             None if !self.crowded.is_empty() => self.crowded.get(key.bytes()).copied(),
             found => found,
         }
+    }
+
+    /// Returns the numbers of up to [`KEYS_AT_ONCE`] keys. A few can be missing although they were added; [`Self::find`] has those.
+    ///
+    /// Finding one key waits for memory several times in a row: for its slot, and for its bytes. Here, each step is done for all keys. Its
+    /// reads do not depend on each other, so the processor overlaps them.
+    pub(super) fn find_most<'k>(&self, keys: &[HashedKey<'_>], bytes_of: impl Fn(u32) -> &'k [u8]) -> Vec<Option<u32>> {
+        let places = || keys.iter().map(|key| tag_of(*key)).filter_map(|tag| Some((self.tables.get(table_of(tag))?, tag)));
+        black_box(places().fold(0, |all, (table, tag)| all ^ table.first_slot(tag)));
+        let mut numbers = Vec::with_capacity(keys.len());
+        numbers.extend(places().map(|(table, tag)| table.find(tag, |_| true)));
+        let known: Vec<&[u8]> = numbers.iter().map(|number| number.map_or(&[] as &[u8], &bytes_of)).collect();
+        let ends = known.iter().filter_map(|bytes| bytes.first().zip(bytes.last()));
+        black_box(ends.fold(0, |all, (first, last)| all ^ first ^ last));
+        for ((number, known), key) in numbers.iter_mut().zip(known).zip(keys) {
+            *number = number.filter(|_| known == key.bytes());
+        }
+        numbers
     }
 
     /// Adds a new key. Its number must be less than `u32::MAX`.
@@ -101,6 +121,11 @@ impl Table {
             }
         }
         None
+    }
+
+    /// Returns the slot at which the search for a key begins.
+    fn first_slot(&self, tag: u32) -> u64 {
+        self.places(tag).next().and_then(|place| self.slots.get(place)).copied().unwrap_or(0)
     }
 
     /// Returns true if there are enough free slots for one more key, so that searches stay short.
@@ -161,6 +186,9 @@ mod tests {
         for number in 0..keys {
             assert_eq!(lookup.find(key(number), bytes_of), Some(number));
         }
+        let found = lookup.find_most(&(0..keys).map(key).collect::<Vec<_>>(), bytes_of);
+        assert_eq!(found.first(), Some(&Some(0)));
+        assert!((0..).zip(found).all(|(number, found)| found.is_none_or(|found| found == number)));
         lookup
     }
 

@@ -43,7 +43,7 @@ pub struct RowTimes {
 }
 
 /// Created times, some of them null.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct CreatedTimes {
     /// Microseconds. Values behind nulls are meaningless.
     pub values: ScalarBuffer<i64>,
@@ -61,6 +61,16 @@ pub struct RunKeys {
     first_rows: Option<Vec<u32>>,
     times: RowTimes,
     latest_commit: TimestampUs,
+}
+
+impl PartialEq for CreatedTimes {
+    fn eq(&self, other: &Self) -> bool {
+        let is_null = |row: usize| self.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row));
+        let mut pairs = self.values.iter().zip(&other.values).enumerate();
+        self.nulls == other.nulls
+            && self.values.len() == other.values.len()
+            && pairs.all(|(row, (a, b))| a == b || is_null(row))
+    }
 }
 
 impl RunKeys {
@@ -151,6 +161,7 @@ impl RunKeys {
     }
 
     /// Returns the entries of the key at a position, in ascending order of rank.
+    #[inline]
     pub fn rows_of(&self, position: usize) -> Range<usize> {
         let start_of = |position: usize| {
             let start = self.starts.get(position);
@@ -187,11 +198,13 @@ impl RunKeys {
     }
 
     /// Returns the event time of entry `index`.
+    #[inline]
     pub fn event_time(&self, index: usize) -> TimestampUs {
         TimestampUs(at(&self.times.event, index))
     }
 
     /// Returns the rank of entry `index`. Without [`Self::has_ranks`], it has only the times that decide whether the row is visible.
+    #[inline]
     pub fn rank(&self, index: usize) -> Rank {
         self.times.rank(index)
     }

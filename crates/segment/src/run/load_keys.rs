@@ -6,44 +6,28 @@
 use arrow::array::RecordBatch;
 use lineate_types::{Bucket, limits};
 
-use super::{
-    EncodedKeys, HashedKey, KeyRef,
-    distinct_keys::DistinctKeys,
-    encoded_keys::{encode_key, key_columns},
-};
+use super::{EncodedKeys, HashedKey, KeyRef, key_lookup::KeyLookup};
 use crate::{Result, schema::ViewSchema};
 
 /// Finds the keys of one batch after the other. It remembers the first keys of the load.
 #[derive(Debug)]
 pub struct KeyEncoder {
-    known: DistinctKeys,
-    /// For each known key, its number among those of its range of buckets.
-    in_ranges: Vec<u32>,
+    /// For each known key: its number, bucket and length, and then its bytes. So one read from memory gets all that a row needs.
+    entries: Vec<u8>,
+    /// Where the entry of each known key begins.
+    offsets: KeyLookup,
     /// The number of known keys of each range.
     of_ranges: [u32; limits::BUCKET_RANGES as usize],
-    /// The known keys as integers, if they have a single column of integers. Otherwise, this is empty.
-    integers: Vec<i64>,
-    /// The known key that was found last.
-    last: u32,
     /// The memory use up to which keys are remembered.
     most_bytes: usize,
 }
 
-/// The keys of a batch, in row order. The encoder has the bytes of those that it remembers.
+/// The keys of a batch, in row order.
 #[derive(Debug)]
 pub struct BatchKeys {
-    places: Vec<Place>,
-    /// The keys that the encoder does not remember.
-    others: EncodedKeys,
-}
-
-/// Where the key of a row is.
-#[derive(Debug, Clone, Copy)]
-enum Place {
-    /// The number of a known key of the encoder.
-    Known(u32),
-    /// A position in [`BatchKeys::others`].
-    Other(u32),
+    keys: EncodedKeys,
+    /// The number of each key among the known ones of its range of buckets, or [`UNKNOWN`].
+    numbers: Vec<u32>,
 }
 
 /// The key of a row to sort.
@@ -57,6 +41,9 @@ pub struct RowKey<'k> {
 
 /// The default memory use up to which an encoder remembers more keys.
 const KNOWN_BYTES: usize = 16 * 1024 * 1024;
+/// The number of a key that is not remembered.
+const UNKNOWN: u32 = u32::MAX;
+const _: () = assert!(limits::KEY_BYTES <= u16::MAX as usize, "an entry has two bytes for the length");
 
 impl Default for KeyEncoder {
     fn default() -> Self {
@@ -67,14 +54,8 @@ impl Default for KeyEncoder {
 impl KeyEncoder {
     /// Creates an encoder that remembers keys until they use some bytes of memory.
     fn remembering(most_bytes: usize) -> Self {
-        Self {
-            known: DistinctKeys::default(),
-            in_ranges: Vec::new(),
-            of_ranges: [0; limits::BUCKET_RANGES as usize],
-            integers: Vec::new(),
-            last: 0,
-            most_bytes,
-        }
+        let of_ranges = [0; limits::BUCKET_RANGES as usize];
+        Self { entries: Vec::new(), offsets: KeyLookup::default(), of_ranges, most_bytes }
     }
 
     /// Finds the keys of a canonical batch. All batches must be of the same view version.
@@ -82,111 +63,98 @@ impl KeyEncoder {
     /// # Errors
     /// The batch is not canonical, or a key is too long.
     pub fn encode(&mut self, batch: &RecordBatch, schema: &ViewSchema) -> Result<BatchKeys> {
-        // No key is null, so either all known keys are integers, or none.
         schema.check(batch)?;
-        let columns = key_columns(batch, schema)?;
-        let integers = columns.integers();
-        let mut keys =
-            BatchKeys { places: Vec::with_capacity(batch.num_rows()), others: EncodedKeys::default() };
-        let mut bytes = Vec::new();
-        for row in 0..batch.num_rows() {
-            let integer = integers.and_then(|integers| integers.get(row)).copied();
-            let likely = integer.and_then(|integer| self.likely(|number| self.is_integer(number, integer)));
-            let number = if likely.is_some() {
-                likely
-            } else {
-                bytes.clear();
-                encode_key(&columns, row, &mut bytes)?;
-                self.number_of(&bytes, integer)
-            };
-            keys.places.push(match number {
-                Some(number) => {
-                    self.last = number;
-                    Place::Known(number)
-                }
-                None => {
-                    let position = keys.others.len() as u32;
-                    keys.others.push(KeyRef { bucket: Bucket::of_key(&bytes), bytes: &bytes });
-                    Place::Other(position)
-                }
-            });
-        }
-        Ok(keys)
+        let mut numbers = Vec::with_capacity(batch.num_rows());
+        let keys = EncodedKeys::with_buckets(batch, schema, |keys, buckets| {
+            let keys: Vec<HashedKey<'_>> = keys.iter().map(|bytes| HashedKey::of(bytes)).collect();
+            let found = self.offsets.find_most(&keys, |offset| entry(&self.entries, offset).1.bytes);
+            for (offset, key) in found.into_iter().zip(keys) {
+                let (number, bucket) = match offset {
+                    Some(offset) => self.known(offset),
+                    None => self.find_or_add(key),
+                };
+                numbers.push(number);
+                buckets.push(bucket);
+            }
+        })?;
+        Ok(BatchKeys { keys, numbers })
     }
 
-    /// Returns the buckets of the keys of a batch, in row order.
+    /// See [`BatchKeys::buckets`].
+    #[deprecated(note = "use `BatchKeys::buckets`")]
     pub fn buckets(&self, keys: &BatchKeys) -> impl Iterator<Item = Bucket> {
-        keys.places.iter().map(move |place| {
-            let (keys, position) = self.entry(keys, *place);
-            *keys.buckets().get(position).expect("invariant: every place has a key")
-        })
+        keys.buckets()
     }
 
-    /// Returns the key of a row of a batch, for a sorter that may get all rows of the load.
+    /// See [`BatchKeys::key`].
+    #[deprecated(note = "use `BatchKeys::key`")]
     pub fn key<'k>(&'k self, keys: &'k BatchKeys, row: usize) -> RowKey<'k> {
-        self.row_key(keys, row, |number| number)
+        keys.key(row)
     }
 
-    /// Returns the key of a row of a batch, for a sorter that only gets rows of one range of buckets. Its numbers are smaller than those
-    /// of [`Self::key`].
+    /// See [`BatchKeys::key_of_range`].
+    #[deprecated(note = "use `BatchKeys::key_of_range`")]
     pub fn key_of_range<'k>(&'k self, keys: &'k BatchKeys, row: usize) -> RowKey<'k> {
-        let in_range = |number: u32| self.in_ranges.get(number as usize);
-        self.row_key(keys, row, |number| *in_range(number).expect("invariant: every known key is in a range"))
+        keys.key_of_range(row)
     }
 
-    fn row_key<'k>(&'k self, keys: &'k BatchKeys, row: usize, number: impl Fn(u32) -> u32) -> RowKey<'k> {
-        let place = *keys.places.get(row).expect("invariant: every row has a key");
-        let number = match place {
-            Place::Known(known) => Some(number(known)),
-            Place::Other(_) => None,
-        };
-        let (keys, position) = self.entry(keys, place);
-        RowKey { keys, position, number }
+    /// Returns the number and the bucket in an entry.
+    fn known(&self, offset: u32) -> (u32, Bucket) {
+        let (number, key) = entry(&self.entries, offset);
+        (number, key.bucket)
     }
 
-    /// Returns the keys that contain the one at a place, and its position there.
-    fn entry<'k>(&'k self, keys: &'k BatchKeys, place: Place) -> (&'k EncodedKeys, usize) {
-        match place {
-            Place::Known(number) => (self.known.keys(), number as usize),
-            Place::Other(position) => (&keys.others, position as usize),
+    /// Returns the number and the bucket of a key. Remembers a new one if there is space for it.
+    fn find_or_add(&mut self, key: HashedKey<'_>) -> (u32, Bucket) {
+        if let Some(offset) = self.offsets.find(key, |offset| entry(&self.entries, offset).1.bytes) {
+            return self.known(offset);
         }
-    }
-
-    /// Returns the key that the next row probably has, if `is_it` returns true for it. Files often have the same keys in the same order
-    /// again and again, or all rows of a key one after the other.
-    fn likely(&self, is_it: impl Fn(usize) -> bool) -> Option<u32> {
-        [self.last.saturating_add(1), self.last].into_iter().find(|number| is_it(*number as usize))
-    }
-
-    fn is_integer(&self, number: usize, integer: i64) -> bool {
-        self.integers.get(number) == Some(&integer)
-    }
-
-    fn is_key(&self, number: usize, bytes: &[u8]) -> bool {
-        self.known.keys().get(number).is_some_and(|key| key.bytes == bytes)
-    }
-
-    /// Returns the number of a key that is not a [likely](Self::likely) integer. Returns `None` if it is new and there is no space for it.
-    fn number_of(&mut self, bytes: &[u8], integer: Option<i64>) -> Option<u32> {
-        if integer.is_none()
-            && let Some(likely) = self.likely(|number| self.is_key(number, bytes))
-        {
-            return Some(likely);
+        let (bytes, bucket) = (key.bytes(), Bucket::of_key(key.bytes()));
+        if self.entries.capacity() + self.offsets.bytes() >= self.most_bytes {
+            return (UNKNOWN, bucket);
         }
-        let key = HashedKey::of(bytes);
-        if let Some(known) = self.known.find(key) {
-            return Some(known);
-        }
-        if self.known.memory_bytes() >= self.most_bytes {
-            return None;
-        }
-        let bucket = Bucket::of_key(bytes);
         let of_range = self.of_ranges.get_mut(usize::from(bucket.range().0));
         let of_range = of_range.expect("invariant: every bucket is in one of the ranges");
-        self.in_ranges.push(*of_range);
-        *of_range += 1;
-        self.integers.extend(integer);
-        Some(self.known.add(key, bucket))
+        let (number, offset) = (std::mem::replace(of_range, *of_range + 1), self.entries.len() as u32);
+        self.entries.extend(number.to_le_bytes());
+        self.entries.extend(bucket.0.to_le_bytes());
+        self.entries.extend((bytes.len() as u16).to_le_bytes());
+        self.entries.extend_from_slice(bytes);
+        self.offsets.insert(key, offset, |offset| entry(&self.entries, offset).1.bytes);
+        (number, bucket)
+    }
+}
+
+/// Returns the number and the key of the entry at an offset.
+#[inline]
+fn entry(entries: &[u8], offset: u32) -> (u32, KeyRef<'_>) {
+    let entry = || {
+        let (&[n0, n1, n2, n3, b0, b1, l0, l1], rest) = entries.get(offset as usize..)?.split_first_chunk()?;
+        let bytes = rest.get(..usize::from(u16::from_le_bytes([l0, l1])))?;
+        Some((u32::from_le_bytes([n0, n1, n2, n3]), KeyRef { bucket: Bucket(u16::from_le_bytes([b0, b1])), bytes }))
+    };
+    entry().expect("invariant: offsets are those of whole entries")
+}
+
+impl BatchKeys {
+    /// Returns the buckets of the keys, in row order.
+    pub fn buckets(&self) -> impl Iterator<Item = Bucket> {
+        self.keys.buckets().iter().copied()
+    }
+
+    /// Returns the key of a row, for a sorter that may get all rows of the load.
+    pub fn key(&self, row: usize) -> RowKey<'_> {
+        let key = self.key_of_range(row);
+        let range = u32::from(key.get().bucket.range().0);
+        RowKey { number: key.number.map(|number| number * u32::from(limits::BUCKET_RANGES) + range), ..key }
+    }
+
+    /// Returns the key of a row, for a sorter that only gets rows of one range of buckets. Its numbers are smaller than those of
+    /// [`Self::key`].
+    #[inline]
+    pub fn key_of_range(&self, row: usize) -> RowKey<'_> {
+        let number = *self.numbers.get(row).expect("invariant: every row has a key");
+        RowKey { keys: &self.keys, position: row, number: (number != UNKNOWN).then_some(number) }
     }
 }
 
@@ -197,6 +165,7 @@ impl<'k> RowKey<'k> {
     }
 
     /// A small number, if the key has one. Keys with the same number are equal.
+    #[inline]
     pub(super) fn number(&self) -> Option<usize> {
         self.number.map(|number| number as usize)
     }
@@ -297,17 +266,17 @@ mod tests {
                 let rows = batch(keys, &schema);
                 let found = encoder.encode(&rows, &schema).expect("short");
                 let expected = EncodedKeys::of(&rows, &schema).expect("short");
-                prop_assert!(encoder.buckets(&found).eq(expected.buckets().iter().copied()));
-                let numbered = (0..rows.num_rows()).map(|row| encoder.key(&found, row));
+                prop_assert!(found.buckets().eq(expected.buckets().iter().copied()));
+                let numbered = (0..rows.num_rows()).map(|row| found.key(row));
                 prop_assert!(numbered.map(|key| key.get()).eq(expected.iter()));
-                let numbered = (0..rows.num_rows()).map(|row| (encoder.key(&found, row), first + row as i64));
+                let numbered = (0..rows.num_rows()).map(|row| (found.key(row), first + row as i64));
                 all.push_keyed(&rows, numbered).expect("small");
                 all_plain.push(&rows, (0..rows.num_rows()).map(|row| first + row as i64)).expect("small");
                 for (row, key) in expected.iter().enumerate() {
                     let (sorter, plain) =
                         ranges.entry(key.bucket.range()).or_insert_with(|| (new_sorter(), new_sorter()));
                     let (one, ordinal) = (rows.slice(row, 1), first + row as i64);
-                    let numbered = [(encoder.key_of_range(&found, row), ordinal)];
+                    let numbered = [(found.key_of_range(row), ordinal)];
                     sorter.push_keyed(&one, numbered.into_iter()).expect("small");
                     plain.push(&one, [ordinal].into_iter()).expect("small");
                 }

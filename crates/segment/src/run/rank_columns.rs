@@ -2,10 +2,12 @@
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray},
+    buffer::ScalarBuffer,
     datatypes::TimestampMicrosecondType,
 };
 use lineate_types::TimestampUs;
 
+use super::{CommitTimes, CreatedTimes, RowTimes};
 use crate::{Error, Result, schema::ViewSchema};
 
 /// The times and tombstone marks of a canonical batch.
@@ -54,9 +56,19 @@ impl<'a> RankColumns<'a> {
         created_times.is_valid(row).then(|| TimestampUs(created_times.value(row)))
     }
 
-    /// Returns true if any row is a tombstone.
-    pub(super) fn has_deleted(&self) -> bool {
-        self.deleted.values().count_set_bits() > 0
+    /// Returns the times of rows that are committed together. They share the memory of the columns.
+    pub(super) fn row_times(&self, ordinals: ScalarBuffer<i64>, commit_time: TimestampUs) -> RowTimes {
+        let created = self.created_times.filter(|times| times.null_count() < times.len());
+        RowTimes {
+            event: self.event_times.values().clone(),
+            created: created.map(|times| CreatedTimes {
+                values: times.values().clone(),
+                nulls: times.nulls().filter(|nulls| nulls.null_count() > 0).cloned(),
+            }),
+            commit: CommitTimes::Constant(commit_time),
+            ordinal: Some(ordinals),
+            deleted: Some(self.deleted.values()).filter(|marks| marks.count_set_bits() > 0).cloned(),
+        }
     }
 
     /// Returns true if a row is a tombstone.

@@ -6,16 +6,16 @@
 //! The rows of a key are far apart. So each column is sorted as a whole, which reads each of its cache lines from memory once. Gathering
 //! a few rows of all columns at a time would read them again and again.
 
-use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{
     array::{ArrayRef, RecordBatch, UInt32Array},
-    buffer::{BooleanBuffer, NullBuffer},
+    compute::take,
 };
 use lineate_types::{TimestampUs, limits};
 
 use super::{
-    CommitTimes, CreatedTimes, EncodedKeys, KeyRef, RowKey, RowTimes, RunKeys, SortedRun,
+    EncodedKeys, RowKey, RunKeys, SortedRun,
     batches::{RowBatches, column_bytes},
     distinct_keys::DistinctKeys,
     group::KeyGroups,
@@ -33,14 +33,16 @@ pub struct RunSorter {
     /// The size of the values of each column.
     column_bytes: Vec<usize>,
     keys: DistinctKeys,
-    /// For each number of a [`RowKey`], the number of the key in `keys` if it was found there. This is small beside `keys`.
-    found: Vec<Option<u32>>,
+    /// For each number of a [`RowKey`], the number of the key in `keys` or [`NOT_FOUND`]. This is small beside `keys`.
+    found: Vec<u32>,
     /// For each row, the number of its key.
     key_numbers: Vec<u32>,
     /// For each row, its position in the load.
     ordinals: Vec<i64>,
 }
 
+/// Stands for the number of a key that was not looked up yet.
+const NOT_FOUND: u32 = u32::MAX;
 /// The memory use per row, not counting columns and keys.
 const BYTES_PER_ROW: usize = size_of::<u32>() + size_of::<i64>();
 /// The additional memory use per row while rows are sorted: their order, and their times in this order.
@@ -97,26 +99,31 @@ impl RunSorter {
         }
         self.batches.push(batch.clone(), batch_bytes)?;
         self.column_bytes.iter_mut().zip(of_columns).for_each(|(total, bytes)| *total += bytes);
-        for (key, ordinal) in rows {
-            let number = self.number_of(&key);
-            self.key_numbers.push(number);
-            self.ordinals.push(ordinal);
-        }
+        // Keys with a number are looked up only once.
+        let (first, mut unknown) = (self.key_numbers.len(), Vec::new());
+        self.key_numbers.reserve(expected);
+        self.ordinals.extend(rows.enumerate().map(|(row, (key, ordinal))| {
+            let found = key.number().and_then(|number| self.found.get(number)).copied().unwrap_or(NOT_FOUND);
+            if found == NOT_FOUND {
+                unknown.push((first + row, key));
+            }
+            self.key_numbers.push(found);
+            ordinal
+        }));
+        self.look_up(&unknown);
         Ok(())
     }
 
-    /// Returns the number of a key in `keys`. Keys with a number are looked up only once.
-    fn number_of(&mut self, key: &RowKey<'_>) -> u32 {
-        if let Some(found) = key.number().and_then(|number| self.found.get(number)).copied().flatten() {
-            return found;
+    /// Sets the key numbers of some rows.
+    fn look_up(&mut self, rows: &[(usize, RowKey<'_>)]) {
+        let numbers = self.keys.numbers_of(rows.iter().map(|(_, key)| key.get()));
+        for ((row, key), found) in rows.iter().zip(numbers) {
+            *self.key_numbers.get_mut(*row).expect("invariant: the row was added") = found;
+            if let Some(number) = key.number() {
+                self.found.resize(self.found.len().max(number + 1), NOT_FOUND);
+                *self.found.get_mut(number).expect("invariant: it was made long enough") = found;
+            }
         }
-        let KeyRef { bucket, bytes } = key.get();
-        let found = self.keys.number_of(bytes, || bucket);
-        if let Some(number) = key.number() {
-            self.found.resize(self.found.len().max(number + 1), None);
-            *self.found.get_mut(number).expect("invariant: it was made long enough") = Some(found);
-        }
-        found
     }
 
     /// Returns the memory use in bytes.
@@ -146,85 +153,46 @@ impl RunSorter {
         let Self { schema, batches, column_bytes, keys, key_numbers, ordinals, found: _ } = self;
         let mut groups = KeyGroups::of_numbers(keys.keys(), &key_numbers)?;
         drop((keys, key_numbers));
-        let times = sort_by_rank(&mut groups, &batches, &schema, &ordinals, commit_time)?;
-        drop(ordinals);
+        let mut of_ranks: BTreeMap<usize, ArrayRef> = BTreeMap::new();
+        for position in RankColumns::positions(&schema) {
+            of_ranks.insert(position, batches.column(schema.arrow(), position)?);
+        }
+        sort_by_rank(&mut groups, &RankColumns::of_columns(|position| of_ranks.get(&position), &schema)?, &ordinals);
         let KeyGroups { keys, starts, rows: order } = groups;
+        let ordinal = |row: &u32| *ordinals.get(*row as usize).expect("invariant: every row has an ordinal");
+        let sorted_ordinals = order.iter().map(ordinal).collect();
+        drop(ordinals);
+        let order = UInt32Array::from(order);
+        for column in of_ranks.values_mut() {
+            *column = take(column, &order, None)?;
+        }
+        let ranks = RankColumns::of_columns(|position| of_ranks.get(&position), &schema)?;
+        let times = ranks.row_times(sorted_ordinals, commit_time);
         // Sorting a nested column as a whole would need an index for each of its elements.
         let is_nested = schema.arrow().fields().iter().any(|field| field.data_type().is_nested());
         let (rows, places) = match is_nested {
-            true => (batches.into_batch(schema.arrow(), None)?, Some(order)),
-            false => (batches.into_batch(schema.arrow(), Some(&UInt32Array::from(order)))?, None),
+            true => (batches.into_batch(schema.arrow(), None, BTreeMap::new())?, Some(order.values().to_vec())),
+            false => (batches.into_batch(schema.arrow(), Some(&order), of_ranks)?, None),
         };
         let batches = RowBatches::of(rows, column_bytes.iter().sum())?;
         Ok(SortedRun::new(RunKeys::new(keys, starts, times)?, Arc::new(batches), places))
     }
 }
 
-/// Sorts the rows of each key by rank, and returns the times of all rows in run order.
-fn sort_by_rank(
-    groups: &mut KeyGroups,
-    batches: &RowBatches,
-    schema: &ViewSchema,
-    ordinals: &[i64],
-    commit_time: TimestampUs,
-) -> Result<RowTimes> {
-    let mut columns: BTreeMap<usize, ArrayRef> = BTreeMap::new();
-    for position in RankColumns::positions(schema) {
-        columns.insert(position, batches.column(schema.arrow(), position)?);
-    }
-    let ranks = RankColumns::of_columns(|position| columns.get(&position), schema)?;
-    let times = TimesOfRows { ranks, ordinals };
+/// Sorts the rows of each key by rank. All are committed together.
+fn sort_by_rank(groups: &mut KeyGroups, ranks: &RankColumns<'_>, ordinals: &[i64]) {
+    let event_times: Vec<i64> = groups.rows.iter().map(|row| ranks.event_times.value(*row as usize)).collect();
+    // Event times usually decide, so the others are read only if they are equal.
+    let rest = |row: u32| (ranks.created_time(row as usize), ordinals.get(row as usize));
+    let (mut later, mut timed) = (event_times.as_slice(), Vec::new());
     for rows in groups.groups_mut() {
-        if !rows.is_sorted_by(|a, b| times.compare(*a, *b).is_le()) {
-            rows.sort_by(|a, b| times.compare(*a, *b));
+        let times = later.split_off(..rows.len()).expect("invariant: every row has a time");
+        if times.is_sorted_by(|a, b| a < b) {
+            continue;
         }
-    }
-    Ok(times.in_order(&groups.rows, commit_time))
-}
-
-/// The times and marks of rows, by row number.
-struct TimesOfRows<'a> {
-    ranks: RankColumns<'a>,
-    ordinals: &'a [i64],
-}
-
-impl TimesOfRows<'_> {
-    /// Compares the ranks of two rows of a key. Event times usually decide, so the others are read only if they are equal.
-    fn compare(&self, a: u32, b: u32) -> Ordering {
-        let created = |row: u32| self.ranks.created_time(row as usize);
-        let by_event_time = self.event_time(a).cmp(&self.event_time(b));
-        by_event_time
-            .then_with(|| created(a).cmp(&created(b)))
-            .then_with(|| self.ordinal(a).cmp(&self.ordinal(b)))
-    }
-
-    /// Returns the times of all rows, which are committed together, in the order of `rows`.
-    fn in_order(&self, rows: &[u32], commit_time: TimestampUs) -> RowTimes {
-        let created = || rows.iter().map(|row| self.ranks.created_time(*row as usize));
-        let has_created = created().any(|time| time.is_some());
-        let created = has_created.then(|| {
-            let nulls: NullBuffer = created().map(|time| time.is_some()).collect();
-            CreatedTimes {
-                values: created().map(|time| time.map_or(0, |time| time.0)).collect(),
-                nulls: Some(nulls).filter(|nulls| nulls.null_count() > 0),
-            }
-        });
-        let deleted =
-            || rows.iter().map(|row| self.ranks.is_deleted(*row as usize)).collect::<BooleanBuffer>();
-        RowTimes {
-            event: rows.iter().map(|row| self.event_time(*row)).collect(),
-            created,
-            commit: CommitTimes::Constant(commit_time),
-            ordinal: Some(rows.iter().map(|row| self.ordinal(*row)).collect()),
-            deleted: self.ranks.has_deleted().then(deleted),
-        }
-    }
-
-    fn event_time(&self, row: u32) -> i64 {
-        self.ranks.event_times.value(row as usize)
-    }
-
-    fn ordinal(&self, row: u32) -> i64 {
-        *self.ordinals.get(row as usize).expect("invariant: every row has an ordinal")
+        timed.clear();
+        timed.extend(times.iter().copied().zip(rows.iter().copied()));
+        timed.sort_by(|(a_time, a), (b_time, b)| a_time.cmp(b_time).then_with(|| rest(*a).cmp(&rest(*b))));
+        rows.iter_mut().zip(&timed).for_each(|(row, (_, sorted))| *row = *sorted);
     }
 }

@@ -54,14 +54,6 @@ impl<'a> EntityKeys<'a> {
         Ok(Self { columns: columns.collect::<Result<_>>()?, rows })
     }
 
-    /// Returns the values of the only column, if there is one and it has integers. Those of null keys are meaningless.
-    pub(crate) fn integers(&self) -> Option<&'a [i64]> {
-        match self.columns.as_slice() {
-            [Column::Int64(array)] => Some(array.values()),
-            _ => None,
-        }
-    }
-
     /// Returns the values of the first column in row order. Null values are `None`.
     pub(crate) fn first_column(&self) -> impl Iterator<Item = Option<KeyValue<'a>>> {
         let column = self.columns.first();
@@ -91,6 +83,7 @@ impl<'a> EntityKeys<'a> {
     ///
     /// # Errors
     /// The key is longer than [`lineate_types::limits::KEY_BYTES`], or the row does not exist.
+    #[inline]
     pub fn encode_into(&self, row: usize, bytes: &mut Vec<u8>) -> Result<bool> {
         if row >= self.rows {
             return Err(no_row(row, self.rows));
@@ -134,6 +127,7 @@ impl<'a> Column<'a> {
         }
     }
 
+    #[inline(always)]
     fn is_null(&self, row: usize) -> bool {
         match self {
             Self::Bool(array) => array.is_null(row),
@@ -148,6 +142,7 @@ impl<'a> Column<'a> {
     }
 
     /// Returns the value of a row, which must exist and not be null.
+    #[inline(always)]
     fn value(&self, row: usize) -> KeyValue<'a> {
         match self {
             Self::Bool(array) => KeyValue::Bool(array.value(row)),

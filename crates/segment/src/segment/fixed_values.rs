@@ -82,7 +82,7 @@ impl<'a> FixedColumn<'a> {
         &self,
         file: &CheckedFile,
         rows: &[u32],
-        word: fn([u8; BYTES]) -> Word,
+        word: impl Fn([u8; BYTES]) -> Word,
     ) -> ParquetResult<ArrayRef> {
         let mut words = Vec::with_capacity(rows.len());
         let mut nulls = NullBufferBuilder::new(rows.len());
@@ -99,9 +99,10 @@ impl<'a> FixedColumn<'a> {
                     match &page.places {
                         None => {
                             nulls.append_n_non_nulls(wanted.len());
-                            for row in wanted {
-                                words.push(value(place(row))?);
-                            }
+                            // If the last row has a value, all have one.
+                            wanted.last().map(|last| value(place(last))).transpose()?;
+                            let found = wanted.iter().map(|row| values.get(place(row)));
+                            words.extend(found.map(|bytes| bytes.map_or(Word::default(), |bytes| word(*bytes))));
                         }
                         Some(places) => {
                             for row in wanted {

@@ -23,6 +23,7 @@ use arrow::{
     buffer::NullBuffer,
     datatypes::{DataType, Schema, ToByteSlice},
 };
+use lineate_segment::valid_values::append_valid;
 use parquet::{
     arrow::ArrowSchemaConverter,
     basic::Encoding,
@@ -120,10 +121,8 @@ impl<T: Number> Numbers<T> {
                 self.values.extend_from_slice(values);
             }
             Some(nulls) => {
-                let value = |row: usize| *values.get(row).expect("invariant: each bit has a value");
                 self.valid.append_buffer(nulls.inner());
-                self.values.reserve(values.len());
-                self.values.extend(nulls.valid_indices().map(value));
+                append_valid(values, nulls, &mut self.values);
             }
         }
     }

@@ -1,0 +1,70 @@
+//! Splits the batches of a load into slices of limited size, and finds their keys. This can be done in another thread than sorting.
+
+use arrow::array::RecordBatch;
+use lineate_segment::{
+    run::{BatchKeys, KeyEncoder, batch_bytes},
+    schema::ViewSchema,
+};
+use lineate_state::rows::copy_rows;
+
+use crate::Result;
+
+/// Prepares one batch after the other for a [`RangeWriter`](super::RangeWriter).
+pub(super) struct Slicer<'a> {
+    schema: &'a ViewSchema,
+    /// The maximum size of a slice, unless it is a single row.
+    slice_bytes: usize,
+    keys: KeyEncoder,
+    rows: u64,
+    /// The slicers of the same rows by other keys.
+    pub(super) copies: Vec<Self>,
+}
+
+/// The slices of a batch, and those of its copies.
+pub(super) struct Slices {
+    pub(super) own: Vec<Slice>,
+    pub(super) copies: Vec<Self>,
+}
+
+/// Some rows, with their size, their keys and the ordinal of the first row.
+pub(super) struct Slice {
+    pub(super) rows: RecordBatch,
+    pub(super) bytes: usize,
+    pub(super) keys: BatchKeys,
+    first: u64,
+}
+
+impl<'a> Slicer<'a> {
+    pub(super) fn new(schema: &'a ViewSchema, slice_bytes: usize) -> Self {
+        Self { schema, slice_bytes, keys: KeyEncoder::default(), rows: 0, copies: Vec::new() }
+    }
+
+    /// Prepares canonical rows. Their ordinals continue those of the previous rows.
+    ///
+    /// # Errors
+    /// Returns an error if a key is too long.
+    pub(super) fn slice(&mut self, batch: &RecordBatch) -> Result<Slices> {
+        let copies = self.copies.iter_mut().map(|copy| copy.slice(&copy_rows(batch, copy.schema)?));
+        let mut slices = Slices { own: Vec::new(), copies: copies.collect::<Result<_>>()? };
+        let mut waiting = vec![batch.clone()];
+        while let Some(rows) = waiting.pop() {
+            let (count, bytes) = (rows.num_rows(), batch_bytes(&rows));
+            if count > 1 && bytes > self.slice_bytes {
+                waiting.push(rows.slice(count / 2, count - count / 2));
+                waiting.push(rows.slice(0, count / 2));
+            } else if count > 0 {
+                let keys = self.keys.encode(&rows, self.schema)?;
+                slices.own.push(Slice { rows, bytes, keys, first: self.rows });
+                self.rows += count as u64;
+            }
+        }
+        Ok(slices)
+    }
+}
+
+impl Slice {
+    /// The ordinal of a row.
+    pub(super) fn ordinal(&self, row: usize) -> i64 {
+        (self.first + row as u64).cast_signed()
+    }
+}
