@@ -19,7 +19,7 @@ def main() -> None:
     timer.step("read")
     joined = _join(asked, spine, logs)
     timer.step("join")
-    joined.write_parquet(asked.output)
+    joined.write_parquet(asked.output, compression="uncompressed")
     timer.step("write")
     request.answer("Polars", pl.__version__, asked, timer)
 

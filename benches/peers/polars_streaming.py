@@ -17,7 +17,7 @@ def main() -> None:
     joined = pl.scan_parquet(asked.spine).sort(asked.time_column)
     for use in asked.service.uses.values():
         joined = _join(asked, use, joined)
-    joined.sink_parquet(asked.output, engine="streaming")
+    joined.sink_parquet(asked.output, compression="uncompressed", engine="streaming")
     timer.step("all")
     request.answer("Polars, streaming", pl.__version__, asked, timer)
 

@@ -83,7 +83,7 @@ struct ReportArguments {
     /// The share of the rows, keys and labels of generated histories and of the entities in memory, such as 0.1, and the scale of TPC-H
     #[arg(long, value_name = "SHARE", default_value_t = 1.0, requires = "output", value_parser = share)]
     scale: f64,
-    /// Keeps generated histories in this directory, for the next report. All of them take 15 GB
+    /// Keeps generated histories in this directory, for the next report. All of them take 25 GB
     #[arg(long, value_name = "DIR")]
     generated: Option<PathBuf>,
 }

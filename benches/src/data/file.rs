@@ -1,10 +1,14 @@
 //! Parquet files: written from generated batches, and read back as the floor of everything that reads them.
 
-use std::{collections::BTreeMap, fs::File, ops::Range, path::Path};
+use std::{collections::BTreeMap, fs::File, hint::black_box, io::BufWriter, ops::Range, path::Path};
 
-use arrow::array::{Array, RecordBatch};
+use arrow::{
+    array::{Array, AsArray, RecordBatch, RecordBatchReader},
+    datatypes::Float64Type,
+};
+use lineate_types::Hasher;
 use parquet::{
-    arrow::{ArrowWriter, arrow_reader::ParquetRecordBatchReaderBuilder},
+    arrow::{ArrowWriter, arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder}},
     basic::Compression,
     file::properties::WriterProperties,
 };
@@ -58,21 +62,62 @@ pub fn rows(path: &Path, wanted: impl FnOnce(usize) -> Range<usize>) -> Result<R
     Ok(reader.next().ok_or_else(|| Error::Wrong(format!("`{}` lacks rows", path.display())))??)
 }
 
-/// Counts the rows of a file, and the nulls of each column.
+/// What a training set has, whatever the order of its rows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    rows: usize,
+    /// For each column of features: its nulls, and the sum of the bits of its values if they are floats.
+    features: BTreeMap<String, (usize, u64)>,
+}
+
+impl Summary {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn of(path: &Path) -> Result<Self> {
+        let mut summary = Self::default();
+        for batch in batches(path)? {
+            let batch = batch?;
+            summary.rows += batch.num_rows();
+            let columns = batch.schema_ref().fields().iter().zip(batch.columns());
+            for (field, column) in columns.filter(|(field, _)| field.name().contains("__")) {
+                let (nulls, sum) = summary.features.entry(field.name().clone()).or_default();
+                let floats = column.as_primitive_opt::<Float64Type>().into_iter().flatten().flatten();
+                *nulls += column.null_count();
+                *sum = floats.fold(*sum, |sum, float| sum.wrapping_add(float.to_bits()));
+            }
+        }
+        Ok(summary)
+    }
+}
+
+/// Does in one thread what no load can avoid: hashes a file, decodes it, hashes the values, encodes them plainly, and hashes that.
 ///
 /// # Errors
 /// The file cannot be read.
-pub fn nulls(path: &Path) -> Result<(u64, BTreeMap<String, u64>)> {
-    let file = File::open(path).map_err(Error::file(path))?;
-    let (mut rows, mut nulls) = (0, BTreeMap::new());
-    for batch in ParquetRecordBatchReaderBuilder::try_new(file)?.with_batch_size(BATCH_ROWS).build()? {
+pub fn recode(path: &Path) -> Result<()> {
+    let mut hasher = Hasher::new();
+    hasher.update_reader(File::open(path).map_err(Error::file(path))?).map_err(Error::file(path))?;
+    let (batches, mut of_values) = (batches(path)?, Hasher::new());
+    let properties = WriterProperties::builder().set_dictionary_enabled(false).build();
+    let output = BufWriter::with_capacity(256 * 1024, &mut hasher);
+    let mut writer = ArrowWriter::try_new(output, batches.schema(), Some(properties))?;
+    for batch in batches {
         let batch = batch?;
-        rows += batch.num_rows() as u64;
-        for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
-            *nulls.entry(field.name().clone()).or_default() += column.null_count() as u64;
+        for column in batch.columns() {
+            column.to_data().buffers().iter().for_each(|bytes| _ = of_values.update(bytes));
         }
+        writer.write(&batch)?;
     }
-    Ok((rows, nulls))
+    writer.close()?;
+    black_box([hasher.finalize(), of_values.finalize()]);
+    Ok(())
+}
+
+fn batches(path: &Path) -> Result<ParquetRecordBatchReader> {
+    let file = File::open(path).map_err(Error::file(path))?;
+    Ok(ParquetRecordBatchReaderBuilder::try_new(file)?.with_batch_size(BATCH_ROWS).build()?)
 }
 
 /// Reads and decodes every column of a file in one thread, and counts its rows.
@@ -80,11 +125,9 @@ pub fn nulls(path: &Path) -> Result<(u64, BTreeMap<String, u64>)> {
 /// # Errors
 /// The file cannot be read.
 pub fn decode(path: &Path) -> Result<u64> {
-    let file = File::open(path).map_err(Error::file(path))?;
-    let reader = ParquetRecordBatchReaderBuilder::try_new(file)?.with_batch_size(BATCH_ROWS).build()?;
     let mut rows = 0;
-    for batch in reader {
-        rows += std::hint::black_box(batch?).num_rows();
+    for batch in batches(path)? {
+        rows += black_box(batch?).num_rows();
     }
     Ok(rows as u64)
 }

@@ -27,7 +27,7 @@ struct Taken {
     served: Vec<Loaded>,
     commands_s: Vec<f64>,
     sorted: Vec<Answer>,
-    decode_s: Vec<f64>,
+    floor_s: Vec<f64>,
 }
 
 /// Rows of one history, to see how its load grows.
@@ -40,9 +40,9 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         tell(&format!("loads of histories, run {run}"));
         let start = Instant::now();
         for log in &job.logs {
-            file::decode(&log.path)?;
+            file::recode(&log.path)?;
         }
-        taken.decode_s.push(start.elapsed().as_secs_f64());
+        taken.floor_s.push(start.elapsed().as_secs_f64());
         taken.served.push(load(bench, &job).await?);
         taken.commands_s.push(Embedded::new(&bench.lineate, &bench.scratch, &job)?.load(&job)?);
         taken.sorted.push(sort_with_duckdb(bench, &job)?);
@@ -57,16 +57,16 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         goal(" with commands", Spread::of(taken.commands_s.iter().copied())),
     ];
     let mut tables = vec![table(&job, &taken)?];
-    let (growth, goal) = growth(bench).await?;
+    let (growth, of_growth) = growth(bench).await?;
     tables.push(growth);
-    goals.extend(goal);
+    goals.extend(of_growth);
     Ok(Section {
         title: "Loads of histories".into(),
         paragraphs: vec![
             "All histories of W1, one after the other, into an empty store: from the first byte sent to lookups that \
              answer with the last row of each. *Commands* are one process for each history, without a server. **DuckDB** \
-             reads the same files, sorts each by key and time, and writes it as Parquet, not synced. *Decode floor*: \
-             reading and decoding the files in one thread."
+             reads the same files, sorts each by key and time, and writes it as Parquet, not synced. *Floor*: \
+             decoding and encoding them in memory, and hashing the files, the values and the result."
                 .into(),
         ],
         goals,
@@ -82,9 +82,9 @@ pub(super) fn sort_with_duckdb(bench: &Bench, job: &Job) -> Result<Answer> {
 }
 
 /// Loads one history of each size.
-async fn growth(bench: &Bench) -> Result<(Table, Option<Goal>)> {
+async fn growth(bench: &Bench) -> Result<(Table, Vec<Goal>)> {
     let mut table = Table::new("One history", &["rows", "seconds", "CPU seconds", "peak MB"]);
-    let mut seconds = Vec::new();
+    let mut sizes = Vec::new();
     for rows in GROWING_ROWS {
         let (histories, job) = bench.generate("W4", &Histories::W4.with_rows(rows))?;
         let mut runs = Vec::new();
@@ -94,11 +94,14 @@ async fn growth(bench: &Bench) -> Result<(Table, Option<Goal>)> {
         let spread = |figure: fn(&Loaded) -> f64| Spread::of(runs.iter().map(figure));
         let used = [spread(|run| run.cpu_s), spread(|run| run.peak_mb)].map(|used| figure(used.median));
         table.row([whole(histories.history_rows()), cell(spread(|run| run.seconds))].into_iter().chain(used));
-        seconds.push(spread(|run| run.seconds));
+        sizes.push([spread(|run| run.seconds), spread(|run| run.peak_mb)]);
     }
-    let what = "ten times as many rows: time of the load, times that before";
-    let grown = seconds.last().zip(seconds.first()).map(|(after, before)| after.over(*before));
-    Ok((table, grown.map(|grown| Goal::at_most(11.0, "x", what, grown))))
+    let both = sizes.last().into_iter().flatten().zip(sizes.first().into_iter().flatten());
+    // The smaller history is sorted at once, and does not reach the limit of the memory.
+    let goals = [("time", 11.0), ("memory", 2.0)].into_iter().zip(both).map(|((what, most), (after, before))| {
+        Goal::at_most(most, "x", format!("ten times as many rows: {what} of the load, times that before"), after.over(*before))
+    });
+    Ok((table, goals.collect()))
 }
 
 async fn load(bench: &Bench, job: &Job) -> Result<Loaded> {
@@ -133,7 +136,7 @@ async fn load(bench: &Bench, job: &Job) -> Result<Loaded> {
 }
 
 fn table(job: &Job, taken: &Taken) -> Result<Table> {
-    let Taken { served: ours, commands_s, sorted, decode_s } = taken;
+    let Taken { served: ours, commands_s, sorted, floor_s } = taken;
     let file_bytes = job.logs.iter().map(|log| bytes_of(&log.path)).sum::<Result<u64>>()?;
     let mut table = Table::new(
         format!("{} views in {:.0} MB of files", job.logs.len(), file_bytes as f64 / 1e6),
@@ -158,6 +161,6 @@ fn table(job: &Job, taken: &Taken) -> Result<Table> {
         let used = [spread(|answer| answer.cpu_seconds), spread(|answer| answer.peak_megabytes)];
         let [cpu, peak] = used.map(|spread| figure(spread.median));
         row("**DuckDB**, read, sort and write", spread(Answer::total_s), [cpu, peak, none(), none()]);
-    row("decode floor", Spread::of(decode_s.iter().copied()), [none(), none(), none(), none()]);
+    row("floor, in one thread", Spread::of(floor_s.iter().copied()), [none(), none(), none(), none()]);
     Ok(table)
 }

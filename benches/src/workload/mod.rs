@@ -149,7 +149,9 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 18] = [
+    pub const SMOKE: [Self; 20] = [
+        Self::W1,
+        Self::Variants,
         Self::Wide,
         Self::Lookup,
         Self::Replication,

@@ -15,7 +15,7 @@ use lineate_client::v1::{CreateDatasetRequest, Dataset};
 use super::{Bench, bytes_of, tell};
 use crate::{
     Error, Result,
-    data::{Job, file, histories::Histories},
+    data::{Job, file::{self, Summary}, histories::Histories},
     embedded::Embedded,
     load::{CpuTime, PeakMemory, Spread},
     peer::python::{self, Answer},
@@ -112,9 +112,11 @@ async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
         }
         taken.decode_s.push(start.elapsed().as_secs_f64());
         let made = make(&server, job).await?;
+        let mut of_command = None;
         if let Some(store) = &store {
             let output = server.beside().join("created.parquet");
             taken.command_s.push(store.create(job, &output)?);
+            of_command = Some(Summary::of(&output)?).filter(|_| job.name == "W1");
             remove_output(&output)?;
         }
         if let Ok(interpreter) = &bench.python {
@@ -125,6 +127,9 @@ async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
                 let output = server.beside().join("peer.parquet");
                 match python::run(&bench.root, interpreter, script, job, &output) {
                     Ok(answer) => {
+                        if of_command.is_some() && of_command != Some(Summary::of(&output)?) {
+                            return Err(Error::Wrong(format!("{} has other values", answer.engine)));
+                        }
                         remove_output(&output)?;
                         taken.compare(&made.pulled, &answer);
                         taken.peers.entry(answer.engine.clone()).or_default().push(answer);

@@ -1,11 +1,11 @@
 //! Loads and training sets of W1 on other data, with commands and no server.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs};
 
 use super::{Bench, history_loads::sort_with_duckdb, tell, training::remove_output};
 use crate::{
     Error, Result,
-    data::{Job, file, histories::Histories},
+    data::{Job, file::Summary, histories::Histories},
     embedded::Embedded,
     load::Spread,
     peer::python,
@@ -39,9 +39,9 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         let beside = |ours: Spread, theirs: Spread| {
             [cell(ours), figure(theirs.median), ratio(theirs.median, ours.median)]
         };
-        let polars = peers.into_values().map(|seconds| figure(Spread::of(seconds).median));
+        let polars = peers.pop_first().map_or("fails".to_owned(), |(_, seconds)| figure(Spread::of(seconds).median));
         let cells = [(*name).to_owned()].into_iter().chain(beside(loads, sorts)).chain(beside(sets, joins));
-        table.row(cells.chain(polars));
+        table.row(cells.chain([polars]));
         of_loads.push((name, sorts.over(loads)));
         of_sets.push((name, joins.over(sets)));
         bench.forget("variant")?;
@@ -55,8 +55,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     Ok(Section {
         title: "W1 on other data".into(),
         paragraphs: vec![format!(
-            "[Loads](#loads-of-histories) and [W1](#training-set-w1) with commands, {MOST_RUNS} runs each. Rows and nulls per \
-             feature are held against the peers'. Polars runs again only if it beats DuckDB."
+            "[Loads](#loads-of-histories) and [W1](#training-set-w1) with commands, {MOST_RUNS} runs each. Rows, nulls and \
+             sums of floats are held against the peers'. Polars runs again only if it beats DuckDB."
         )],
         goals: [worst("loads", 0.8, of_loads), worst("W1", 4.0, of_sets)].into_iter().flatten().collect(),
         tables: vec![table],
@@ -73,15 +73,22 @@ fn take(bench: &Bench, name: &str, job: &Job) -> Result<Taken> {
         taken.loads.push(store.load(job)?);
         taken.sorts.push(sort_with_duckdb(bench, job)?.total_s());
         taken.sets.push(store.create(job, &output)?);
-        let (rows, nulls) = file::nulls(&output)?;
+        let ours = Summary::of(&output)?;
         remove_output(&output)?;
         let mut seconds = Vec::new();
         for script in &scripts {
-            let answer = python::run(&bench.root, bench.python()?, script, job, &output)?;
-            remove_output(&output)?;
-            if answer.rows != rows || answer.nulls.iter().any(|(name, count)| nulls.get(name) != Some(count)) {
-                return Err(Error::Wrong(format!("with {name}, {} has other rows or nulls", answer.engine)));
+            let answer = match python::run(&bench.root, bench.python()?, script, job, &output) {
+                Err(error) if *script != python::DUCKDB_JOIN => {
+                    tell(&error.to_string());
+                    fs::remove_file(&output).ok();
+                    continue;
+                }
+                answer => answer?,
+            };
+            if Summary::of(&output)? != ours {
+                return Err(Error::Wrong(format!("with {name}, {} has other values", answer.engine)));
             }
+            remove_output(&output)?;
             seconds.push(answer.total_s());
             taken.peers.entry(answer.engine.clone()).or_default().push(answer.total_s());
         }

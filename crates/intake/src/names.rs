@@ -123,7 +123,16 @@ fn by_folded<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, V
 
 /// A name without case and punctuation.
 pub fn folded(name: &str) -> String {
-    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    letters(name).collect()
+}
+
+/// Whether two names are equal without case and punctuation.
+pub(crate) fn are_alike(one: &str, other: &str) -> bool {
+    letters(one).eq(letters(other))
+}
+
+fn letters(name: &str) -> impl Iterator<Item = char> {
+    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase)
 }
 
 impl Intake {

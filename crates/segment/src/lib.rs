@@ -26,7 +26,6 @@ pub mod run;
 pub mod schema;
 pub mod segment;
 pub mod text_numbers;
-pub mod valid_values;
 mod value_range;
 
 pub use error::{Error, Result};

@@ -12,9 +12,9 @@ use arrow::{
 };
 use lineate_types::DataType;
 
-use super::{ConversionError, ConversionOptions, cast_exactly, digits, type_name};
+use super::{ConversionError, ConversionOptions, digits, type_name};
 use crate::{
-    dialect::Change,
+    dialect::{Change, Tolerance},
     notices::Conversion,
     text::duration::{ROUND_ADVICE, UNIT_ADVICE},
 };
@@ -43,15 +43,18 @@ pub(super) fn durations(
                 counts.as_primitive::<Int64Type>().iter().map(|count| Some(i128::from(count?) * unit_ns)),
             )
         }
-        ArrowType::Time32(_) | ArrowType::Time64(_) => {
+        ArrowType::Time32(unit) | ArrowType::Time64(unit) if options.dialect.tolerance != Tolerance::Exact => {
             options.change(Change::TimesOfDay, 0)?;
-            let nanos = cast_exactly(array, &ArrowType::Time64(TimeUnit::Nanosecond), wanted)?;
-            let nanos = cast(&nanos, &ArrowType::Int64)?;
-            let nanos = nanos.as_primitive::<Int64Type>();
-            if let Some(row) = nanos.iter().position(|time| time.is_some_and(|time| time % 1_000 != 0)) {
+            let width = if matches!(array.data_type(), ArrowType::Time32(_)) { ArrowType::Int32 } else { ArrowType::Int64 };
+            let counts = cast(&cast(array, &width)?, &ArrowType::Int64)?;
+            let counts = counts.as_primitive::<Int64Type>();
+            if *unit != TimeUnit::Nanosecond {
+                return durations(&cast(counts, &ArrowType::Duration(*unit))?, options);
+            }
+            if let Some(row) = counts.iter().position(|time| time.is_some_and(|time| time % 1_000 != 0)) {
                 options.change(Change::RoundedDown, row)?;
             }
-            Ok(Arc::new(nanos.unary::<_, DurationMicrosecondType>(|time| time.div_euclid(1_000))))
+            Ok(Arc::new(counts.unary::<_, DurationMicrosecondType>(|time| time.div_euclid(1_000))))
         }
         ArrowType::Interval(IntervalUnit::MonthDayNano) => {
             let intervals = array.as_primitive::<IntervalMonthDayNanoType>();

@@ -20,7 +20,7 @@ use lineate_types::{DataType, Field, limits};
 use super::{ConversionError, ConversionOptions, convert, layouts::check_total, unpack};
 use crate::{
     conversion_error::{excerpt, hint, type_name},
-    dialect::Change,
+    dialect::{Change, Tolerance},
     names::similar,
 };
 
@@ -81,7 +81,7 @@ pub(super) fn maps(
     let lists = Lists::of(array, &wanted)?;
     let entries = lists.elements.as_struct_opt().ok_or_else(wrong)?;
     let [keys, values] = entries.columns() else { return Err(wrong()) };
-    let keys = match keys.data_type().is_integer() {
+    let keys = match keys.data_type().is_integer() && options.dialect.tolerance != Tolerance::Exact {
         true => options.change(Change::IntegerKeys, 0).and_then(|()| Ok(cast(keys, &ArrowType::LargeUtf8)?))?,
         false => keys.clone(),
     };
@@ -125,7 +125,8 @@ pub(super) fn structs(
         return Err(ConversionError::wrong_type(expected(), "a struct with duplicate field names"));
     }
     let others = || present.iter().copied().filter(|name| !wanted.contains(name));
-    let renamed = similar(wanted.iter().copied().filter(|name| !present.contains(name)), others());
+    let may_rename = options.dialect.tolerance != Tolerance::Exact;
+    let renamed = similar(wanted.iter().copied().filter(|name| may_rename && !present.contains(name)), others());
     if let Some(extra) = others().find(|name| renamed.values().all(|found| found != name)) {
         let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });

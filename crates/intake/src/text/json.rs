@@ -14,7 +14,7 @@ use super::{
 use crate::{
     conversion_error::{excerpt, hint},
     dialect::{Change, Tolerance},
-    names::similar,
+    names::are_alike,
 };
 
 /// The notice about an object or an array inside a string, which is how a file of `lineate export` has them.
@@ -142,13 +142,14 @@ impl Builder {
             Column::Struct { fields, columns, nulls } => {
                 let mut found: Vec<Option<Raw<'_>>> = vec![None; fields.len()];
                 let mut odd: Option<String> = None;
-                let mut is_renamed = false;
+                let (may_rename, mut is_renamed) = (options.dialect.tolerance != Tolerance::Exact, false);
                 let names = || fields.iter().map(|field| field.name.as_str());
                 object(text, "a struct as an object", |key, raw| {
                     let position = names().position(|name| name == key).or_else(|| {
-                        let (name, _) = similar(names(), [&*key]).pop_first()?;
+                        let mut alike = names().enumerate().filter(|(_, name)| may_rename && are_alike(name, &key));
+                        let (position, _) = alike.next().filter(|_| alike.next().is_none())?;
                         is_renamed = true;
-                        names().position(|known| known == name)
+                        Some(position)
                     });
                     match position.and_then(|at| found.get_mut(at)) {
                         Some(slot) if slot.is_none() => *slot = Some(raw),

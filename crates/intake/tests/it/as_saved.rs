@@ -329,6 +329,10 @@ fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
     assert_eq!(shown(view().open(&rows)), expected);
     let json = r#"{"origin":"a","at":"1970-01-01","opens":"01:00:01.000001","counts":{"-3":4},"place":{"ZipCode":7,"n":7}}"#;
     assert_eq!(shown(view().open(&file("rows", json))), expected);
+    let opens = |time: ArrayRef| parquet("origin=a/f", vec![("at", times(vec![Some(0)])), ("opens", time)]);
+    let read = |time: ArrayRef| shown(intake(&[("opens", "duration")]).open(&opens(time)));
+    assert_eq!(read(Arc::new(arrow::array::Time32MillisecondArray::from(vec![1_500]))), "a 1970-01-01 PT1.5S");
+    assert_has(&read(Arc::new(arrow::array::Time64MicrosecondArray::from(vec![i64::MAX]))), "PT9223372036854.775807S");
     let twice = json.replace(r#""n":7"#, r#""n":7,"zip_code":8"#);
     assert_has(&shown(view().open(&file("rows", twice))), "occurs twice");
     let strict = view().with_reading(Reading { is_strict: true, ..Reading::default() });

@@ -144,7 +144,7 @@ pub(crate) async fn load(
 }
 
 /// The files that are sent at the same time. A small one mostly waits for answers.
-const UPLOADS_AT_ONCE: usize = 4;
+const UPLOADS_AT_ONCE: usize = 2;
 
 /// Uploads files. The returned client holds them until it is dropped.
 pub(super) async fn upload(
@@ -161,6 +161,9 @@ pub(super) async fn upload(
     };
     let bytes = sources.iter().map(|source| Some(std::fs::metadata(source.path()?).ok()?.len())).sum();
     let show = Arc::new(bar.bytes(&format!("sending {}", plain(&name)), bytes));
+    // A pipe may have nothing to send until the one before has ended, and the server ends an upload that pauses.
+    let has_pipe = sources.iter().filter_map(UploadSource::path).any(|path| !path.is_file());
+    let at_once = if has_pipe { 1 } else { UPLOADS_AT_ONCE };
     let of_all = Arc::new(AtomicU64::new(0));
     let uploads = sources.into_iter().map(|source| {
         let (show, of_all, of_file) = (show.clone(), of_all.clone(), AtomicU64::new(0));
@@ -171,7 +174,7 @@ pub(super) async fn upload(
         })
     });
     let uploads: Vec<_> = uploads.collect();
-    let uploaded = stream::iter(uploads).buffered(UPLOADS_AT_ONCE).try_collect().await?;
+    let uploaded = stream::iter(uploads).buffered(at_once).try_collect().await?;
     Ok((client, uploaded))
 }
 

@@ -4,7 +4,7 @@ use std::{iter::once, ops::Range};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, GenericByteArray, GenericByteViewArray, PrimitiveArray, UInt32Array},
-    buffer::{Buffer, NullBuffer},
+    buffer::NullBuffer,
     compute::take,
     datatypes::{
         ArrowPrimitiveType, ByteArrayType, ByteViewType, DataType as ArrowType, Decimal32Type, Decimal64Type,
@@ -15,7 +15,7 @@ use arrow::{
 use lineate_types::{Hash, Hasher};
 
 use super::{NODE_CONTEXT, bits::BitStream, logical_type::LogicalType, stream::ByteStream};
-use crate::{Error, Result, valid_values::append_valid};
+use crate::{Error, Result};
 
 #[cfg(target_endian = "big")]
 compile_error!("values are hashed as they lie in memory, which must be little-endian");
@@ -156,8 +156,6 @@ impl Values {
         let mut ranges = nulls.valid_slices().map(|(start, end)| start..end);
         match self {
             Self::Bool(values) => append_booleans(array, nulls.valid_indices(), values),
-            Self::Fixed { width: 4, values } => append_valid_words::<4>(array, nulls, values),
-            Self::Fixed { width: 8, values } => append_valid_words::<8>(array, nulls, values),
             Self::Fixed { width, values } => append_fixed(array, *width, ranges, values),
             _ => ranges.try_for_each(|range| self.append(array, range)),
         }
@@ -240,39 +238,19 @@ fn append_fixed(
     ranges: impl Iterator<Item = Range<usize>>,
     values: &mut ByteStream,
 ) -> Result<()> {
-    let bytes = fixed_bytes(array, width)?;
-    for range in ranges {
-        let held = bytes.get(range.start * width..range.end * width);
-        values.push(held.ok_or_else(|| mismatch(array.data_type()))?);
-    }
-    Ok(())
-}
-
-/// Adds the fixed-width values that are not null.
-fn append_valid_words<const WIDTH: usize>(array: &ArrayRef, nulls: &NullBuffer, values: &mut ByteStream) -> Result<()>
-where
-    [u8; WIDTH]: Default,
-{
-    let (bytes, mut valid) = (fixed_bytes(array, WIDTH)?, Vec::new());
-    let parts = bytes.as_chunks::<WIDTH>().0.chunks(UNPACKED_ROWS);
-    for (start, words) in (0..).step_by(UNPACKED_ROWS).zip(parts) {
-        valid.clear();
-        append_valid(words, &nulls.slice(start, words.len()), &mut valid);
-        values.push(valid.as_flattened());
-    }
-    Ok(())
-}
-
-/// Returns the bytes of all values of a fixed width.
-fn fixed_bytes(array: &ArrayRef, width: usize) -> Result<Buffer> {
     let found = match array.data_type() {
         ArrowType::FixedSizeBinary(found) => Some(found.unsigned_abs() as usize),
         other => other.primitive_width(),
     };
     let data = array.to_data();
-    let (start, length) = (data.offset() * width, data.len() * width);
-    let bytes = data.buffers().first().filter(|bytes| found == Some(width) && start + length <= bytes.len());
-    Ok(bytes.ok_or_else(|| mismatch(array.data_type()))?.slice_with_length(start, length))
+    let bytes = data.buffers().first().filter(|_| found == Some(width));
+    let bytes = bytes.and_then(|buffer| buffer.get(data.offset() * width..));
+    let bytes = bytes.ok_or_else(|| mismatch(array.data_type()))?;
+    for range in ranges {
+        let held = bytes.get(range.start * width..range.end * width);
+        values.push(held.ok_or_else(|| mismatch(array.data_type()))?);
+    }
+    Ok(())
 }
 
 fn append_decimals(

@@ -29,7 +29,7 @@ pub use visibility::{Candidate, Outcome, Visibility, WithdrawalTimes};
 use self::winners::Winners;
 use crate::{
     Result,
-    run::{CommitTimes, CreatedTimes, KeyRef, RowSource, RunKeys, WantedTimes},
+    run::{CommitTimes, KeyRef, RowSource, RunKeys, WantedTimes},
 };
 
 /// The winning row of one probe.
@@ -156,15 +156,8 @@ struct Cursor<'a> {
     event_times: &'a [i64],
     /// The index of the first of them.
     first: usize,
-    lateness: Lateness<'a>,
-}
-
-/// What can make a row invisible although its event time has been reached.
-enum Lateness<'a> {
-    Nothing,
-    /// Only its created time. These are the times of all rows of the run.
-    Created(&'a [i64]),
-    Anything,
+    /// Whether a row can be invisible although its event time has been reached.
+    may_be_late: bool,
 }
 
 impl<'a> Cursor<'a> {
@@ -179,18 +172,15 @@ impl<'a> Cursor<'a> {
             }
             may_be_withdrawn = withdrawn_from.is_some();
         }
-        let by_commit = !all_committed || may_be_withdrawn || visibility.uses_commit_time();
-        let lateness = match (by_commit, visibility.uses_created_time(), &run.times().created) {
-            (false, false, _) => Lateness::Nothing,
-            (false, true, Some(CreatedTimes { values, nulls: None })) => Lateness::Created(values),
-            _ => Lateness::Anything,
-        };
         Some(Self {
             run,
             visibility,
             first: rows.start,
             event_times: run.times().event.get(rows).expect("invariant: every key has rows"),
-            lateness,
+            may_be_late: !all_committed
+                || may_be_withdrawn
+                || visibility.uses_created_time()
+                || visibility.uses_commit_time(),
         })
     }
 
@@ -201,12 +191,7 @@ impl<'a> Cursor<'a> {
         loop {
             let (_, earlier) = self.event_times.split_last()?;
             let last = self.first + earlier.len();
-            let is_visible = match self.lateness {
-                Lateness::Nothing => true,
-                Lateness::Created(times) => times.get(last).is_some_and(|created| *created <= at.0),
-                Lateness::Anything => self.visibility.admits(&self.run.rank(last), at),
-            };
-            if is_visible {
+            if !self.may_be_late || self.visibility.admits(&self.run.rank(last), at) {
                 return Some(last);
             }
             self.event_times = earlier;

@@ -78,7 +78,7 @@ impl Visibility {
     }
 
     /// Returns the first time at which a row is visible, ignoring the snapshot.
-    #[inline]
+    #[inline(always)]
     pub fn visible_at(&self, rank: &Rank) -> TimestampUs {
         let mut visible = rank.event_time;
         if self.uses_created_time() {
@@ -92,6 +92,7 @@ impl Visibility {
 
     /// Returns true if a row is visible at a time. This ignores the time to live, because the winner has the greatest
     /// event time: if it has expired, so have all other rows (see [`Self::outcome`]).
+    #[inline(always)]
     pub fn admits(&self, rank: &Rank, at: TimestampUs) -> bool {
         rank.commit_time <= self.snapshot
             && self.visible_at(rank) <= at

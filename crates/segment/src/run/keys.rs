@@ -204,7 +204,7 @@ impl RunKeys {
     }
 
     /// Returns the rank of entry `index`. Without [`Self::has_ranks`], it has only the times that decide whether the row is visible.
-    #[inline]
+    #[inline(always)]
     pub fn rank(&self, index: usize) -> Rank {
         self.times.rank(index)
     }
@@ -245,7 +245,7 @@ impl RunKeys {
 
 impl RowTimes {
     /// Returns the rank of entry `index`. Without ordinals, it has only the times that decide whether the row is visible.
-    #[inline]
+    #[inline(always)]
     pub fn rank(&self, index: usize) -> Rank {
         Rank {
             event_time: TimestampUs(at(&self.event, index)),

@@ -17,13 +17,13 @@ mod number;
 #[cfg(test)]
 mod tests;
 mod texts;
+mod valid_values;
 
 use arrow::{
     array::{Array, ArrayRef, BooleanBufferBuilder},
     buffer::NullBuffer,
     datatypes::{DataType, Schema, ToByteSlice},
 };
-use lineate_segment::valid_values::append_valid;
 use parquet::{
     arrow::ArrowSchemaConverter,
     basic::Encoding,
@@ -37,6 +37,7 @@ pub(super) use chunk::Pages;
 use dictionary::Dictionary;
 use number::{Bounds, Number};
 use texts::Texts;
+use valid_values::append_valid;
 
 /// Rows of each page but the last. The library ends its pages there, too.
 const PAGE_ROWS: usize = super::PAGE_ROWS.next_multiple_of(super::WRITE_ROWS);

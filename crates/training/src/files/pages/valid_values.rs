@@ -8,7 +8,7 @@ const WORD_ROWS: usize = u64::BITS as usize;
 /// Appends the values that are not null. `nulls` must be as long as `values`.
 ///
 /// Each value is written, and the next one overwrites it if it is null. So there is no branch that scattered nulls make unpredictable.
-pub fn append_valid<T: Copy + Default>(values: &[T], nulls: &NullBuffer, to: &mut Vec<T>) {
+pub(super) fn append_valid<T: Copy + Default>(values: &[T], nulls: &NullBuffer, to: &mut Vec<T>) {
     to.reserve(values.len() - nulls.null_count());
     let mut kept = [T::default(); WORD_ROWS];
     for (values, mut bits) in values.chunks(WORD_ROWS).zip(nulls.inner().bit_chunks().iter_padded()) {
