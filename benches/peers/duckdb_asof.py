@@ -11,21 +11,18 @@ def main() -> None:
     with duckdb.connect(config=request.beside(asked.output)) as connection:
         timer = Timer.start()
         _read(connection, asked)
-        timer.step("read")
-        connection.execute(f"CREATE TABLE training_set AS {_query(asked)}")
-        timer.step("join")
-        connection.execute(f"COPY training_set TO '{asked.output}' (FORMAT parquet)")
-        timer.step("write")
+        connection.execute(f"COPY ({_query(asked)}) TO '{asked.output}' (FORMAT parquet)")
+        timer.step("all")
     request.answer("DuckDB", duckdb.__version__, asked, timer)
 
 
 def _read(connection: duckdb.DuckDBPyConnection, asked: Request) -> None:
-    """Every file once, though a view may be used twice."""
-    connection.execute(f"CREATE TABLE spine AS SELECT * FROM '{asked.spine}'")
+    """Names the files. Copying them into tables would take longer."""
+    connection.execute(f"CREATE VIEW spine AS SELECT * FROM '{asked.spine}'")
     for view in {use.view.name: use.view for use in asked.service.uses.values()}.values():
         known_from = f"greatest({', '.join(request.visible(view))})"
         connection.execute(
-            f"CREATE TABLE log_{view.name} AS SELECT *, {known_from} AS known_from FROM '{asked.logs[view.name]}'"
+            f"CREATE VIEW log_{view.name} AS SELECT *, {known_from} AS known_from FROM '{asked.logs[view.name]}'"
         )
 
 

@@ -285,9 +285,10 @@ fn section() -> Section {
              *Download* writes the finished set to one Parquet file of the client. Instead, *pull* reads it over Arrow \
              Flight. *One command* is a process that also opens and closes the store."
                 .into(),
-            "**DuckDB** and **Polars** include: reading the same Parquet files into memory, one ASOF JOIN or \
+            "**DuckDB** and **Polars** include: reading the same Parquet files, one ASOF JOIN or \
              join_asof per use of a view, and writing one Parquet file, not synced, rows in any order, nothing \
-             hashed. *Streaming*, Polars does all this in one plan. Starting Python is not included. They use as many threads as they like. Each run is a process \
+             hashed. DuckDB and *streaming* Polars do all this in one query; Polars is told which histories are sorted. \
+             Starting Python is not included. They use as many threads as they like. Each run is a process \
              of its own, in turns with ours, and its rows and nulls per feature are held against ours."
                 .into(),
             "*Decode floor*: reading and decoding the same files, histories and spine, in one thread.".into(),
