@@ -148,7 +148,11 @@ impl Histories {
         let (unfinished, is_labels) = (place.path().join("rows"), seed == LABELS_SEED);
         let rows = if is_labels { self.labels } else { self.history_rows };
         script.arg("--output").arg(&unfinished).args(is_labels.then_some("--labels"));
-        script.args([format!("--seed={seed}"), format!("--rows={rows}"), format!("--entities={}", self.entities)]);
+        script.args([
+            format!("--seed={seed}"),
+            format!("--rows={rows}"),
+            format!("--entities={}", self.entities),
+        ]);
         script.args(match self.shape {
             Shape::Usual => &[] as &[&str],
             Shape::TextKeys => &["--keys=texts"],

@@ -98,9 +98,15 @@ async fn growth(bench: &Bench) -> Result<(Table, Vec<Goal>)> {
     }
     let both = sizes.last().into_iter().flatten().zip(sizes.first().into_iter().flatten());
     // The smaller history is sorted at once, and does not reach the limit of the memory.
-    let goals = [("time", 11.0), ("memory", 2.0)].into_iter().zip(both).map(|((what, most), (after, before))| {
-        Goal::at_most(most, "x", format!("ten times as many rows: {what} of the load, times that before"), after.over(*before))
-    });
+    let goals =
+        [("time", 11.0), ("memory", 2.0)].into_iter().zip(both).map(|((what, most), (after, before))| {
+            Goal::at_most(
+                most,
+                "x",
+                format!("ten times as many rows: {what} of the load, times that before"),
+                after.over(*before),
+            )
+        });
     Ok((table, goals.collect()))
 }
 
@@ -157,10 +163,10 @@ fn table(job: &Job, taken: &Taken) -> Result<Table> {
     ];
     row("**Lineate**, upload, load and look up", seconds, rest);
     row("**Lineate**, commands", Spread::of(commands_s.iter().copied()), [none(), none(), none(), none()]);
-        let spread = |figure: fn(&Answer) -> f64| Spread::of(sorted.iter().map(figure));
-        let used = [spread(|answer| answer.cpu_seconds), spread(|answer| answer.peak_megabytes)];
-        let [cpu, peak] = used.map(|spread| figure(spread.median));
-        row("**DuckDB**, read, sort and write", spread(Answer::total_s), [cpu, peak, none(), none()]);
+    let spread = |figure: fn(&Answer) -> f64| Spread::of(sorted.iter().map(figure));
+    let used = [spread(|answer| answer.cpu_seconds), spread(|answer| answer.peak_megabytes)];
+    let [cpu, peak] = used.map(|spread| figure(spread.median));
+    row("**DuckDB**, read, sort and write", spread(Answer::total_s), [cpu, peak, none(), none()]);
     row("floor, in one thread", Spread::of(floor_s.iter().copied()), [none(), none(), none(), none()]);
     Ok(table)
 }

@@ -256,7 +256,11 @@ impl Bench {
     /// Removes generated files, unless all are to be kept.
     fn forget(&self, name: &str) -> Result<()> {
         let directory = self.generated.join(name);
-        if self.keeps_generated { Ok(()) } else { fs::remove_dir_all(&directory).map_err(Error::file(directory)) }
+        if self.keeps_generated {
+            Ok(())
+        } else {
+            fs::remove_dir_all(&directory).map_err(Error::file(directory))
+        }
     }
 
     /// The Python that a workload cannot do without.

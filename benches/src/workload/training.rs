@@ -15,7 +15,11 @@ use lineate_client::v1::{CreateDatasetRequest, Dataset};
 use super::{Bench, bytes_of, tell};
 use crate::{
     Error, Result,
-    data::{Job, file::{self, Summary}, histories::Histories},
+    data::{
+        Job,
+        file::{self, Summary},
+        histories::Histories,
+    },
     embedded::Embedded,
     load::{CpuTime, PeakMemory, Spread},
     peer::python::{self, Answer},
@@ -330,7 +334,8 @@ fn table(job: &Job, taken: &Taken) -> Result<Table> {
         let used =
             [spread(&|answer| answer.cpu_seconds).median, spread(&|answer| answer.peak_megabytes).median];
         row(&format!("**{engine}**, read, join and write"), spread(&Answer::total_s), Some(used));
-        let joins: Vec<f64> = answers.iter().filter_map(|answer| answer.seconds.get("join").copied()).collect();
+        let joins: Vec<f64> =
+            answers.iter().filter_map(|answer| answer.seconds.get("join").copied()).collect();
         if !joins.is_empty() {
             row("- of it join", Spread::of(joins), None);
         }

@@ -28,7 +28,8 @@ struct Taken {
 }
 
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let columns = ["data", "loads", "DuckDB sorts", "ratio", "training set", "DuckDB", "ratio", "Polars, streaming"];
+    let columns =
+        ["data", "loads", "DuckDB sorts", "ratio", "training set", "DuckDB", "ratio", "Polars, streaming"];
     let mut table = Table::new("Seconds, and times as fast as DuckDB", &columns);
     let (mut of_loads, mut of_sets) = (Vec::new(), Vec::new());
     for (name, histories) in &Histories::VARIANTS {
@@ -39,7 +40,8 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         let beside = |ours: Spread, theirs: Spread| {
             [cell(ours), figure(theirs.median), ratio(theirs.median, ours.median)]
         };
-        let polars = peers.pop_first().map_or("fails".to_owned(), |(_, seconds)| figure(Spread::of(seconds).median));
+        let polars =
+            peers.pop_first().map_or("fails".to_owned(), |(_, seconds)| figure(Spread::of(seconds).median));
         let cells = [(*name).to_owned()].into_iter().chain(beside(loads, sorts)).chain(beside(sets, joins));
         table.row(cells.chain([polars]));
         of_loads.push((name, sorts.over(loads)));
@@ -50,7 +52,12 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     }
     let worst = |what: &str, least: f64, ratios: Vec<(&&str, Spread)>| {
         let (name, ratio) = ratios.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median))?;
-        Some(Goal::at_least(least, "x", format!("{what} on the worst data, {name}: times as fast as DuckDB"), ratio))
+        Some(Goal::at_least(
+            least,
+            "x",
+            format!("{what} on the worst data, {name}: times as fast as DuckDB"),
+            ratio,
+        ))
     };
     Ok(Section {
         title: "W1 on other data".into(),

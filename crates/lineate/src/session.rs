@@ -35,7 +35,10 @@ impl Session {
     }
 
     /// Opens an existing store for a command that looks nothing up. An embedded store then reads no rows into memory.
-    pub(crate) async fn open_without_cache(target: Target, connection: &ConnectOptions) -> Result<Self, Error> {
+    pub(crate) async fn open_without_cache(
+        target: Target,
+        connection: &ConnectOptions,
+    ) -> Result<Self, Error> {
         Self::open_with_cache(target, connection, false, Some(0)).await
     }
 
@@ -55,7 +58,15 @@ impl Session {
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
                 let (sql, keep_for_backups) = (crate::this_build::SQL, keep_for_backups()?);
-                let opening = Embedded::open_with_cache(directory, create, &signing, sql, objects, progress::advance, cache_bytes);
+                let opening = Embedded::open_with_cache(
+                    directory,
+                    create,
+                    &signing,
+                    sql,
+                    objects,
+                    progress::advance,
+                    cache_bytes,
+                );
                 let embedded = Arc::new(opening.await?);
                 if let Some(limit) = keep_for_backups {
                     embedded.set_keep_for_backups(limit);

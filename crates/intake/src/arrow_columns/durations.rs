@@ -6,8 +6,8 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, DurationMicrosecondArray},
     compute::cast,
     datatypes::{
-        DataType as ArrowType, DurationMicrosecondType, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType, IntervalUnit,
-        TimeUnit,
+        DataType as ArrowType, DurationMicrosecondType, Int64Type, IntervalDayTimeType,
+        IntervalMonthDayNanoType, IntervalUnit, TimeUnit,
     },
 };
 use lineate_types::DataType;
@@ -43,9 +43,15 @@ pub(super) fn durations(
                 counts.as_primitive::<Int64Type>().iter().map(|count| Some(i128::from(count?) * unit_ns)),
             )
         }
-        ArrowType::Time32(unit) | ArrowType::Time64(unit) if options.dialect.tolerance != Tolerance::Exact => {
+        ArrowType::Time32(unit) | ArrowType::Time64(unit)
+            if options.dialect.tolerance != Tolerance::Exact =>
+        {
             options.change(Change::TimesOfDay, 0)?;
-            let width = if matches!(array.data_type(), ArrowType::Time32(_)) { ArrowType::Int32 } else { ArrowType::Int64 };
+            let width = if matches!(array.data_type(), ArrowType::Time32(_)) {
+                ArrowType::Int32
+            } else {
+                ArrowType::Int64
+            };
             let counts = cast(&cast(array, &width)?, &ArrowType::Int64)?;
             let counts = counts.as_primitive::<Int64Type>();
             if *unit != TimeUnit::Nanosecond {

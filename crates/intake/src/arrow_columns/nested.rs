@@ -82,7 +82,9 @@ pub(super) fn maps(
     let entries = lists.elements.as_struct_opt().ok_or_else(wrong)?;
     let [keys, values] = entries.columns() else { return Err(wrong()) };
     let keys = match keys.data_type().is_integer() && options.dialect.tolerance != Tolerance::Exact {
-        true => options.change(Change::IntegerKeys, 0).and_then(|()| Ok(cast(keys, &ArrowType::LargeUtf8)?))?,
+        true => {
+            options.change(Change::IntegerKeys, 0).and_then(|()| Ok(cast(keys, &ArrowType::LargeUtf8)?))?
+        }
         false => keys.clone(),
     };
     let keys = convert(&keys, &DataType::String, options).map_err(|error| lists.inside(error, ".keys"))?;
@@ -126,7 +128,8 @@ pub(super) fn structs(
     }
     let others = || present.iter().copied().filter(|name| !wanted.contains(name));
     let may_rename = options.dialect.tolerance != Tolerance::Exact;
-    let renamed = similar(wanted.iter().copied().filter(|name| may_rename && !present.contains(name)), others());
+    let renamed =
+        similar(wanted.iter().copied().filter(|name| may_rename && !present.contains(name)), others());
     if let Some(extra) = others().find(|name| renamed.values().all(|found| found != name)) {
         let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });

@@ -53,7 +53,9 @@ pub fn read_ahead<T: Send, E: From<Error> + Send>(
         let preparing = scope.spawn(move || {
             for read in to_prepare {
                 let read = match read {
-                    Some(Read::Rows { rows, bytes_read }) => Some(Read::Rows { rows: prepare(rows)?, bytes_read }),
+                    Some(Read::Rows { rows, bytes_read }) => {
+                        Some(Read::Rows { rows: prepare(rows)?, bytes_read })
+                    }
                     Some(Read::End { notices, facts }) => Some(Read::End { notices, facts }),
                     None => None,
                 };

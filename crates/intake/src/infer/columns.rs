@@ -401,7 +401,10 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         ArrowType::Boolean => DataType::Bool,
         ArrowType::UInt64 => DataType::UInt64,
         found if found.is_integer() => DataType::Int64,
-        ArrowType::Duration(_) | ArrowType::Interval(IntervalUnit::DayTime) | ArrowType::Time32(_) | ArrowType::Time64(_) => DataType::Duration,
+        ArrowType::Duration(_)
+        | ArrowType::Interval(IntervalUnit::DayTime)
+        | ArrowType::Time32(_)
+        | ArrowType::Time64(_) => DataType::Duration,
         ArrowType::FixedSizeBinary(16) if field.extension_type_name() == Some("arrow.uuid") => DataType::Uuid,
         ArrowType::Float16 | ArrowType::Float32 => DataType::Float32,
         ArrowType::Float64 => DataType::Float64,
@@ -424,7 +427,9 @@ fn type_of(field: &ArrowField) -> Option<DataType> {
         }
         ArrowType::Map(entries, _) => match entries.data_type() {
             ArrowType::Struct(fields) => match fields.as_ref() {
-                [key, value] if key.data_type().is_string() || key.data_type().is_integer() => DataType::Map(boxed(value)?),
+                [key, value] if key.data_type().is_string() || key.data_type().is_integer() => {
+                    DataType::Map(boxed(value)?)
+                }
                 _ => return None,
             },
             _ => return None,

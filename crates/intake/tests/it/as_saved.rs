@@ -1,7 +1,10 @@
 //! Files as people save them: containers, options, loads of several files, and what is refused.
 
 use arrow::{
-    array::{Float64Array, Int64Array, Int64Builder, MapBuilder, StructArray, Time64NanosecondArray, TimestampNanosecondArray},
+    array::{
+        Float64Array, Int64Array, Int64Builder, MapBuilder, StructArray, Time64NanosecondArray,
+        TimestampNanosecondArray,
+    },
     util::display::array_value_to_string,
 };
 use lineate_intake::{IntakeBatches, Reading, SpineIntake, infer};
@@ -315,7 +318,8 @@ fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
     );
     let known = infer::Known::default();
     let (inferred, _) =
-        infer::infer_with(std::slice::from_ref(&rows), &known, &FileOptions::default(), &|_| {}).expect("valid");
+        infer::infer_with(std::slice::from_ref(&rows), &known, &FileOptions::default(), &|_| {})
+            .expect("valid");
     let type_of = |column: &infer::InferredColumn| match &column.role {
         infer::Role::Feature(data_type) => Some(data_type.to_string()),
         _ => None,
@@ -331,12 +335,21 @@ fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
     assert_eq!(shown(view().open(&file("rows", json))), expected);
     let opens = |time: ArrayRef| parquet("origin=a/f", vec![("at", times(vec![Some(0)])), ("opens", time)]);
     let read = |time: ArrayRef| shown(intake(&[("opens", "duration")]).open(&opens(time)));
-    assert_eq!(read(Arc::new(arrow::array::Time32MillisecondArray::from(vec![1_500]))), "a 1970-01-01 PT1.5S");
-    assert_has(&read(Arc::new(arrow::array::Time64MicrosecondArray::from(vec![i64::MAX]))), "PT9223372036854.775807S");
+    assert_eq!(
+        read(Arc::new(arrow::array::Time32MillisecondArray::from(vec![1_500]))),
+        "a 1970-01-01 PT1.5S"
+    );
+    assert_has(
+        &read(Arc::new(arrow::array::Time64MicrosecondArray::from(vec![i64::MAX]))),
+        "PT9223372036854.775807S",
+    );
     let twice = json.replace(r#""n":7"#, r#""n":7,"zip_code":8"#);
     assert_has(&shown(view().open(&file("rows", twice))), "occurs twice");
     let strict = view().with_reading(Reading { is_strict: true, ..Reading::default() });
-    assert_has(&shown(strict.open(&file("rows", json))), "a strict reading does not allow this: fields found");
+    assert_has(
+        &shown(strict.open(&file("rows", json))),
+        "a strict reading does not allow this: fields found",
+    );
     assert_has(&shown(intake(&[("doubtful", "struct<id:int64>")]).open(&rows)), "is not in struct<id:int64>");
 }
 

@@ -412,7 +412,8 @@ fn fill(
                 progress(Progress { phase: "reading", done, total, unit: "bytes", rows });
             }
             Read::End { notices: of_file, facts } => {
-                let Source { path, upload, .. } = files.get(source_rows.len()).expect("invariant: a file ends once");
+                let Source { path, upload, .. } =
+                    files.get(source_rows.len()).expect("invariant: a file ends once");
                 notices.extend(of_file);
                 read_as.push(SourceDraft::recorded_facts(facts, files.len()));
                 notices.extend(notice_of_untimed(schema, path, take(&mut untimed)));

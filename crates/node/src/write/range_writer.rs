@@ -15,10 +15,7 @@ use arrow::{
     array::{RecordBatch, UInt32Array},
     compute::take_record_batch,
 };
-use lineate_segment::{
-    run::RunSorter,
-    schema::ViewSchema,
-};
+use lineate_segment::{run::RunSorter, schema::ViewSchema};
 use lineate_types::{BucketRange, limits};
 
 use super::{

@@ -12,7 +12,12 @@ use arrow::{
 use foldhash::quality::RandomState;
 use lineate_types::{Bucket, EntityKey, KeyType, KeyValue};
 
-use crate::{Error, Result, run::{EncodedKeys, KeyRef, distinct_keys::DistinctKeys}, schema::EntityKeys, text_numbers::TextNumbers};
+use crate::{
+    Error, Result,
+    run::{EncodedKeys, KeyRef, distinct_keys::DistinctKeys},
+    schema::EntityKeys,
+    text_numbers::TextNumbers,
+};
 
 /// The number for rows with a null key. There are fewer than `u32::MAX` rows.
 pub(super) const NO_KEY: u32 = u32::MAX;

@@ -91,7 +91,12 @@ impl RowBatches {
     ///
     /// # Errors
     /// The batches have other columns.
-    pub(crate) fn into_batch(self, schema: &SchemaRef, order: Option<&UInt32Array>, mut ready: BTreeMap<usize, ArrayRef>) -> Result<RecordBatch> {
+    pub(crate) fn into_batch(
+        self,
+        schema: &SchemaRef,
+        order: Option<&UInt32Array>,
+        mut ready: BTreeMap<usize, ArrayRef>,
+    ) -> Result<RecordBatch> {
         let columns_of = |placed: SizedBatch| placed.batch.into_parts().1.into_iter();
         let mut parts: Vec<_> = self.batches.into_iter().map(columns_of).collect();
         let mut columns = Vec::with_capacity(schema.fields().len());
@@ -431,7 +436,8 @@ mod tests {
     fn consecutive_rows_of_sorted_columns_are_not_copied() {
         let schema = batch(0, 0, 2).schema();
         let order = UInt32Array::from(vec![4, 0, 3, 1, 2]);
-        let sorted = pushed([(2, 2), (3, 2)]).into_batch(&schema, Some(&order), BTreeMap::new()).expect("alike");
+        let sorted =
+            pushed([(2, 2), (3, 2)]).into_batch(&schema, Some(&order), BTreeMap::new()).expect("alike");
         let batches = RowBatches::of(sorted.clone(), 0).expect("few");
         let values = |batch: &RecordBatch| batch.column(1).as_primitive::<Int64Type>().values().clone();
         let gathered = |rows: &[u32]| batches.slice_or_gather(rows, &schema).map(|rows| values(&rows));

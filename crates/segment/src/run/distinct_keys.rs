@@ -2,7 +2,10 @@
 
 use lineate_types::Bucket;
 
-use super::{EncodedKeys, HashedKey, KeyRef, key_lookup::{KEYS_AT_ONCE, KeyLookup}};
+use super::{
+    EncodedKeys, HashedKey, KeyRef,
+    key_lookup::{KEYS_AT_ONCE, KeyLookup},
+};
 
 /// Each key is stored once. There must be fewer than `u32::MAX`.
 #[derive(Debug, Clone, Default)]
@@ -70,8 +73,10 @@ mod tests {
     fn keys_are_numbered_alike_together_and_one_by_one() {
         let keys: Vec<String> = (0..3 * KEYS_AT_ONCE + 5).map(|row| (row * row % 701).to_string()).collect();
         let (mut together, mut alone) = (DistinctKeys::default(), DistinctKeys::default());
-        let found = together.numbers_of(keys.iter().map(|key| KeyRef { bucket: Bucket(3), bytes: key.as_bytes() }));
-        let expected: Vec<u32> = keys.iter().map(|key| alone.number_of(key.as_bytes(), || Bucket(3))).collect();
+        let found =
+            together.numbers_of(keys.iter().map(|key| KeyRef { bucket: Bucket(3), bytes: key.as_bytes() }));
+        let expected: Vec<u32> =
+            keys.iter().map(|key| alone.number_of(key.as_bytes(), || Bucket(3))).collect();
         assert_eq!((found, together.keys()), (expected, alone.keys()));
     }
 }

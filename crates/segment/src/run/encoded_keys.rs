@@ -26,7 +26,9 @@ impl EncodedKeys {
     /// # Errors
     /// A key column has another Arrow type or holds a null, or a key is too long.
     pub fn of(batch: &RecordBatch, schema: &ViewSchema) -> Result<Self> {
-        Self::with_buckets(batch, schema, |keys, buckets| buckets.extend(keys.iter().map(|key| Bucket::of_key(key))))
+        Self::with_buckets(batch, schema, |keys, buckets| {
+            buckets.extend(keys.iter().map(|key| Bucket::of_key(key)))
+        })
     }
 
     /// Like [`Self::of`]. `add_buckets` gets up to [`KEYS_AT_ONCE`] keys at a time, and must add the bucket of each.
@@ -36,7 +38,8 @@ impl EncodedKeys {
         mut add_buckets: impl FnMut(&[&[u8]], &mut Vec<Bucket>),
     ) -> Result<Self> {
         let (columns, rows) = (key_columns(batch, schema)?, batch.num_rows());
-        let (mut bytes, mut ends, mut buckets) = (Vec::new(), Vec::with_capacity(rows), Vec::with_capacity(rows));
+        let (mut bytes, mut ends, mut buckets) =
+            (Vec::new(), Vec::with_capacity(rows), Vec::with_capacity(rows));
         for first in (0..rows).step_by(KEYS_AT_ONCE) {
             let mut start = bytes.len();
             for row in first..rows.min(first + KEYS_AT_ONCE) {

@@ -56,8 +56,14 @@ impl KeyLookup {
     ///
     /// Finding one key waits for memory several times in a row: for its slot, and for its bytes. Here, each step is done for all keys. Its
     /// reads do not depend on each other, so the processor overlaps them.
-    pub(super) fn find_most<'k>(&self, keys: &[HashedKey<'_>], bytes_of: impl Fn(u32) -> &'k [u8]) -> Vec<Option<u32>> {
-        let places = || keys.iter().map(|key| tag_of(*key)).filter_map(|tag| Some((self.tables.get(table_of(tag))?, tag)));
+    pub(super) fn find_most<'k>(
+        &self,
+        keys: &[HashedKey<'_>],
+        bytes_of: impl Fn(u32) -> &'k [u8],
+    ) -> Vec<Option<u32>> {
+        let places = || {
+            keys.iter().map(|key| tag_of(*key)).filter_map(|tag| Some((self.tables.get(table_of(tag))?, tag)))
+        };
         black_box(places().fold(0, |all, (table, tag)| all ^ table.first_slot(tag)));
         let mut numbers = Vec::with_capacity(keys.len());
         numbers.extend(places().map(|(table, tag)| table.find(tag, |_| true)));

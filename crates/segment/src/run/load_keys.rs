@@ -129,9 +129,13 @@ impl KeyEncoder {
 #[inline]
 fn entry(entries: &[u8], offset: u32) -> (u32, KeyRef<'_>) {
     let entry = || {
-        let (&[n0, n1, n2, n3, b0, b1, l0, l1], rest) = entries.get(offset as usize..)?.split_first_chunk()?;
+        let (&[n0, n1, n2, n3, b0, b1, l0, l1], rest) =
+            entries.get(offset as usize..)?.split_first_chunk()?;
         let bytes = rest.get(..usize::from(u16::from_le_bytes([l0, l1])))?;
-        Some((u32::from_le_bytes([n0, n1, n2, n3]), KeyRef { bucket: Bucket(u16::from_le_bytes([b0, b1])), bytes }))
+        Some((
+            u32::from_le_bytes([n0, n1, n2, n3]),
+            KeyRef { bucket: Bucket(u16::from_le_bytes([b0, b1])), bytes },
+        ))
     };
     entry().expect("invariant: offsets are those of whole entries")
 }

@@ -157,7 +157,11 @@ impl RunSorter {
         for position in RankColumns::positions(&schema) {
             of_ranks.insert(position, batches.column(schema.arrow(), position)?);
         }
-        sort_by_rank(&mut groups, &RankColumns::of_columns(|position| of_ranks.get(&position), &schema)?, &ordinals);
+        sort_by_rank(
+            &mut groups,
+            &RankColumns::of_columns(|position| of_ranks.get(&position), &schema)?,
+            &ordinals,
+        );
         let KeyGroups { keys, starts, rows: order } = groups;
         let ordinal = |row: &u32| *ordinals.get(*row as usize).expect("invariant: every row has an ordinal");
         let sorted_ordinals = order.iter().map(ordinal).collect();
@@ -171,7 +175,9 @@ impl RunSorter {
         // Sorting a nested column as a whole would need an index for each of its elements.
         let is_nested = schema.arrow().fields().iter().any(|field| field.data_type().is_nested());
         let (rows, places) = match is_nested {
-            true => (batches.into_batch(schema.arrow(), None, BTreeMap::new())?, Some(order.values().to_vec())),
+            true => {
+                (batches.into_batch(schema.arrow(), None, BTreeMap::new())?, Some(order.values().to_vec()))
+            }
             false => (batches.into_batch(schema.arrow(), Some(&order), of_ranks)?, None),
         };
         let batches = RowBatches::of(rows, column_bytes.iter().sum())?;
@@ -181,7 +187,8 @@ impl RunSorter {
 
 /// Sorts the rows of each key by rank. All are committed together.
 fn sort_by_rank(groups: &mut KeyGroups, ranks: &RankColumns<'_>, ordinals: &[i64]) {
-    let event_times: Vec<i64> = groups.rows.iter().map(|row| ranks.event_times.value(*row as usize)).collect();
+    let event_times: Vec<i64> =
+        groups.rows.iter().map(|row| ranks.event_times.value(*row as usize)).collect();
     // Event times usually decide, so the others are read only if they are equal.
     let rest = |row: u32| (ranks.created_time(row as usize), ordinals.get(row as usize));
     let (mut later, mut timed) = (event_times.as_slice(), Vec::new());

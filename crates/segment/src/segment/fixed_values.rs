@@ -102,7 +102,9 @@ impl<'a> FixedColumn<'a> {
                             // If the last row has a value, all have one.
                             wanted.last().map(|last| value(place(last))).transpose()?;
                             let found = wanted.iter().map(|row| values.get(place(row)));
-                            words.extend(found.map(|bytes| bytes.map_or(Word::default(), |bytes| word(*bytes))));
+                            words.extend(
+                                found.map(|bytes| bytes.map_or(Word::default(), |bytes| word(*bytes))),
+                            );
                         }
                         Some(places) => {
                             for row in wanted {

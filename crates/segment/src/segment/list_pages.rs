@@ -44,7 +44,8 @@ impl RowGroups for CheckedGroups<'_> {
         let chunks = self.groups.iter().zip(self.row_groups()).map(|(number, group)| {
             let index = self.metadata.offset_index().and_then(|index| index.get(*number)?.get(leaf));
             let (chunk, locations) = (group.column(leaf), index.map(|index| index.page_locations().clone()));
-            let pages = SerializedPageReader::new(self.file.clone(), chunk, group.num_rows() as usize, locations)?;
+            let pages =
+                SerializedPageReader::new(self.file.clone(), chunk, group.num_rows() as usize, locations)?;
             let level_bits = (i16::BITS - chunk.column_descr().max_rep_level().leading_zeros()) as usize;
             Ok(Box::new(CheckedPages { pages, level_bits }) as Box<dyn PageReader>)
         });
@@ -118,7 +119,8 @@ fn count_levels(mut runs: &[u8], bits: usize) -> u64 {
     let mut levels = 0;
     while let Ok(header @ 2..) = varint(&mut runs) {
         let count = (header >> 1) as usize;
-        let (count, bytes) = if header & 1 == 1 { (count * 8, count * bits) } else { (count, bits.div_ceil(8)) };
+        let (count, bytes) =
+            if header & 1 == 1 { (count * 8, count * bits) } else { (count, bits.div_ceil(8)) };
         let Some(later) = runs.get(bytes..) else { break };
         (runs, levels) = (later, levels + count as u64);
     }

@@ -24,7 +24,8 @@ use parquet::{
     arrow::{
         ProjectionMask,
         arrow_reader::{
-            ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder, RowSelection,
+            ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader,
+            ParquetRecordBatchReaderBuilder, RowSelection,
         },
         parquet_to_arrow_field_levels,
     },
@@ -297,7 +298,8 @@ impl Segment {
             _ => Vec::new(),
         };
         let (file, batch_rows) = (ReadAhead::new(&reading, in_turn), rows.clamp(1, rows_at_once));
-        let mut reader = reading.decoding(|| self.decoder(file, &roots, row_groups, selection, batch_rows))?;
+        let mut reader =
+            reading.decoding(|| self.decoder(file, &roots, row_groups, selection, batch_rows))?;
         let mut batches = Vec::new();
         let mut column_bytes = vec![0; decoded.fields().len()];
         while let Some(batch) = reading.decoding(|| reader.next().transpose())? {
@@ -330,7 +332,12 @@ impl Segment {
         if roots.iter().filter_map(|root| fields.get(*root)).any(|field| field.data_type().is_nested()) {
             let levels = parquet_to_arrow_field_levels(schema, projection, Some(fields))?;
             let groups = CheckedGroups { file: Arc::new(file), metadata: self.metadata.metadata(), groups };
-            return ParquetRecordBatchReader::try_new_with_row_groups(&levels, &groups, batch_rows, Some(selection));
+            return ParquetRecordBatchReader::try_new_with_row_groups(
+                &levels,
+                &groups,
+                batch_rows,
+                Some(selection),
+            );
         }
         // The builder reuses the levels of the columns, which take long to find in a wide file.
         ParquetRecordBatchReaderBuilder::new_with_metadata(file, self.metadata.clone())

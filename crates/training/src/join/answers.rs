@@ -7,7 +7,10 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayData, ArrayRef, AsArray, BooleanBufferBuilder, RecordBatch, StringArray, StringBuilder, make_array, new_null_array},
+    array::{
+        Array, ArrayData, ArrayRef, AsArray, BooleanBufferBuilder, RecordBatch, StringArray, StringBuilder,
+        make_array, new_null_array,
+    },
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
     datatypes::{ArrowNativeType, SchemaRef},
