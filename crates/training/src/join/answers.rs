@@ -1,16 +1,12 @@
 //! The rows that answer the labels of a window for one view, and the values of its features in the order of the labels.
 
 use std::{
-    hint::black_box,
     iter,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Mutex, PoisonError},
 };
 
 use arrow::{
-    array::{
-        Array, ArrayData, ArrayRef, AsArray, BooleanBufferBuilder, RecordBatch, StringArray, StringBuilder,
-        make_array, new_null_array,
-    },
+    array::{Array, ArrayData, ArrayRef, BooleanBufferBuilder, RecordBatch, make_array, new_null_array},
     buffer::{Buffer, NullBuffer},
     compute::{concat, interleave},
     datatypes::{ArrowNativeType, SchemaRef},
@@ -54,8 +50,6 @@ struct Part {
 
 /// Bytes that are gathered at once, roughly.
 const GATHER_BYTES: usize = limits::TRAINING_BATCH_BYTES;
-/// The texts that are fetched from memory together.
-const TEXTS_AT_ONCE: usize = 512;
 /// Why a label is in its tile.
 const IN_TILE: &str = "invariant: answers belong to labels of the window";
 /// Why a part exists.
@@ -157,7 +151,7 @@ impl Answers {
                 *places.get_mut(label).expect(IN_TILE) = (part_of(place), row_of(place));
             }
             for places in small_batches(&places, &parts) {
-                take(&interleaved(&values, places)?)?;
+                take(&interleave(&values, places)?)?;
             }
         }
         room.release(bytes);
@@ -260,23 +254,6 @@ fn part_of(place: u64) -> usize {
 
 fn row_of(place: u64) -> usize {
     place as u32 as usize
-}
-
-/// Returns the values at some places of some parts.
-fn interleaved(parts: &[&dyn Array], places: &[(usize, usize)]) -> Result<ArrayRef> {
-    let texts: Option<Vec<&StringArray>> = parts.iter().map(|part| part.as_string_opt()).collect();
-    let Some(texts) = texts else { return Ok(interleave(parts, places)?) };
-    let mut found = StringBuilder::with_capacity(places.len(), 0);
-    for places in places.chunks(TEXTS_AT_ONCE) {
-        let places = || places.iter().map(|(part, row)| (*texts.get(*part).expect(PLACED), *row));
-        // The texts are far apart. Without a branch between them, these reads overlap, and the copies find them in the cache.
-        let first_byte = |(part, row): (&StringArray, usize)| {
-            part.value_offsets().get(row).and_then(|start| part.value_data().get(*start as usize).copied())
-        };
-        black_box(places().fold(0, |all, place| all ^ first_byte(place).unwrap_or(0)));
-        places().for_each(|(part, row)| found.append_option(part.is_valid(row).then(|| part.value(row))));
-    }
-    Ok(Arc::new(found.finish()))
 }
 
 /// Splits the places of a tile, so that the values of each batch have few bytes. A single value can have more.
