@@ -32,7 +32,7 @@ const REPORT: &str = "benches/REPORT.md";
 const RESULTS: &str = "benches/results";
 /// The directory for other results, beside this program.
 const OTHER_RESULTS: &str = "bench-results";
-/// How long the smoke test may take. It takes a minute unless something hangs.
+/// How long the smoke test may take. It takes a few minutes unless something hangs.
 const SMOKE_DEADLINE: Duration = Duration::from_secs(900);
 /// How long one workload may take. The longest takes a quarter of an hour unless something hangs.
 const WORKLOAD_DEADLINE: Duration = Duration::from_secs(2_700);
@@ -58,7 +58,7 @@ enum Command {
     /// each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
     /// standard error.
     Report(ReportArguments),
-    /// Tries almost everything once and tiny, in a minute: whether it works, not how fast
+    /// Tries almost everything once and tiny, in a few minutes: whether it works, not how fast
     Smoke(Shared),
     /// Measures a ledger that is kept, and traces in it beside other programs
     Lineage(Lineage),

@@ -314,6 +314,7 @@ fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
             ("counts", Arc::new(map.finish())),
             ("place", fields(&["ZipCode", "n"])),
             ("doubtful", fields(&["ID", "Id"])),
+            ("user_id", number.clone()),
         ],
     );
     let known = infer::Known::default();
