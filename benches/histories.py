@@ -1,8 +1,8 @@
-"""Writes a history or labels as a pipeline would, with PyArrow's defaults and zstd. The same arguments give the same rows.
+"""Writes a history or labels as a pipeline would, with PyArrow's defaults and zstd.
 
-Rows of a history are in the order of time. Their keys are in random order, each row is created some minutes after its event, and
-floats have all their digits. Labels are in no order. No row overtakes another one, so that the plain as-of joins of the peers,
-which know one time, give the right answer.
+Rows of a history are in the order of time. Their keys are in random order, each row is created some minutes after
+its event, and floats have all their digits. No row overtakes another one, so that the plain as-of joins of the peers,
+which know one time, give the right answer. Labels are in no order. The same arguments give the same rows.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""The training set by the streaming engine of Polars: one plan from the files to the file. `--help` says what it is asked."""
+"""The training set by the streaming engine of Polars, in one query. `--help` says what it is asked."""
 
 from datetime import timedelta
 

@@ -147,7 +147,7 @@ impl Builder {
                 object(text, "a struct as an object", |key, raw| {
                     let position = names().position(|name| name == key).or_else(|| {
                         let mut alike =
-                            names().enumerate().filter(|(_, name)| may_rename && are_alike(name, &key));
+                            names().enumerate().filter(|(_, name)| may_rename && are_alike(name, key));
                         let (position, _) = alike.next().filter(|_| alike.next().is_none())?;
                         is_renamed = true;
                         Some(position)
