@@ -201,14 +201,15 @@ def test_what_would_be_inexact_cannot_be_defined(store):
 def test_infer_finds_the_types_and_names_what_it_leaves_out(monkeypatch):
     monkeypatch.setenv("LINEATE_BIN", str(binary()))
     columns = {"ts": [START] * 2, "wait": pa.array([1, 2], pa.duration("s")), "clock": [START.time()] * 2}
+    columns["flags"] = pa.array([[(True, 1)]] * 2, pa.map_(pa.bool_(), pa.int64()))
     for ids, expected in [
         ([BIG, 1], "uint64"),
         (pa.array([Decimal(1), Decimal(2)], pa.decimal128(38, 0)), "int64"),
         ([uuid.uuid4(), uuid.uuid4()], "uuid"),
     ]:
-        with pytest.warns(lineate.DataWarning, match="`clock` is left out"):
+        with pytest.warns(lineate.DataWarning, match="`flags` is left out"):
             view, _ = lineate.infer({"user_id": ids} | columns, "v")
-        assert (view.entity.keys, view.features) == ({"user_id": expected}, {"wait": "duration"})
+        assert (view.entity.keys, view.features) == ({"user_id": expected}, {"wait": "duration", "clock": "duration"})
 
 
 def test_an_erasure_reaches_the_aggregates_of_everyone(server, store):
