@@ -314,7 +314,7 @@ impl Cluster {
 
     /// Sends a request to the node that leads, until it succeeds.
     pub(crate) async fn lead<T>(&self, request: impl AsyncFn(Node) -> Result<T, Error>) -> T {
-        let deadline = Deadline::start();
+        let (deadline, mut why) = (Deadline::start(), "no node leads".to_owned());
         loop {
             for node in self.nodes.iter().filter(|node| node.health().log().leads) {
                 match request(node.clone()).await {
@@ -323,11 +323,25 @@ impl Cluster {
                         let is_temporary =
                             matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::NotLeader);
                         assert!(is_temporary, "{error}");
+                        why = error.to_string();
                     }
                 }
             }
-            deadline.pause_async("no node leads").await;
+            deadline.pause_async(&why).await;
         }
+    }
+
+    /// Makes the node with this number the leader.
+    pub(crate) async fn let_lead(&self, number: u16) {
+        let peer = PeerId::new(number, 7);
+        let hand_over = async |node: Node| {
+            if node.cluster().peer() == peer {
+                return Ok(());
+            }
+            node.cluster().let_lead(peer, Duration::from_secs(4)).await;
+            Err(Error::NotReady)
+        };
+        self.lead(hand_over).await;
     }
 
     /// Lets no node answer parts of lookups any more.

@@ -206,13 +206,17 @@ async fn every_node_counts_the_events_by_both_keys_after_the_leader_stopped_copy
 #[tokio::test(flavor = "multi_thread")]
 async fn events_are_refused_with_the_nodes_to_upgrade_until_these_are_upgraded() {
     let mut cluster = Cluster::with_first_level_on(3).await;
-    let refused = cluster
-        .lead(async |node: Node| match apply(&node, &with_service()).await {
-            Err(error) if error.kind() == ErrorKind::Conflict => Ok(error.to_string()),
-            other => other.map(|_| "it was applied".to_owned()),
-        })
-        .await;
-    assert!(refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"), "{refused}");
+    // Any node can win the first election, also the one that is to be upgraded.
+    for leader in [3, 1] {
+        cluster.let_lead(leader).await;
+        let refused = cluster
+            .lead(async |node: Node| match apply(&node, &with_service()).await {
+                Err(error) if error.kind() == ErrorKind::Conflict => Ok(error.to_string()),
+                other => other.map(|_| "it was applied".to_owned()),
+            })
+            .await;
+        assert!(refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"), "{refused}");
+    }
     for node in &cluster.nodes {
         node.cluster().include_acknowledged().await.expect("catches up");
         assert_eq!(node.meta().read().level(), Level::FIRST);

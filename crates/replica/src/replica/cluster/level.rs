@@ -84,15 +84,19 @@ impl Replica {
         Ok(())
     }
 
-    /// Names the other nodes that do not support a level, and those that do not answer.
+    /// Names the nodes that do not support a level, and those that do not answer.
     async fn nodes_without(&self, level: Level) -> (Vec<String>, Vec<String>) {
         let (mut outdated, mut silent) = (Vec::new(), Vec::new());
         let Some(peers) = &self.peers else { return (outdated, silent) };
         let here = self.commands.status().peer;
-        for peer in self.commands.members().all().into_iter().filter(|peer| peer.0 != here) {
+        for peer in self.commands.members().all() {
             let title = format!("node {}", peer.node());
-            match peers.view_of(peer).await {
-                Ok(view) if view.supported_level >= level => {}
+            let supported = match peer.0 == here {
+                true => Ok(self.levels().1),
+                false => peers.view_of(peer).await.map(|view| view.supported_level),
+            };
+            match supported {
+                Ok(supported) if supported >= level => {}
                 Ok(_) => outdated.push(title),
                 Err(_) => silent.push(title),
             }
