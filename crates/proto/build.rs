@@ -1,6 +1,8 @@
 //! Compiles `proto` with protox, so that building needs no protoc.
 
-use std::{error::Error, fs, path::PathBuf};
+use std::{env, error::Error, fs, path::PathBuf};
+
+use protox::prost_reflect::prost::Message;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from("../../proto");
@@ -13,6 +15,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     files.sort();
     let descriptors = protox::compile(files, [root])?;
+    let mut public = descriptors.clone();
+    public.file.retain(|file| file.package() == "lineate.v1");
+    fs::write(PathBuf::from(env::var("OUT_DIR")?).join("lineate.v1.bin"), public.encode_to_vec())?;
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")

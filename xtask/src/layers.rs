@@ -103,7 +103,10 @@ const LAYERS: &[Layer] = &[
             "types", "ledger", "segment", "intake", "state", "node", "training", "proto", "service",
         ],
     },
-    Layer { name: "console", may_import: &["types", "ledger", "node", "proto", "service"] },
+    Layer {
+        name: "console",
+        may_import: &["types", "ledger", "segment", "intake", "node", "proto", "service"],
+    },
     Layer {
         name: "server",
         may_import: &[

@@ -2,7 +2,7 @@
 
 use lineate_proto::v1::{
     ApplyRequest, CatalogListing, DefaultProject, Definition, DefinitionFile, DescribeRequest,
-    ListCatalogRequest, Plan, Progress, SetDefaultProjectRequest,
+    ListCatalogRequest, Plan, Progress, SearchReply, SearchRequest, SetDefaultProjectRequest,
 };
 
 use crate::{
@@ -108,6 +108,21 @@ impl Client {
                 let mut catalog = service!(attempt, catalog_client::CatalogClient);
                 let request = ListCatalogRequest { project: self.listed(project) };
                 async move { catalog.list(request).await }
+            })
+            .await
+    }
+
+    /// Finds views, features, services, training sets and models by name, description, tag and owner. Without a project in the request,
+    /// that of this client is searched, or all if it has none.
+    ///
+    /// # Errors
+    /// The request is invalid, or the server is unavailable or too old.
+    pub async fn search(&self, request: SearchRequest) -> Result<SearchReply> {
+        self.retry()
+            .read(|attempt| {
+                let mut catalog = service!(attempt, catalog_client::CatalogClient);
+                let request = SearchRequest { project: self.listed(&request.project), ..request.clone() };
+                async move { catalog.search(request).await }
             })
             .await
     }

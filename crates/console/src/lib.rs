@@ -1,43 +1,53 @@
-//! Pages for people: what is in a store, and where each thing came from.
+//! The console, for people, and the JSON API, for programs without a client library.
 //!
 //! Invariants:
-//! - a page shows only what operations of `lineate-service` return to its caller;
-//! - users' text is escaped where it becomes HTML (`html`).
+//! - both show only what operations of `lineate-service` return to their caller;
+//! - users' text becomes HTML only in templates, which escape it (`html`);
+//! - every page works without its script, and all its addresses are relative, so a proxy can put a path in front of them;
+//! - no address has the key of an entity, since addresses end up in logs. Lookups and statements are forms.
 //!
-//! Deliberately absent: admitting callers, which `lineate-server` does for all routes.
+//! Deliberately absent: admitting callers, refusing requests of other sites and finding the leader, which `lineate-server` does.
 
+mod answer;
+pub mod api;
+mod assets;
+mod download;
+mod failure;
 mod html;
-mod node;
-mod overview;
+mod pages;
+mod visit;
 
 use axum::{
-    Extension, Router,
-    extract::Query,
-    response::{Html, IntoResponse, Response},
-    routing::get,
+    Router,
+    routing::{get, post},
 };
-use lineate_service::{App, blocking, http::HttpError};
-use serde::Deserialize;
+use lineate_service::App;
 
-/// The routes of all pages. Each request must have the [`App`] of its caller as an extension.
+use pages::{actions, feature, home, lineage, lookup, node, operations, profile, rows, search, sql};
+use visit::handler;
+
+/// The routes of the pages that any node answers. Each request must have the [`App`] of its caller as an extension.
 pub fn routes() -> Router<App> {
-    Router::new().route("/", get(overview)).route("/node", get(node))
+    Router::new()
+        .route("/", get(handler(home::page)))
+        .route("/search", get(handler(search::page)))
+        .route("/node", get(handler(node::page)))
+        .route("/differences", get(handler(node::differences)))
+        .route("/feature", get(handler(feature::page)))
+        .route("/profile", get(handler(profile::page)))
+        .route("/lookup", post(handler(lookup::page)))
+        .route("/rows", post(handler(rows::page)))
+        .route("/lineage", get(handler(lineage::page)))
+        .route("/lineage.csv", get(handler(lineage::csv)))
+        .route("/sql", get(handler(sql::page)).post(handler(sql::run)))
+        .route("/operations", get(handler(operations::page)))
+        .route("/verify", post(handler(actions::verify)))
+        .route("/assets/{name}", get(assets::file))
 }
 
-async fn overview(Extension(app): Extension<App>) -> Result<Response, HttpError> {
-    let status = app.status().await?;
-    Ok(Html(blocking(move || overview::page(&app, &status)).await?).into_response())
-}
-
-/// The query of `/node`.
-#[derive(Deserialize)]
-struct Named {
-    name: String,
-}
-
-async fn node(
-    Extension(app): Extension<App>,
-    Query(Named { name }): Query<Named>,
-) -> Result<Response, HttpError> {
-    Ok(Html(blocking(move || node::page(&app, &name)).await?).into_response())
+/// The routes of the forms that change the store, which the leader answers.
+pub fn changes() -> Router<App> {
+    Router::new()
+        .route("/approve", post(handler(actions::approve)))
+        .route("/promote", post(handler(actions::promote)))
 }

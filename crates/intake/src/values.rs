@@ -21,6 +21,9 @@ use serde_json::{Map, Number, Value};
 /// What Arrow writes for a duration that is out of range, instead of returning an error.
 const INVALID_DURATION: &str = "<invalid>";
 
+/// What a formula begins with. Some spreadsheets also take the full-width forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
 /// The value of a row of a column as JSON; a row outside the column is null.
 pub fn json(field: &Field, array: &ArrayRef, row: usize) -> Value {
     if row >= array.len() || array.is_null(row) {
@@ -79,6 +82,13 @@ pub fn text(field: &Field, array: &ArrayRef, row: usize) -> String {
         Value::String(text) => text,
         other => other.to_string(),
     }
+}
+
+/// Whether a spreadsheet can take text for a formula. It may skip spaces first. A number with a sign and a lone sign are harmless.
+pub fn is_formula(text: &str) -> bool {
+    let text = text.trim();
+    let is_number = || text.parse::<f64>().is_ok_and(f64::is_finite);
+    text.strip_prefix(FORMULA_STARTS).is_some_and(|rest| !rest.is_empty()) && !is_number()
 }
 
 fn float64(value: f64) -> Value {

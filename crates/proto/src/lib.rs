@@ -19,6 +19,9 @@ pub use convert::{cell_status, file_options, hash, match_mode};
 pub use error::Error;
 pub use reference::Reference;
 
+/// The files of [`v1`] with their comments, as an encoded `FileDescriptorSet`.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/lineate.v1.bin"));
+
 /// Metadata of a request: its answer may lack what was acknowledged less than this long before, in microseconds. Then any node of a cluster can
 /// show definitions and records, even if there is no leader. Lookups have a field for it.
 pub const MAX_STALENESS: &str = "lineate-max-staleness-us";

@@ -10,6 +10,7 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use lineate_console::api;
 use lineate_service::{
     App,
     http::{is_grpc, refuse},
@@ -47,23 +48,38 @@ fn router(app: &App, gate: Gate, grpc: Router, pages: Router, forwarder: Option<
         let (app, grpc, forwarder) = (app.clone(), grpc.clone(), forwarder.clone());
         async move {
             if is_grpc(request.headers()) {
-                let here = match &forwarder {
-                    Some(forwarder) => forwarder.pass_on(request).await,
-                    None => Err(request),
-                };
-                match here {
-                    Ok(response) => response,
-                    Err(request) if forwarder.is_some() && is_for_leader(request.uri().path()) => {
-                        Retriable::answer(answer(&app, grpc, request).await, &app)
-                    }
-                    Err(request) => answer(&app, grpc, request).await,
-                }
+                call(app, grpc, forwarder, request).await
+            } else if is_method(request.uri().path()) {
+                let caller = app.clone();
+                http::json::answer(&app, request, |request| call(caller, grpc, forwarder, request)).await
+            } else if api::has_path(request.uri().path()) {
+                (StatusCode::NOT_FOUND, "there is no such route; /openapi.json lists them\n").into_response()
             } else {
                 (StatusCode::NOT_FOUND, "page not found; see /\n").into_response()
             }
         }
     });
     all.layer(middleware::from_fn_with_state(gate, pass))
+}
+
+/// Answers a gRPC request, here or on the leader.
+async fn call(app: App, grpc: Router, forwarder: Option<Forwarder>, request: Request) -> Response {
+    let here = match &forwarder {
+        Some(forwarder) => forwarder.pass_on(request).await,
+        None => Err(request),
+    };
+    match here {
+        Ok(response) => response,
+        Err(request) if forwarder.is_some() && is_for_leader(request.uri().path()) => {
+            Retriable::answer(answer(&app, grpc, request).await, &app)
+        }
+        Err(request) => answer(&app, grpc, request).await,
+    }
+}
+
+/// Whether a path is that of one of our methods, which can also be sent as JSON.
+fn is_method(path: &str) -> bool {
+    path.starts_with("/lineate.v1.")
 }
 
 /// Answers a gRPC request, if its caller may send it.
@@ -90,8 +106,10 @@ async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
 /// Lets a request pass the gate.
 async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let is_grpc = is_grpc(request.headers());
-    let path = methods::known(request.uri().path(), is_grpc);
+    let is_json = !is_grpc && api::has_path(request.uri().path());
+    let path = methods::known(request.uri().path(), is_grpc || is_method(request.uri().path()));
     let head = Head::new(path, is_grpc, request.headers(), Instant::now());
     let activity = request.extensions().get::<Activity>().cloned();
-    gate.pass(head, activity.as_ref(), next.run(gate.receive(request))).await
+    let response = gate.pass(head, activity.as_ref(), next.run(gate.receive(request))).await;
+    if is_json { api::with_error_as_json(response).await } else { response }
 }

@@ -3,7 +3,7 @@
 //! Every operation takes an [`App`], which is the store as one caller may use it. Requests and replies are the messages of
 //! `proto/lineate/v1`, rows are Arrow batches, and a stream that fails ends with a status of gRPC.
 //!
-//! - [`catalog`], [`writes`], [`lookup`], [`views`], [`datasets`], [`sql`]: definitions and features;
+//! - [`catalog`], [`writes`], [`lookup`], [`views`], [`datasets`], [`sql`], [`profile`]: definitions and features;
 //! - [`runs`], [`models`], [`lineage`], [`records`], [`ledger`], [`verify`], [`erasure`]: provenance;
 //! - [`admin`], [`upkeep`]: the server and its cluster.
 //!
@@ -36,6 +36,7 @@ pub mod metrics;
 pub mod model_files;
 pub mod models;
 pub mod network;
+pub mod profile;
 pub mod records;
 pub mod runs;
 pub mod settings;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use lineate_ledger::{
     Commitment, Record,
     document::{ArtifactFile, ArtifactManifest},
-    record::InputRole,
+    record::{Assertion, InputRole},
 };
 use lineate_node::{
     OpenedText,
@@ -16,12 +16,59 @@ use lineate_proto::v1::{
     ShowModelRequest,
 };
 use lineate_state::meta::{ModelState, RunFacts};
-use lineate_types::{Hash, Name, Requester};
+use lineate_types::{Hash, Name, Requester, TimestampUs};
 
 use crate::{
     App, Error, Result, blocking,
+    lineage::withdrawn::WithdrawalMarks,
     messages::parse::{self, upload_id},
 };
+
+/// What is known about a version of a model without reading texts.
+#[derive(Debug, Clone)]
+pub struct Summary {
+    /// The version, such as `model:flights/late@v3`.
+    pub title: String,
+    /// Its record.
+    pub record: Hash,
+    /// When it was registered.
+    pub created: TimestampUs,
+    /// The aliases that point at it.
+    pub aliases: Vec<Name>,
+    /// Its metrics as they were given.
+    pub metrics: Vec<(String, String)>,
+    /// The number of its approvals.
+    pub approvals: usize,
+    /// Says that it was made from withdrawn rows.
+    pub withdrawal: Option<String>,
+}
+
+/// The wanted versions among those that the caller may see, by project, name and version. `is_wanted` must not call the store.
+///
+/// # Errors
+/// A record is damaged.
+pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<Vec<Summary>> {
+    let marks = WithdrawalMarks::at(app, u64::MAX)?;
+    let meta = app.node().meta().read();
+    let graph = meta.ledger().graph();
+    let summary = |model: &ModelState| {
+        let assertions = graph.assertions_about(&model.record).filter_map(|entry| graph.node(entry.record));
+        Summary {
+            title: format!("model:{}/{}@v{}", model.draft.project, model.draft.name, model.version),
+            record: model.record,
+            created: meta.clock_corrections().time_of(model.created),
+            aliases: model.aliases.iter().cloned().collect(),
+            metrics: model.draft.metrics.clone(),
+            approvals: assertions.filter(|node| node.detail.as_deref() == Some(Assertion::APPROVAL)).count(),
+            withdrawal: marks.of(&model.record),
+        }
+    };
+    Ok(meta
+        .models()
+        .filter(|model| is_wanted(model) && app.may_use(&model.draft.project))
+        .map(summary)
+        .collect())
+}
 
 /// The models of a project, or of all that the caller may see.
 ///

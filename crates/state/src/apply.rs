@@ -18,6 +18,7 @@ use crate::{
     command::{
         Advance, ChangeObjects, Command, Import, Load, RefreshPosition, Reply, Request, Withdraw, Write,
     },
+    level::Level,
     meta::Meta,
     row_erasure::erase_rows,
     rows::{Rows, copy_part},
@@ -296,6 +297,11 @@ fn execute(
         }
         Command::OpenSession { resume } => {
             let (session, epoch) = parts.sessions().open(agent, resume, at.commit_time)?;
+            Ok(Reply::Session { session, epoch })
+        }
+        Command::OpenKeyedSession(key) => {
+            parts.meta().check_level(Level::KEYED_SESSIONS, "an idempotency key")?;
+            let (session, epoch) = parts.sessions().open_keyed(agent, key, at.commit_time);
             Ok(Reply::Session { session, epoch })
         }
         // Applied by `apply_write`.

@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::record::Foreign;
 use lineate_segment::segment::SegmentInfo;
-use lineate_types::{Hash, HistoryId, MatchMode, Name, SessionId, SessionPosition, TimestampUs, ViewId};
+use lineate_types::{
+    Fingerprint, Hash, HistoryId, MatchMode, Name, SessionId, SessionPosition, TimestampUs, ViewId,
+};
 use minicbor::{
     Decode, Encode,
     bytes::{ByteArray, ByteVec},
@@ -238,6 +240,9 @@ pub enum Command {
         #[n(1)]
         up_to: TimestampUs,
     },
+    /// Returns the agent's session with this key, or opens one. Since level 5.
+    #[n(38)]
+    OpenKeyedSession(#[n(0)] Fingerprint),
 }
 
 impl Command {
@@ -279,6 +284,7 @@ impl Command {
                 | RegisterAgent { .. }
                 | CreateGenesis { .. }
                 | OpenSession { .. }
+                | Self::OpenKeyedSession(_)
                 | CorrectClock { .. }
                 | ChangeAccess(_)
                 | ChangeObjects(_)

@@ -138,6 +138,7 @@ impl Command {
             // All others are listed, because backups would lack the segments of a forgotten one.
             Self::Define(_)
             | Self::OpenSession { .. }
+            | Self::OpenKeyedSession(_)
             | Self::Write(_)
             | Self::Freeze(_)
             | Self::CreateDataset(_)
@@ -177,6 +178,7 @@ impl Command {
             self,
             Self::Define(_)
                 | Self::OpenSession { .. }
+                | Self::OpenKeyedSession(_)
                 | Self::Write(_)
                 | Self::WriteAll(_)
                 | Self::Freeze(_)

@@ -25,8 +25,10 @@ impl Level {
     pub const WITHDRAWALS: Self = Self(3);
     /// The level with `uint64` and `duration`, views without keys, the file options of views, and how the files of a load were read.
     pub const FILES: Self = Self(4);
+    /// The level with sessions that are found by an idempotency key.
+    pub const KEYED_SESSIONS: Self = Self(5);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::FILES;
+    pub const SUPPORTED: Self = Self::KEYED_SESSIONS;
 }
 
 impl fmt::Display for Level {

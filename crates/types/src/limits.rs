@@ -185,6 +185,8 @@ pub const SESSION_REQUESTS: usize = 64;
 pub const SESSIONS: usize = 65_536;
 /// Replies that all sessions remember together. Above this, the least recently used session is evicted.
 pub const SESSION_REPLIES: usize = 1_048_576;
+/// How long an idempotency key is remembered, unless its session is evicted before: a day.
+pub const IDEMPOTENCY_US: i64 = 86_400_000_000;
 
 /// Bytes of one upload chunk.
 pub const CHUNK_BYTES: usize = 1024 * 1024;

@@ -34,6 +34,8 @@ pub struct Assertion {
 }
 
 impl Assertion {
+    /// The predicate of an approval.
+    pub const APPROVAL: &str = "approval";
     /// The predicate of an assertion that the version of a record was removed, or the alias of a promotion.
     pub const REMOVAL: &str = "removal";
     /// The predicate of an assertion that an entity of the project was removed. The value names it.

@@ -133,6 +133,7 @@ impl Unfinished {
             | Command::Ledger(ledger::Command::Checkpoint | ledger::Command::Prove(_))
             | Command::Cluster(cluster::Command::Compare | cluster::Command::Status)
             | Command::Show(_)
+            | Command::Search(_)
             | Command::Get(_)
             | Command::Sql(_)
             | Command::Trace(_)
@@ -141,6 +142,7 @@ impl Unfinished {
             // Once these have begun, they handle interrupts themselves, or finish without waiting for anything.
             Command::Push(_)
             | Command::Serve(_)
+            | Command::Ui(_)
             | Command::Tutorial(_)
             | Command::Cluster(cluster::Command::Up(_) | cluster::Command::Certificates(_))
             | Command::Ledger(ledger::Command::NewKey(_)) => always(UNCHANGED),

@@ -36,6 +36,7 @@ mod remove;
 mod restore;
 mod retire;
 mod run;
+mod search;
 mod serve;
 mod served_model;
 mod show;
@@ -44,6 +45,7 @@ mod sql;
 mod trace;
 mod trace_column;
 mod tutorial;
+mod ui;
 mod upgrade;
 mod verify;
 mod withdraw;
@@ -82,6 +84,8 @@ pub(crate) enum Command {
     Init(init::Arguments),
     /// Start a server for a store
     Serve(serve::Arguments),
+    /// Open the console of a store in a browser
+    Ui(ui::Arguments),
     /// Print a definition for data files, ready for `apply`
     Infer(infer::Arguments),
     /// Define entities, feature views and feature services
@@ -90,6 +94,8 @@ pub(crate) enum Command {
     DefaultProject(default_project::Arguments),
     /// Show definitions, or the record of one node
     Show(show::Arguments),
+    /// Find views, features and models by name, description, tag or owner
+    Search(search::Arguments),
     /// Load files into a feature view, atomically
     Ingest(ingest::Arguments),
     /// Fill a view with rows of earlier versions or another view, or with values from files
@@ -188,6 +194,7 @@ async fn dispatch(cli: Cli) -> Result<Outcome, Error> {
         // These run until they are interrupted, so they handle that themselves.
         Command::Tutorial(arguments) => tutorial::run(arguments, &mut output),
         Command::Serve(arguments) => serve::run(arguments, &global, &mut output).await,
+        Command::Ui(arguments) => ui::run(arguments, &global, &mut output).await,
         Command::Cluster(cluster::Command::Up(arguments)) => {
             cluster::run_up(arguments, &global, &mut output).await
         }
@@ -290,6 +297,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Apply(arguments) => apply::run(arguments, client, output).await,
         Command::DefaultProject(arguments) => default_project::run(arguments, client, output).await,
         Command::Show(arguments) => show::run(arguments, client, output).await,
+        Command::Search(arguments) => search::run(arguments, client, output).await,
         Command::Ingest(arguments) => ingest::run(arguments, client, output).await,
         Command::Export(arguments) => export::run(arguments, client, output).await,
         Command::Fill(arguments) => fill::run(arguments, client, output).await,
@@ -320,6 +328,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         | Command::Tutorial(_)
         | Command::Init(_)
         | Command::Serve(_)
+        | Command::Ui(_)
         | Command::Infer(_)
         | Command::Push(_)
         | Command::Restore(_)

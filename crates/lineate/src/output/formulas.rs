@@ -9,14 +9,11 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use clap::Args;
-use lineate_intake::values;
+use lineate_intake::values::{self, is_formula};
 use serde_json::Value;
 
 use super::{Format, failure, file::FileFormat, number};
 use crate::error::Error;
-
-/// What a formula begins with. Some spreadsheets also take the full-width forms.
-const STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// What is done with formulas.
 #[derive(Debug, Clone, Copy, Args)]
@@ -138,13 +135,6 @@ fn is_text(data_type: &DataType) -> bool {
         DataType::RunEndEncoded(_, values) => is_text(values.data_type()),
         other => other.is_string() || other.is_binary(),
     }
-}
-
-/// Whether a spreadsheet can take text for a formula. It may skip spaces first. A number with a sign and a lone sign are harmless.
-fn is_formula(text: &str) -> bool {
-    let text = text.trim();
-    let is_number = || text.parse::<f64>().is_ok_and(f64::is_finite);
-    text.strip_prefix(STARTS).is_some_and(|rest| !rest.is_empty()) && !is_number()
 }
 
 #[cfg(test)]

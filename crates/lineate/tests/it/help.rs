@@ -4,15 +4,17 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 70] = [
+const COMMANDS: [&str; 72] = [
     "demo",
     "tutorial",
     "init",
     "serve",
+    "ui",
     "infer",
     "apply",
     "default-project",
     "show",
+    "search",
     "ingest",
     "fill",
     "refresh",

@@ -215,7 +215,10 @@ async fn events_are_refused_with_the_nodes_to_upgrade_until_these_are_upgraded()
                 other => other.map(|_| "it was applied".to_owned()),
             })
             .await;
-        assert!(refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"), "{refused}");
+        assert!(
+            refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"),
+            "{refused}"
+        );
     }
     for node in &cluster.nodes {
         node.cluster().include_acknowledged().await.expect("catches up");

@@ -42,6 +42,8 @@ const LOOKUPS: [&str; 5] = [
 ];
 /// The path suffix of Feast lookups.
 const FEAST_LOOKUP: &str = "/get-online-features";
+/// The path prefix of lookups in JSON.
+const JSON_LOOKUP: &str = "/v1/lookup/";
 /// Reads of data that does not change any more, and checks of the files of the node that is asked.
 const STORED: [&str; 6] = [
     "/arrow.flight.protocol.FlightService/DoGet",
@@ -52,9 +54,10 @@ const STORED: [&str; 6] = [
     "/lineate.v1.Models/DownloadFile",
 ];
 /// Reads of definitions and records. Their answers may be old if the request says so.
-const RECORDS: [&str; 11] = [
+const RECORDS: [&str; 12] = [
     "/lineate.v1.Catalog/Describe",
     "/lineate.v1.Catalog/List",
+    "/lineate.v1.Catalog/Search",
     "/lineate.v1.Datasets/List",
     "/lineate.v1.Datasets/Show",
     "/lineate.v1.Lineage/Diff",
@@ -194,7 +197,7 @@ pub(crate) fn is_for_leader(path: &str) -> bool {
 
 /// Whether a request obtains its own read point.
 fn is_lookup(path: &str) -> bool {
-    LOOKUPS.contains(&path) || path.ends_with(FEAST_LOOKUP)
+    LOOKUPS.contains(&path) || path.ends_with(FEAST_LOOKUP) || path.starts_with(JSON_LOOKUP)
 }
 
 /// How old the answer to a request may be, if the request says so.

@@ -18,13 +18,14 @@ use lineate_proto::v1::{
     Promotion, ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
     RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest,
     RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest,
-    Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunEventRequest, RunListing, Session,
-    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
-    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
-    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
-    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
-    catalog_server::Catalog, datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage,
-    models_server::Models, online_server::Online, runs_server::Runs, store_server::Store,
+    Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunEventRequest, RunListing,
+    SearchReply, SearchRequest, Session, SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest,
+    ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
+    TraceRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest,
+    VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer, access_server::Access,
+    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, datasets_server::Datasets,
+    ledger_server::Ledger, lineage_server::Lineage, models_server::Models, online_server::Online,
+    runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -58,6 +59,7 @@ grpc_service! {
             read(app, request, |app, request| catalog::list(app, &request.project)).await?;
         fn describe(DescribeRequest) -> Definition =
             read(app, request, |app, request| catalog::describe(app, &request.node)).await?;
+        fn search(SearchRequest) -> SearchReply = read(app, request, catalog::search::search).await?;
         fn set_default_project(SetDefaultProjectRequest) -> DefaultProject =
             catalog::set_default_project(app, request.into_inner()).await?;
     }

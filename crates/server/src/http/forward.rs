@@ -1,4 +1,4 @@
-//! Passes what other tools report on to the leader of a cluster.
+//! Passes changes over HTTP on to the leader of a cluster.
 
 use axum::{
     extract::{Request, State},

@@ -1,50 +1,63 @@
-//! All routes of HTTP: probes for load balancers, metrics, the ledger as files, the console, and the routes of other tools.
+//! All routes of HTTP: probes for load balancers, metrics, the ledger as files, the console, the JSON API, and the routes of other tools.
 
 mod forward;
+pub(crate) mod json;
 mod ledger;
+mod sites;
 
 use axum::{
     Extension, Json, Router,
     extract::{Request, State},
-    http::{
-        StatusCode,
-        header::{CONTENT_TYPE, ORIGIN},
-    },
+    http::{StatusCode, header::CONTENT_TYPE},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
 };
 use lineate_compat::feast;
-use lineate_service::{App, Error, health::Health, http::HttpError};
+use lineate_console::api;
+use lineate_service::{App, health::Health, http::HttpError};
 
 use crate::{cluster::Forwarder, middleware::admit};
 
-/// The router for all of HTTP. In a cluster, `forwarder` passes on what other tools report.
+/// The router for all of HTTP. In a cluster, `forwarder` passes changes on to the leader.
 pub(crate) fn router(app: App, forwarder: Option<Forwarder>) -> Router {
-    let admission = middleware::from_fn_with_state(app.clone(), admit_page);
+    let admission = middleware::from_fn_with_state(app.clone(), admit_program);
     let forwarding = middleware::from_fn_with_state(forwarder, forward::pass_on);
-    let compat = lineate_compat::routes().layer(admission.clone()).layer(forwarding.clone());
+    let for_pages = middleware::from_fn_with_state(app.clone(), admit_page);
+    let changes = lineate_console::changes().layer(for_pages.clone()).layer(forwarding.clone());
+    let console = lineate_console::routes()
+        .layer(for_pages)
+        .merge(changes)
+        .layer(middleware::from_fn(sites::guard_forms));
+    let forwarded = lineate_compat::routes()
+        .merge(api::forwarded_routes())
+        .layer(admission.clone())
+        .layer(forwarding.clone());
     let feast = feast::routes().layer(admission.clone()).layer(forwarding);
     let feast = feast.layer(middleware::map_response(feast::explain));
-    lineate_console::routes()
+    api::routes()
         .route("/health", get(alive))
         .route("/health/ready", get(ready))
         .route("/metrics", get(metrics))
         .route("/ledger/checkpoint", get(ledger::checkpoint))
         .route("/ledger/tile/{*path}", get(ledger::tile))
         .layer(admission)
-        .merge(compat)
+        .merge(console)
+        .merge(forwarded)
         .merge(feast)
         .with_state(app)
 }
 
+/// Like [`admit_page`], for a route that is not for browsers.
+async fn admit_program(app: State<App>, request: Request, next: Next) -> Response {
+    match sites::check_program(&request) {
+        Ok(()) => admit_page(app, request, next).await,
+        Err(refusal) => HttpError(refusal).into_response(),
+    }
+}
+
 /// Checks that a page may be seen, and adds an app with the caller to its request.
 async fn admit_page(State(app): State<App>, mut request: Request, next: Next) -> Response {
-    // Browsers mark requests that a page makes, and send them to this machine even if the page is from another site.
-    if !request.method().is_safe() && request.headers().contains_key(ORIGIN) {
-        let why = "pages in a browser cannot change a store";
-        return HttpError(Error::Forbidden(why.to_owned())).into_response();
-    }
     match admit(&app, &mut request, false).await {
         Ok(()) => next.run(request).await,
         Err(refusal) => HttpError(refusal).into_response(),

@@ -49,7 +49,7 @@ impl Caller {
     }
 
     /// Whether its access was granted, so that it can be revoked or expire.
-    pub(crate) fn is_granted(&self) -> bool {
+    pub fn is_granted(&self) -> bool {
         matches!(self.roles, Roles::Granted(..))
     }
 

@@ -61,6 +61,14 @@ pub async fn status(app: &App) -> Result<StatusReply> {
     })
 }
 
+/// The long requests that this node works on, as far as the caller may see them.
+pub fn running_work(app: &App) -> Vec<lineate_node::RunningWork> {
+    let may_read = app.may_read();
+    let mut work = app.node().tasks().running_work();
+    work.retain(|work| may_read(work.project.as_ref()).is_ok());
+    work
+}
+
 /// Whether this node accepts reads and writes.
 ///
 /// # Errors

@@ -1,6 +1,7 @@
 //! What all operations share: the node, the limits on concurrent work, and the caller of their request.
 
 mod admission;
+pub(crate) mod catalog_cache;
 mod checks;
 mod login;
 mod queries;
@@ -17,6 +18,7 @@ use std::{
 
 use lineate_evidence::Signer;
 use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
+use lineate_state::catalog::Catalog;
 use lineate_types::{AccessRole, Principal, TimestampUs, limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -32,6 +34,7 @@ use crate::{
     metrics::{CommitTimes, Metrics, MetricsSnapshot},
     network::ClusterNetwork,
 };
+use catalog_cache::CatalogCache;
 use queries::Sql;
 use refreshes::Refreshes;
 
@@ -69,6 +72,7 @@ struct Shared {
     reading: Arc<Semaphore>,
     sql: Sql,
     refreshes: Refreshes,
+    catalog_cache: CatalogCache,
     started: TimestampUs,
     bounds: Bounds,
     stop: CancellationToken,
@@ -132,6 +136,7 @@ impl App {
             reading,
             sql: Sql::new(sql.map(|plugin| plugin.start)),
             refreshes: Refreshes::default(),
+            catalog_cache: CatalogCache::default(),
             started,
             bounds,
             stop,
@@ -315,6 +320,16 @@ impl App {
     /// The refreshes of derived views.
     pub(crate) fn refreshes(&self) -> &Refreshes {
         &self.shared.refreshes
+    }
+
+    /// The copies of the catalog.
+    pub(crate) fn catalog_cache(&self) -> &CatalogCache {
+        &self.shared.catalog_cache
+    }
+
+    /// The current catalog, with all projects. It is copied once for each version.
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        self.catalog_cache().catalog(self.node())
     }
 
     /// Converts a commit time to the time of day, which messages contain.

@@ -1,9 +1,12 @@
-//! Definitions: applying, listing and resolving them.
+//! Definitions: applying, listing, searching and resolving them.
 
 mod any_case;
 mod events;
 mod resolve;
+pub mod search;
 mod yaml;
+
+use std::sync::Arc;
 
 use lineate_ledger::{graph::At, record::ColumnLink};
 use lineate_node::{
@@ -33,7 +36,8 @@ use crate::{
 };
 
 pub use resolve::{
-    has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, view, view_named,
+    has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, versions, view,
+    view_named,
 };
 
 /// Applies the definitions in some files, or only plans that.
@@ -213,12 +217,12 @@ fn column(name: &str, data_type: &impl ToString) -> Column {
 /// must run on a blocking thread.
 struct Describer<'a> {
     app: &'a App,
-    catalog: Definitions,
+    catalog: Arc<Definitions>,
 }
 
 impl<'a> Describer<'a> {
     fn new(app: &'a App) -> Self {
-        Self { app, catalog: app.node().catalog() }
+        Self { app, catalog: app.catalog() }
     }
 
     fn one(&self, kind: &str, project: &Name, name: &VersionedName) -> Result<Definition> {
@@ -253,8 +257,9 @@ impl<'a> Describer<'a> {
     }
 
     fn view(&self, view: &ViewDefinition) -> View {
+        let versions = self.catalog.view_versions(&view.project, &view.name);
         let shares_history =
-            self.catalog.views().any(|other| other.history == view.history && other.version < view.version);
+            versions.iter().any(|other| other.history == view.history && other.version < view.version);
         let record = self.app.node().meta().read().view_record(view.id);
         let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
         let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));

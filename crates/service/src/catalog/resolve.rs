@@ -78,3 +78,29 @@ pub fn has_service(app: &App, view: &ViewDefinition) -> bool {
 pub fn tags_of_view(app: &App, view: &ViewDefinition) -> BTreeMap<String, String> {
     app.node().definitions().annotations(NodeKind::View, &view.project, &view.name).tags
 }
+
+/// The versions of a view, service or training set that were not removed, oldest first.
+///
+/// # Errors
+/// The caller lacks the role in the project.
+pub fn versions(
+    app: &App,
+    kind: NodeKind,
+    project: &Name,
+    name: &Name,
+) -> Result<Vec<lineate_ledger::graph::Node>> {
+    app.check_project(project)?;
+    let meta = app.node().meta().read();
+    let numbers: Vec<u32> = match kind {
+        NodeKind::View => meta.catalog().view_versions(project, name).iter().map(|one| one.version).collect(),
+        NodeKind::Service => {
+            meta.catalog().service_versions(project, name).iter().map(|one| one.version).collect()
+        }
+        _ => meta.dataset_versions(project, name).iter().map(|one| one.version).collect(),
+    };
+    let node = |version| {
+        let name = VersionedName { name: name.clone(), version: Some(version) };
+        meta.resolve(&lineate_types::NodeRef::Named { kind, project: Some(project.clone()), name }).ok()
+    };
+    Ok(numbers.into_iter().filter_map(node).collect())
+}

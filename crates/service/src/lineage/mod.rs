@@ -1,9 +1,11 @@
 //! The lineage graph: tracing it from a node, and the nodes as messages.
 
 pub mod diff;
+pub mod flow;
 pub mod links;
 pub mod recall;
 pub mod show;
+pub mod users;
 pub(crate) mod withdrawn;
 
 use std::collections::BTreeMap;
@@ -35,6 +37,14 @@ const DRAWN_FACTS: usize = 4;
 /// The text is not a node, there is no such agent, or the caller lacks the role in the project of the node.
 pub(crate) fn checked_node(app: &App, text: &str) -> Result<NodeRef> {
     app.own_node(&named(app, text)?)
+}
+
+/// The node that a text names. Reads from disk, so it must run on a blocking thread.
+///
+/// # Errors
+/// There is no such node, or the caller lacks the role in its project.
+pub fn resolve(app: &App, text: &str) -> Result<graph::Node> {
+    app.records().resolve(&checked_node(app, text)?)
 }
 
 /// Parses a node, and finds agents by name.

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// With this key in the metadata of its schema, a batch of entities may only have the columns that the service needs.
-const STRICT: &str = "lineate.strict";
+pub const STRICT: &str = "lineate.strict";
 /// With fewer entities, the size of the reply is not estimated.
 const UNCHECKED_ENTITIES: usize = 256;
 

@@ -2,17 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use lineate_node::{
     InputRows, Push, Pusher, Written,
     api::{self, Notice},
 };
 use lineate_proto::v1::PushAck;
-use lineate_types::{HasKind, Name, SessionPosition, VersionedName, limits};
+use lineate_state::Refusal;
+use lineate_types::{
+    FileOptions, Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
+};
 
 use super::sessions::AckLayout;
 use crate::{
-    App, Error, Result,
+    App, Error, Result, blocking, catalog,
     messages::{self, parse},
     streams::{Events, Incoming, IncomingBatch},
 };
@@ -100,6 +104,45 @@ pub async fn write_batch(app: &App, pusher: &Pusher, rows: InputRows, before: u6
     let written = pusher.write(push).await?.await?;
     app.metrics().rows_written(written.rows);
     Ok(written.rows)
+}
+
+/// Writes JSON objects, one a line, as one atomic batch. With an idempotency key, the same caller can send the same rows to the same view
+/// again, and they are written once.
+///
+/// # Errors
+/// A row does not fit, the caller lacks the role, or the key was used for other rows.
+pub async fn write_lines(
+    app: &App,
+    view: &str,
+    (reading, allows_absent): (&api::Reading, bool),
+    lines: Bytes,
+    key: Option<&[u8]>,
+) -> Result<PushAck> {
+    let pusher = open(app, view, reading)?.with_options(&FileOptions::default(), allows_absent);
+    let position = match key {
+        Some(key) => {
+            let ViewDefinition { project, name, .. } = catalog::view_named(app, view)?;
+            // Only these two hashes of the key are stored. So without it, the fingerprint says nothing about the rows.
+            let secret = Hash::of(&[format!("{project}/{name}\n").as_bytes(), key].concat());
+            let found_by = Fingerprint::of(secret.as_bytes(), b"session");
+            let (session, epoch) = app.node().writes().keyed_session(app.principal(), found_by).await?;
+            let rows = lines.clone();
+            let fingerprint = blocking(move || Ok(Fingerprint::of(secret.as_bytes(), &rows))).await?;
+            Some(SessionPosition { session, epoch, sequence: 1, fingerprint })
+        }
+        None => None,
+    };
+    let push = pusher.prepare(InputRows::Ndjson(lines), 0, position).await?;
+    let written = async { pusher.write(push).await?.await }.await;
+    let Written { commit_time, rows, repeated, notices } = written.map_err(|error| match error {
+        lineate_node::Error::Refused(Refusal::SequenceReused { .. }) => Error::State(lineate_state::Error::Conflict(
+            "nothing was written: this idempotency key was used for other rows; send a new key with new rows".to_owned(),
+        )),
+        other => other.into(),
+    })?;
+    app.metrics().rows_written(if repeated { 0 } else { rows });
+    let (commit_time_us, notices) = (app.time_us(commit_time), messages::notices(notices));
+    Ok(PushAck { sequence: 1, rows, duplicate: repeated, commit_time_us, notices })
 }
 
 /// Writes all rows of a stream, and returns their number.

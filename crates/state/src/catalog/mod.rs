@@ -166,6 +166,18 @@ impl Catalog {
         }
     }
 
+    /// The versions of a view that were not removed, oldest first.
+    pub fn view_versions(&self, project: &Name, name: &Name) -> Vec<&ViewDefinition> {
+        let mut versions = self.versions_of_view(project, name);
+        versions.retain(|view| !self.removed_views.contains(&view.id));
+        versions
+    }
+
+    /// The versions of a service that were not removed, oldest first.
+    pub fn service_versions(&self, project: &Name, name: &Name) -> Vec<&ServiceDefinition> {
+        self.versions_of_service(project, name).iter().filter(|service| !self.is_removed(service)).collect()
+    }
+
     /// Every version that a view ever had, oldest first.
     pub(crate) fn versions_of_view(&self, project: &Name, name: &Name) -> Vec<&ViewDefinition> {
         let versions = self.view_versions.get(&(project.clone(), name.clone()));

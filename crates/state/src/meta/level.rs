@@ -43,7 +43,7 @@ impl Meta {
     }
 
     /// Checks that all nodes can apply a command of a level. `what` says what it does.
-    pub(super) fn check_level(&self, needed: Level, what: &str) -> Result<()> {
+    pub(crate) fn check_level(&self, needed: Level, what: &str) -> Result<()> {
         match self.level() {
             level if level >= needed => Ok(()),
             level => Err(Error::Conflict(format!(

@@ -6,6 +6,7 @@
 //!   they reach the log, or because their command is outdated ([`Refusal::is_outdated`]), use up no number;
 //! - a session remembers its last [`limits::SESSION_REQUESTS`] replies. A retry of an older request is rejected, and
 //!   not applied again;
+//! - an agent has at most one session with a key. So two attempts of a request that has only this key compete for the same position;
 //! - memory is bounded ([`Bounds`]): if a limit is exceeded, the least recently used session is evicted.
 
 mod restore;
@@ -24,6 +25,8 @@ pub struct Sessions {
     sessions: BTreeMap<SessionId, Session>,
     /// The sessions by the time of their last use.
     uses: BTreeSet<(TimestampUs, SessionId)>,
+    /// The sessions that have a key, by their agent and this key.
+    keyed: BTreeMap<(Hash, [u8; 16]), SessionId>,
     last_issued: SessionId,
     /// The number of replies that all sessions remember together.
     replies: usize,
@@ -54,6 +57,8 @@ pub struct Session {
     pub last_used: TimestampUs,
     /// The last replies, oldest first. The last one belongs to `last_sequence`.
     replies: VecDeque<Remembered>,
+    /// What its agent finds it by, if not by its id.
+    key: Option<Fingerprint>,
 }
 
 /// An applied request.
@@ -81,6 +86,12 @@ struct Changes {
     issued: bool,
 }
 
+impl Session {
+    const fn new(agent: Hash, epoch: u32, at: TimestampUs) -> Self {
+        Self { agent, epoch, last_sequence: 0, last_used: at, replies: VecDeque::new(), key: None }
+    }
+}
+
 impl Default for Sessions {
     fn default() -> Self {
         Self::with_bounds(Bounds {
@@ -98,6 +109,7 @@ impl Sessions {
             bounds,
             sessions: BTreeMap::new(),
             uses: BTreeSet::new(),
+            keyed: BTreeMap::new(),
             last_issued: SessionId(0),
             replies: 0,
             changes: Changes { changed: BTreeSet::new(), issued: false },
@@ -125,15 +137,28 @@ impl Sessions {
                 let epoch = self.of_agent(id, agent)?.epoch.checked_add(1);
                 (id, epoch.ok_or(Refusal::UnknownSession { session: id })?)
             }
-            None => {
-                self.last_issued = SessionId(self.last_issued.0 + 1);
-                self.changes.issued = true;
-                (self.last_issued, 1)
-            }
+            None => (self.issue(), 1),
         };
-        self.put(id, Session { agent, epoch, last_sequence: 0, last_used: at, replies: VecDeque::new() });
+        self.put(id, Session::new(agent, epoch, at));
         self.forget_oldest();
         Ok((id, epoch))
+    }
+
+    /// Returns the session of an agent with this key as it is. Opens one if there is none, or if it was unused for
+    /// [`limits::IDEMPOTENCY_US`].
+    pub(crate) fn open_keyed(&mut self, agent: Hash, key: Fingerprint, at: TimestampUs) -> (SessionId, u32) {
+        if let Some(id) = self.keyed.get(&(agent, key.0)).copied() {
+            match self.sessions.get(&id) {
+                Some(session) if at.0.saturating_sub(session.last_used.0) < limits::IDEMPOTENCY_US => {
+                    return (id, session.epoch);
+                }
+                _ => self.remove(id),
+            }
+        }
+        let id = self.issue();
+        self.put(id, Session { key: Some(key), ..Session::new(agent, 1, at) });
+        self.forget_oldest();
+        (id, 1)
     }
 
     /// Checks a request against its session.
@@ -188,11 +213,18 @@ impl Sessions {
         }
     }
 
+    fn issue(&mut self) -> SessionId {
+        self.last_issued = SessionId(self.last_issued.0 + 1);
+        self.changes.issued = true;
+        self.last_issued
+    }
+
     /// Adds or replaces a session.
     fn put(&mut self, id: SessionId, session: Session) {
         self.remove(id);
         self.uses.insert((session.last_used, id));
         self.replies += session.replies.len();
+        self.keyed.extend(session.key.map(|key| ((session.agent, key.0), id)));
         self.sessions.insert(id, session);
         self.changes.changed.insert(id);
     }
@@ -201,6 +233,9 @@ impl Sessions {
         if let Some(session) = self.sessions.remove(&id) {
             self.uses.remove(&(session.last_used, id));
             self.replies -= session.replies.len();
+            if let Some(key) = session.key {
+                self.keyed.remove(&(session.agent, key.0));
+            }
             self.changes.changed.insert(id);
         }
     }

@@ -27,6 +27,9 @@ struct Stored {
     last_used: TimestampUs,
     #[n(4)]
     replies: Vec<(Fingerprint, ByteVec)>,
+    /// Since level 5.
+    #[n(5)]
+    key: Option<Fingerprint>,
 }
 
 impl Sessions {
@@ -71,20 +74,20 @@ impl Sessions {
 impl Stored {
     fn of(session: &Session) -> Self {
         let replies = session.replies.iter().map(|seen| (seen.fingerprint, seen.reply.to_vec().into()));
-        let Session { agent, epoch, last_sequence, last_used, .. } = *session;
-        Self { agent, epoch, last_sequence, last_used, replies: replies.collect() }
+        let Session { agent, epoch, last_sequence, last_used, key, .. } = *session;
+        Self { agent, epoch, last_sequence, last_used, replies: replies.collect(), key }
     }
 }
 
 impl From<Stored> for Session {
     fn from(stored: Stored) -> Self {
-        let Stored { agent, epoch, last_sequence, last_used, replies } = stored;
+        let Stored { agent, epoch, last_sequence, last_used, replies, key } = stored;
         let remembered = |(fingerprint, reply): (Fingerprint, ByteVec)| Remembered {
             fingerprint,
             reply: Vec::from(reply).into(),
         };
         let replies: VecDeque<Remembered> = replies.into_iter().map(remembered).collect();
-        Self { agent, epoch, last_sequence, last_used, replies }
+        Self { agent, epoch, last_sequence, last_used, replies, key }
     }
 }
 

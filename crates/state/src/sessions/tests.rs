@@ -114,3 +114,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn key_belongs_to_its_agent_and_ends_after_a_day_or_with_its_session() {
+    let mut sessions = Sessions::with_bounds(Bounds { sessions: 2, replies_per_session: 1, replies: 8 });
+    let (ann, bob, day) = (Hash::of(b"ann"), Hash::of(b"bob"), limits::IDEMPOTENCY_US);
+    let mut open = |agent, key, at| sessions.open_keyed(agent, Fingerprint([key; 16]), TimestampUs(at)).0.0;
+    assert_eq!([open(ann, 1, 0), open(bob, 1, 1), open(ann, 1, day - 1), open(ann, 1, day)], [1, 2, 1, 3]);
+    assert_eq!([open(ann, 2, day + 1), open(ann, 3, day + 2), open(ann, 1, day + 3)], [4, 5, 6]);
+    assert_eq!(sessions.keyed.len(), 2);
+}

@@ -11,6 +11,7 @@ mod golden;
 mod golden_events;
 mod host;
 mod inputs;
+mod keyed_sessions;
 mod ledger_files;
 mod levels;
 mod loads;

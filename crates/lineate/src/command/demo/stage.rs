@@ -72,11 +72,12 @@ impl<'a> Stage<'a> {
             return self.output.document(&json!({"data_dir": store, "steps": steps}));
         }
         self.say(&format!(
-            "\n{} The store stays in {store}. Try:\n  {}\n  {}\n  {}\n",
+            "\n{} The store stays in {store}. Try:\n  {}\n  {}\n  {}\nOr see it all in a browser:\n  {}\n",
             style("✓").green().bold(),
             style(format!("lineate --data-dir {store} dataset list")).green(),
             style(format!("lineate --data-dir {store} trace view:zone_traffic --down")).green(),
             style(format!("lineate --data-dir {store} serve")).green(),
+            style(format!("lineate --data-dir {store} ui")).green().bold(),
         ))
     }
 

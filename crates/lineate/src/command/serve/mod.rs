@@ -50,14 +50,14 @@ Options override the environment, which overrides the file, which overrides the 
   telemetry:          endpoint (OTEL_EXPORTER_OTLP_ENDPOINT), such as http://host:4317,
                       log (LINEATE_LOG) info, log_format (LINEATE_LOG_FORMAT) text or json
 
-One port serves gRPC, Arrow Flight and HTTP: / for an overview, /health and /health/ready for probes, /metrics for \
+One port serves gRPC, Arrow Flight and HTTP: / for the console, /v1 for JSON, /health and /health/ready for probes, /metrics for \
 Prometheus. Logs go to standard error. On Ctrl-C or SIGTERM the server finishes requests in flight, then exits.";
 
 /// Where Redis clients are answered, if no other address is given.
 const RESP_ADDRESS: &str = "127.0.0.1:7403";
 
 /// Starts a server for a store
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
     /// Read settings from this YAML file [env: LINEATE_CONFIG]
@@ -95,6 +95,31 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let settings = settings::resolve(&arguments, global, &|name| env::var(name).ok())?;
+    serve(settings, output, |serving, output| output.report(&serving)).await
+}
+
+/// Serves a store on an address, with few lines in the log. `announce` gets the address that was bound, and whether it has TLS.
+pub(super) async fn run_on(
+    address: ListenAddress,
+    global: &Global,
+    output: &mut Output,
+    announce: impl FnOnce(&ListenAddress, bool, &mut Output) -> Result<(), Error>,
+) -> Result<Outcome, Error> {
+    let environment =
+        |name: &str| env::var(name).ok().or_else(|| (name == "LINEATE_LOG").then(|| "warn".to_owned()));
+    let settings = settings::resolve(
+        &Arguments { listen: Some(address), ..Arguments::default() },
+        global,
+        &environment,
+    )?;
+    serve(settings, output, |serving, output| announce(&serving.address, serving.tls.is_some(), output)).await
+}
+
+async fn serve(
+    settings: settings::Settings,
+    output: &mut Output,
+    announce: impl FnOnce(Serving, &mut Output) -> Result<(), Error>,
+) -> Result<Outcome, Error> {
     if settings.has_shards {
         init::warn_of_shards("the setting `shards` (LINEATE_SHARDS)", output.format());
     }
@@ -116,7 +141,7 @@ pub(crate) async fn run(
         failure::warn(&text, output.format());
     }
     let (address, resp) = (server.local_address().clone(), server.resp_address().cloned());
-    output.report(&Serving { address, resp, directory, tls })?;
+    announce(Serving { address, resp, directory, tls }, output)?;
     let served = server.run(stop).await;
     telemetry.stop().await;
     served?;

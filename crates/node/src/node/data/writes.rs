@@ -6,7 +6,7 @@ use lineate_state::{
     level::Level,
 };
 use lineate_types::{
-    FileOptions, Hash, Name, Principal, Requester, SessionId, VersionedName, ViewDefinition,
+    FileOptions, Fingerprint, Hash, Name, Principal, Requester, SessionId, VersionedName, ViewDefinition,
 };
 
 use crate::{
@@ -208,7 +208,19 @@ impl<'a> WritesHandle<'a> {
         principal: &Principal,
         resume: Option<SessionId>,
     ) -> Result<(SessionId, u32)> {
-        let command = Command::OpenSession { resume };
+        self.open(principal, Command::OpenSession { resume }).await
+    }
+
+    /// Returns the session that a principal has under a key, and its epoch. Opens one if there is none.
+    ///
+    /// # Errors
+    /// Some nodes run an earlier release, or this node does not lead.
+    pub async fn keyed_session(self, principal: &Principal, key: Fingerprint) -> Result<(SessionId, u32)> {
+        self.node.inner.replica.require_level(Level::KEYED_SESSIONS).await?;
+        self.open(principal, Command::OpenKeyedSession(key)).await
+    }
+
+    async fn open(self, principal: &Principal, command: Command) -> Result<(SessionId, u32)> {
         match self.node.inner.replica.commands.propose(principal, None, command).await?.reply {
             Reply::Session { session, epoch } => Ok((session, epoch)),
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),

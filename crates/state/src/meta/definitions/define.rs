@@ -22,9 +22,6 @@ use crate::{
     meta::{Meta, layout, ledger::ledger_state::erasable, unrecorded},
 };
 
-/// The predicate of an approval.
-const APPROVAL: &str = "approval";
-
 /// The stored part of the catalog that is not a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(in crate::meta) struct StoredCatalog {
@@ -197,7 +194,8 @@ impl Meta {
         let record = Record::Assertion(record::Assertion {
             project,
             about,
-            predicate: Name::new(APPROVAL).expect("invariant: lowercase letters are a name"),
+            predicate: Name::new(record::Assertion::APPROVAL)
+                .expect("invariant: lowercase letters are a name"),
             value: Some(erasable(note)),
             replaces: None,
             principal: erasable(agent),

@@ -1,6 +1,6 @@
 //! `system.features`.
 
-use lineate_types::Feature;
+use lineate_types::{Feature, NodeKind};
 
 use super::{
     Page, SystemTable,
@@ -8,10 +8,10 @@ use super::{
         ColumnType::{Number, Text},
         row,
     },
-    views::views,
+    views::{tags, views},
 };
 
-/// One row for each feature of each version of a view.
+/// One row for each feature of each version of a view. Owner and tags are those of the view.
 pub(super) const FEATURES: SystemTable = SystemTable {
     name: "features",
     columns: &[
@@ -21,9 +21,13 @@ pub(super) const FEATURES: SystemTable = SystemTable {
         ("name", Text),
         ("type", Text),
         ("aggregate", Text),
+        ("description", Text),
+        ("owner", Text),
+        ("tags", Text),
     ],
-    read: |session, _| {
+    read: |session, node| {
         Page::all(views(session).flat_map(|view| {
+            let said = node.definitions().annotations(NodeKind::View, &view.project, &view.name);
             let feature_row = |feature: &Feature| {
                 let aggregate = view.aggregate(feature.name.as_str()).map(ToString::to_string);
                 row![
@@ -32,7 +36,10 @@ pub(super) const FEATURES: SystemTable = SystemTable {
                     view.version,
                     &feature.name,
                     feature.data_type.to_string(),
-                    aggregate
+                    aggregate,
+                    said.columns.get(feature.name.as_str()).map(String::as_str),
+                    said.owner.as_deref(),
+                    tags(&said),
                 ]
             };
             view.features.iter().map(feature_row).collect::<Vec<_>>()

@@ -8,6 +8,7 @@ mod features;
 mod lineage_edges;
 mod lineage_nodes;
 mod loads;
+mod model_metrics;
 mod models;
 mod nodes;
 mod segments;
@@ -32,12 +33,13 @@ use crate::{
     protocol::{Part, ScanRequest, ScanSize},
 };
 
-const TABLES: [&SystemTable; 11] = [
+const TABLES: [&SystemTable; 12] = [
     &datasets::DATASETS,
     &features::FEATURES,
     &lineage_edges::LINEAGE_EDGES,
     &lineage_nodes::LINEAGE_NODES,
     &loads::LOADS,
+    &model_metrics::MODEL_METRICS,
     &models::MODELS,
     &nodes::NODES,
     &segments::SEGMENTS,

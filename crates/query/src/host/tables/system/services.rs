@@ -1,6 +1,6 @@
 //! `system.services`.
 
-use lineate_types::{OnDemandFeature, ServiceFeature};
+use lineate_types::{NodeKind, OnDemandFeature, ServiceFeature};
 
 use super::{
     Page, SystemTable,
@@ -8,9 +8,10 @@ use super::{
         ColumnType::{Number, Text},
         Value, row,
     },
+    views::tags,
 };
 
-/// One row for each feature of each version of a service.
+/// One row for each feature of each version of a service. Owner, description and tags are those of the service.
 pub(super) const SERVICES: SystemTable = SystemTable {
     name: "services",
     columns: &[
@@ -22,11 +23,16 @@ pub(super) const SERVICES: SystemTable = SystemTable {
         ("view_version", Number),
         ("feature", Text),
         ("expression", Text),
+        ("owner", Text),
+        ("description", Text),
+        ("tags", Text),
     ],
-    read: |session, _| {
+    read: |session, node| {
         let services = session.catalog.services();
         let services = services.filter(|service| session.may_read(Some(&service.project)));
         Page::all(services.flat_map(|service| {
+            let said = node.definitions().annotations(NodeKind::Service, &service.project, &service.name);
+            let annotations = row![said.owner.as_deref(), said.description.as_deref(), tags(&said)];
             let feature_row = |feature: &ServiceFeature| {
                 let view = session.catalog.view_by_id(feature.view);
                 row![
@@ -53,7 +59,8 @@ pub(super) const SERVICES: SystemTable = SystemTable {
                 ]
             };
             let computed = service.on_demand_features().iter().map(computed_row);
-            service.features.iter().map(feature_row).chain(computed).collect::<Vec<_>>()
+            let rows = service.features.iter().map(feature_row).chain(computed);
+            rows.map(|row| [row, annotations.clone()].concat()).collect::<Vec<_>>()
         }))
     },
 };

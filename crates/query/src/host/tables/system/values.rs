@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::{
     array::{
-        ArrayRef, BooleanArray, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
+        ArrayRef, BooleanArray, Float64Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray,
         TimestampMicrosecondArray,
     },
     datatypes::{DataType, Field, Schema},
@@ -17,6 +17,7 @@ use lineate_types::{DurationUs, Hash, Name, TimestampUs};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColumnType {
     Flag,
+    Float,
     Number,
     Text,
     Time,
@@ -27,6 +28,7 @@ pub(super) enum ColumnType {
 pub(super) enum Value {
     Null,
     Flag(bool),
+    Float(f64),
     Number(i64),
     Text(String),
     Time(TimestampUs),
@@ -47,6 +49,7 @@ impl ColumnType {
     pub(super) fn data_type(self) -> DataType {
         match self {
             Self::Flag => DataType::Boolean,
+            Self::Float => DataType::Float64,
             Self::Number => DataType::Int64,
             Self::Text => DataType::Utf8,
             Self::Time => timestamp_type(),
@@ -81,6 +84,10 @@ fn array_of<'v>(column: ColumnType, values: impl Iterator<Item = &'v Value>) -> 
             let flag = |value: &Value| if let Value::Flag(flag) = value { Some(*flag) } else { None };
             Arc::new(values.map(flag).collect::<BooleanArray>())
         }
+        ColumnType::Float => {
+            let float = |value: &Value| if let Value::Float(float) = value { Some(*float) } else { None };
+            Arc::new(values.map(float).collect::<Float64Array>())
+        }
         ColumnType::Number => {
             let number = |value: &Value| if let Value::Number(number) = value { Some(*number) } else { None };
             Arc::new(values.map(number).collect::<Int64Array>())
@@ -99,6 +106,12 @@ fn array_of<'v>(column: ColumnType, values: impl Iterator<Item = &'v Value>) -> 
 impl From<bool> for Value {
     fn from(flag: bool) -> Self {
         Self::Flag(flag)
+    }
+}
+
+impl From<f64> for Value {
+    fn from(float: f64) -> Self {
+        Self::Float(float)
     }
 }
 

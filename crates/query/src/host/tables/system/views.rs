@@ -1,6 +1,7 @@
 //! `system.views`.
 
-use lineate_types::ViewDefinition;
+use lineate_node::Annotations;
+use lineate_types::{NodeKind, ViewDefinition};
 
 use super::{
     Page, SystemTable,
@@ -25,10 +26,14 @@ pub(super) const VIEWS: SystemTable = SystemTable {
         ("ttl", Text),
         ("retention", Text),
         ("features", Number),
+        ("owner", Text),
+        ("description", Text),
+        ("tags", Text),
     ],
-    read: |session, _| {
+    read: |session, node| {
         Page::all(views(session).map(|view| {
             let keys = view.keys.iter().map(|key| format!("{} {}", key.name, key.key_type));
+            let said = node.definitions().annotations(NodeKind::View, &view.project, &view.name);
             row![
                 &view.project,
                 &view.name,
@@ -40,6 +45,9 @@ pub(super) const VIEWS: SystemTable = SystemTable {
                 view.ttl,
                 view.retention,
                 view.features.len(),
+                said.owner.as_deref(),
+                said.description.as_deref(),
+                tags(&said),
             ]
         }))
     },
@@ -48,4 +56,10 @@ pub(super) const VIEWS: SystemTable = SystemTable {
 /// The versions of views that the caller may read.
 pub(super) fn views(session: &Session) -> impl Iterator<Item = &ViewDefinition> {
     session.catalog.views().filter(move |view| session.may_read(Some(&view.project)))
+}
+
+/// The tags of a definition, as `key=value, key=value`. `None` if it has none.
+pub(super) fn tags(annotations: &Annotations) -> Option<String> {
+    let tags: Vec<String> = annotations.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    (!tags.is_empty()).then(|| tags.join(", "))
 }

@@ -1,0 +1,78 @@
+//! `POST /v1/push/VIEW`.
+
+use axum::{
+    Extension,
+    body::Body,
+    extract::{Path, RawQuery, rejection::PathRejection},
+    http::HeaderMap,
+    response::Response,
+};
+use bytes::Bytes;
+use lineate_node::api::Reading;
+use lineate_service::{App, writes::push};
+use lineate_types::TimestampUs;
+use serde::Deserialize;
+use serde_json::{json, value::RawValue};
+
+use crate::failure::{Failure, Result, blocking};
+
+const KEY_HEADER: &str = "idempotency-key";
+const KEY_BYTES: usize = 255;
+
+/// The query of the address.
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct PushOptions {
+    strict: bool,
+    allow_absent: bool,
+}
+
+pub(super) async fn answer(
+    Extension(app): Extension<App>,
+    view: std::result::Result<Path<String>, PathRejection>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let view = super::named(view)?;
+    let options: PushOptions = serde_urlencoded::from_str(&query.unwrap_or_default())
+        .map_err(|cause| Failure::invalid(format!("the options in the address are invalid: {cause}")))?;
+    let key = headers.get(KEY_HEADER).map(|key| key.as_bytes());
+    if key.is_some_and(|key| !(1..=KEY_BYTES).contains(&key.len()))
+        || headers.get_all(KEY_HEADER).iter().count() > 1
+    {
+        return Err(Failure::invalid(format!(
+            "send one `Idempotency-Key` of 1 to {KEY_BYTES} bytes, such as a new UUID"
+        )));
+    }
+    let body = super::body(&headers, body).await?;
+    let lines = blocking(move || lines(body)).await?;
+    let reading = Reading { is_strict: options.strict, ..Reading::default() };
+    let ack = push::write_lines(&app, &view, (&reading, options.allow_absent), lines, key).await?;
+    let document = json!({
+        "rows": ack.rows,
+        "duplicate": ack.duplicate,
+        "commit_time": TimestampUs(ack.commit_time_us).to_string(),
+        "notices": super::notices(&ack.notices),
+    });
+    Ok(super::reply(document.to_string().into_bytes()))
+}
+
+/// The rows of a body, one a line. It can also be one object on several lines, or a list of objects.
+fn lines(body: Bytes) -> Result<Bytes> {
+    let rows: Vec<&RawValue> = match body.trim_ascii().first() {
+        None => Vec::new(),
+        Some(b'[') => serde_json::from_slice(&body).map_err(|cause| {
+            Failure::invalid(format!("the body begins like a list of rows, and is none: {cause}"))
+        })?,
+        Some(_) => match serde_json::from_slice(&body) {
+            Ok(row) => vec![row],
+            Err(_) => return Ok(body),
+        },
+    };
+    if rows.is_empty() {
+        return Err(Failure::invalid("there are no rows; send JSON objects, one a line or as a list"));
+    }
+    // Within a string of JSON, the end of a line is escaped.
+    Ok(rows.iter().map(|row| row.get().replace(['\n', '\r'], " ") + "\n").collect::<String>().into())
+}

@@ -1,0 +1,110 @@
+//! `POST /v1/sql`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use arrow::array::{
+    ArrayRef, BooleanArray, Float64Array, Int64Array, NullArray, RecordBatch, StringArray, UInt64Array,
+};
+use axum::{Extension, body::Body, http::HeaderMap, response::Response};
+use bytes::Bytes;
+use futures::StreamExt;
+use lineate_intake::values;
+use lineate_proto::{status, v1::SqlTicket};
+use lineate_service::{App, sql, streams::RowStream};
+use serde::Deserialize;
+use serde_json::{Map, Value, json, value::RawValue};
+
+use crate::{
+    answer::encode,
+    failure::{Failure, Result, blocking},
+};
+
+const EXAMPLE: &str = r#"{"statement": "SELECT * FROM sales WHERE customer_id = ?", "parameters": [7]}"#;
+/// A result is made in memory, so that its status says whether it is complete.
+const RESULT_BYTES: usize = 64 * 1024 * 1024;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SqlRequest {
+    statement: String,
+    project: Option<String>,
+    parameters: Option<Vec<Box<RawValue>>>,
+}
+
+pub(super) async fn answer(
+    Extension(app): Extension<App>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let SqlRequest { statement, project, parameters } =
+        super::parsed(super::body(&headers, body).await?, EXAMPLE).await?;
+    let parameters = encoded(&parameters.unwrap_or_default())?;
+    let ticket =
+        SqlTicket { statement, project: project.unwrap_or_default(), parameters, ..SqlTicket::default() };
+    let RowStream { schema, mut batches } = sql::rows(&app, ticket, Arc::default()).await?;
+    let mut names = BTreeSet::new();
+    if let Some(field) = schema.fields().iter().find(|field| !names.insert(field.name())) {
+        return Err(Failure::invalid(format!(
+            "the result has two columns `{}`; rename one with AS",
+            field.name()
+        )));
+    }
+    let columns: Value = schema.fields().iter().map(|field| Value::from(field.name().as_str())).collect();
+    let mut document = format!("{{\"columns\":{},\"rows\":[", json!(columns)).into_bytes();
+    while let Some(batch) = batches.next().await {
+        let batch = batch.map_err(|failed| Failure(status::to_detail(&failed)))?;
+        document = blocking(move || add_rows(&mut document, &batch).map(|()| document)).await?;
+    }
+    document.pop_if(|last| *last == b',');
+    document.extend(b"]}");
+    Ok(super::reply(document))
+}
+
+/// Adds each row as an object, with a comma behind it.
+fn add_rows(document: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
+    for row in 0..batch.num_rows() {
+        let columns = batch.schema_ref().fields().iter().zip(batch.columns());
+        let row: Map<String, Value> =
+            columns.map(|(field, column)| (field.name().clone(), values::json(field, column, row))).collect();
+        serde_json::to_writer(&mut *document, &row).map_err(Failure::internal)?;
+        document.push(b',');
+        if document.len() > RESULT_BYTES {
+            let size = RESULT_BYTES >> 20;
+            return Err(Failure::invalid(format!(
+                "the result has more than {size} MiB; add a LIMIT, or use `lineate sql` or Flight SQL"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The values of the placeholders as one row of Arrow; empty if there are none.
+fn encoded(parameters: &[Box<RawValue>]) -> Result<Bytes> {
+    if parameters.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let column = |(value, number): (&RawValue, usize)| {
+        let is_integer = !value.get().contains(['.', 'e', 'E']);
+        let column: Option<ArrayRef> = match serde_json::from_str(value.get()) {
+            Ok(Value::Null) => Some(Arc::new(NullArray::new(1))),
+            Ok(Value::Bool(flag)) => Some(Arc::new(BooleanArray::from(vec![flag]))),
+            Ok(Value::String(text)) => Some(Arc::new(StringArray::from(vec![text]))),
+            Ok(Value::Number(number)) => match (number.as_i64(), number.as_u64(), number.as_f64()) {
+                (Some(signed), ..) => Some(Arc::new(Int64Array::from(vec![signed]))),
+                (_, Some(unsigned), _) => Some(Arc::new(UInt64Array::from(vec![unsigned]))),
+                // A greater integer would lose digits.
+                (.., Some(float)) if !is_integer => Some(Arc::new(Float64Array::from(vec![float]))),
+                _ => None,
+            },
+            _ => None,
+        };
+        let wrong = || {
+            Failure::invalid(format!(
+                "parameter {number} must be null, a boolean, a string, or a number of 64 bits"
+            ))
+        };
+        Ok((format!("${number}"), column.ok_or_else(wrong)?, true))
+    };
+    let columns = parameters.iter().map(AsRef::as_ref).zip(1..).map(column).collect::<Result<Vec<_>>>()?;
+    RecordBatch::try_from_iter_with_nullable(columns).and_then(|row| encode(&row)).map_err(Failure::internal)
+}

@@ -1,0 +1,90 @@
+//! Bar charts as SVG. Each has a table with the same figures.
+//!
+//! Lengths are in percent, so a chart fills any width and its text keeps its size.
+
+use askama::Template;
+
+use super::{Cell, Table, words};
+
+/// The labels on the axis of a chart.
+const TICKS: usize = 4;
+
+/// A figure of a chart.
+pub(crate) struct Bar {
+    pub(crate) label: String,
+    /// What the axis says where it begins.
+    pub(crate) tick: String,
+    pub(crate) value: u64,
+}
+
+/// Bars beside each other, or with their labels below each other.
+#[derive(Template)]
+#[template(path = "chart.html")]
+pub(crate) struct Chart {
+    title: String,
+    shape: Shape,
+    bars: Vec<DrawnBar>,
+    greatest: u64,
+    table: Table,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Columns,
+    Rows,
+    /// Columns without an axis, for the cell of a table.
+    Spark,
+}
+
+struct DrawnBar {
+    label: String,
+    value: String,
+    /// Empty if the axis says nothing here.
+    tick: String,
+    start: f64,
+    breadth: f64,
+    length: f64,
+}
+
+impl Chart {
+    pub(crate) fn columns(title: &str, bars: Vec<Bar>) -> Self {
+        Self::new(title, bars, Shape::Columns)
+    }
+
+    pub(crate) fn rows(title: &str, bars: Vec<Bar>) -> Self {
+        Self::new(title, bars, Shape::Rows)
+    }
+
+    pub(crate) fn spark(title: &str, bars: Vec<Bar>) -> Self {
+        Self::new(title, bars, Shape::Spark)
+    }
+
+    fn new(title: &str, bars: Vec<Bar>, shape: Shape) -> Self {
+        let greatest = bars.iter().map(|bar| bar.value).max().unwrap_or(0);
+        let (breadth, every) = (100.0 / bars.len().max(8) as f64, bars.len().max(8).div_ceil(TICKS));
+        let drawn = bars.iter().enumerate().map(|(place, bar)| DrawnBar {
+            label: words::visible(&bar.label),
+            value: words::grouped(bar.value),
+            tick: if place % every == 0 { words::visible(&bar.tick) } else { String::new() },
+            start: rounded(place as f64 * breadth),
+            breadth: rounded(breadth * 0.88),
+            // The smallest figure can still be told from none.
+            length: rounded(
+                (100.0 * bar.value as f64 / greatest.max(1) as f64).max(f64::from(u8::from(bar.value > 0))),
+            ),
+        });
+        let rows = bars.iter().map(|bar| vec![Cell::from(bar.label.as_str()), Cell::number(bar.value)]);
+        let table = Table::new(&[title, "Rows"]).numbers([1]).rows(rows);
+        Self { title: words::visible(title), shape, bars: drawn.collect(), greatest, table }
+    }
+}
+
+impl DrawnBar {
+    fn top(&self) -> f64 {
+        rounded(100.0 - self.length)
+    }
+}
+
+fn rounded(percent: f64) -> f64 {
+    (percent * 100.0).round() / 100.0
+}

@@ -1,0 +1,297 @@
+//! Lineage as a picture and as a table: where does it come from, and what breaks if it is wrong?
+
+use lineate_ledger::{graph, record::Kind};
+use lineate_service::{
+    App,
+    lineage::flow::{self, Flow, FlowNode, FlowOptions},
+    models,
+};
+
+use super::parts;
+use crate::{
+    download::Csv,
+    failure::{Result, blocking},
+    html::{Block, Cell, Form, Graph, GraphNode, Notice, Page, Section, Table, Tone, links, words},
+    visit::{Reply, Visit},
+};
+
+const STEPS: [(&str, &str); 5] =
+    [("0", "none"), ("1", "1 step"), ("2", "2 steps"), ("3", "3 steps"), ("all", "all")];
+
+/// The lineage that a visit asks for.
+struct Asked {
+    name: String,
+    up: String,
+    down: String,
+    flow: Flow,
+    at: String,
+}
+
+pub(crate) async fn page(visit: Visit) -> Result<Reply> {
+    blocking(move || {
+        let page = Page::new("Lineage").place("lineage");
+        if visit.field("name").trim().is_empty() {
+            return start(&visit, page);
+        }
+        match Asked::of(&visit) {
+            Ok(asked) => Ok(asked.page(&visit.app)),
+            Err(failure) => Ok(start(&visit, page)?.failed(&failure)),
+        }
+    })
+    .await
+    .map(Reply::Page)
+}
+
+pub(crate) async fn csv(visit: Visit) -> Result<Reply> {
+    blocking(move || {
+        let mut csv = Csv::new("lineage.csv");
+        csv.add([
+            "steps",
+            "kind",
+            "node",
+            "path",
+            "count",
+            "rows",
+            "aliases",
+            "withdrawal",
+            "recorded",
+            "id",
+        ])?;
+        for one in &Asked::of(&visit)?.flow.nodes {
+            csv.add([
+                one.steps.to_string(),
+                one.node.word().to_owned(),
+                one.node.title(),
+                one.path.clone().unwrap_or_default(),
+                one.count.to_string(),
+                one.rows.map(|rows| rows.to_string()).unwrap_or_default(),
+                aliases(one),
+                one.withdrawal.clone().unwrap_or_default(),
+                one.node.commit_time.to_string(),
+                one.node.id.to_string(),
+            ])?;
+        }
+        Ok(Reply::Csv(csv))
+    })
+    .await
+}
+
+/// The picture for the page of a node. Reads from disk, so it must run on a blocking thread.
+pub(super) fn around(app: &App, node: &graph::Node, up: u32, down: u32) -> Result<Section> {
+    let id = node.id.to_string();
+    let flow = flow::of(app, &id, FlowOptions { up, down, at: None })?;
+    let steps = |steps: u32| if steps > 3 { "all".to_owned() } else { steps.to_string() };
+    let name = if node.version.is_some() && node.kind != Some(Kind::Evaluation) { node.title() } else { id };
+    let address = links::page("lineage", &[("name", &name), ("up", &steps(up)), ("down", &steps(down))]);
+    let picture = picture(app, &flow).unwrap_or_else(|| table(app, &flow).into());
+    Ok(Section::new("Lineage", picture).beside(Cell::link("Explore, or see it as a table", address)))
+}
+
+/// The page without a node.
+fn start(visit: &Visit, page: Page) -> Result<Page> {
+    let live = models::summaries(&visit.app, |model| !model.aliases.is_empty())?;
+    let row = |model: &models::Summary| {
+        let address = links::page("lineage", &[("name", &model.title), ("up", "all")]);
+        vec![Cell::node(&model.title).to(address), parts::aliases(&model.aliases)]
+    };
+    let live = Table::new(&["Model", "Aliases"])
+        .or("no model has an alias yet")
+        .at_most(50)
+        .rows(live.iter().map(row));
+    let names = Cell::message(
+        "write `view:NAME`, `service:NAME`, `dataset:NAME`, `model:NAME@ALIAS` or `load:l7`, or `source:b3:HASH` for a file by its \
+         BLAKE3 hash; every page also leads here",
+    );
+    let form = form(visit.field("name"), visit.field("up"), visit.field("down"), visit.field("at"));
+    Ok(page
+        .lead("Where something comes from, and what breaks if it is wrong.")
+        .main(Section::new("Start at a node", form).and(Block::text(names)))
+        .main(Section::new("Or at a live model", live))
+        .side(Section::commands(
+            "lineate trace model:NAME\nlineate trace --file FILE",
+            "store.trace(\"model:NAME\")",
+        )))
+}
+
+fn form(name: &str, up: &str, down: &str, at: &str) -> Form {
+    let or_usual = |steps: &str| if steps.is_empty() { "1".to_owned() } else { steps.to_owned() };
+    Form::get("lineage", "Show")
+        .primary()
+        .required("name", "Node", name, "model:churn@production")
+        .choice(("up", "Made from"), &or_usual(up), STEPS)
+        .choice(("down", "Used by"), &or_usual(down), STEPS)
+        .line("at", "As recorded at", at, "now")
+}
+
+impl Asked {
+    fn of(visit: &Visit) -> Result<Self> {
+        let name = visit.field("name").trim().to_owned();
+        let usual_up = if name.starts_with("model:") { "all" } else { "1" };
+        let steps = |field: &str, usual: &str| match visit.field(field) {
+            "" => Ok((usual.to_owned(), usual.parse().unwrap_or(u32::MAX))),
+            "all" => Ok(("all".to_owned(), u32::MAX)),
+            text => visit
+                .parsed(field, "a number of steps, or `all`")
+                .map(|steps| (text.to_owned(), steps.unwrap_or(1))),
+        };
+        let ((up, up_steps), (down, down_steps), at) =
+            (steps("up", usual_up)?, steps("down", "1")?, visit.time("at")?);
+        let flow = flow::of(&visit.app, &name, FlowOptions { up: up_steps, down: down_steps, at })?;
+        Ok(Self { name, up, down, flow, at: at.map(|at| at.to_string()).unwrap_or_default() })
+    }
+
+    fn page(&self, app: &App) -> Page {
+        let Self { name, up, down, flow, at } = self;
+        let start = flow.nodes.first();
+        let id = start.map(|start| start.node.id.to_string()).unwrap_or_default();
+        let csv = links::page("lineage.csv", &[("name", name), ("up", up), ("down", down), ("at", at)]);
+        let live = flow.nodes.iter().filter(|one| one.steps > 0 && !one.aliases.is_empty()).count() as u64;
+        let affected = (live > 0).then(|| {
+            Notice::warning(format!(
+                "{} made from this.",
+                match live {
+                    1 => "One live model is".to_owned(),
+                    live => format!("{} live models are", words::grouped(live)),
+                }
+            ))
+        });
+        let cut = flow.is_cut.then(|| {
+            Notice::warning(Cell::message(
+                "this lineage is too large for a page, so distant nodes are missing; `lineate trace` has all",
+            ))
+        });
+        let further = flow.goes_on.then(|| {
+            let all = |steps: &str| if steps == "0" { "0" } else { "all" };
+            Cell::link(
+                "It goes on: show all steps",
+                links::page("lineage", &[("name", name), ("up", all(up)), ("down", all(down)), ("at", at)]),
+            )
+        });
+        let time = if at.is_empty() { String::new() } else { format!(" --at {at}") };
+        let when = if at.is_empty() { String::new() } else { format!(", at=\"{at}\"") };
+        let (quoted, literal) = (words::for_shell(name), words::for_python(name));
+        Page::new(&start.map(self::name).unwrap_or_default())
+            .about(
+                Cell::from("Lineage of this")
+                    .and(Cell::link(&start.map(kind).unwrap_or_default().to_lowercase(), links::node(&id))),
+            )
+            .place("lineage")
+            .action("Download as CSV", csv)
+            .notices(cut.into_iter().chain(affected))
+            .wide(
+                Section::new("Graph", form(name, up, down, at))
+                    .and_all(picture(app, flow))
+                    .beside(further.into()),
+            )
+            .main(Section::new("Nodes", table(app, flow)).beside(Cell::number(flow.nodes.len() as u64)))
+            .side(Section::commands(
+                &format!("lineate trace {quoted}{time}\nlineate trace {quoted} --down{time}"),
+                &format!("store.trace({literal}{when})\nstore.trace({literal}, down=True{when})"),
+            ))
+    }
+}
+
+fn picture(app: &App, flow: &Flow) -> Option<Block> {
+    let node = |one: &FlowNode| {
+        let summary = [
+            kind(one),
+            one.path.clone().unwrap_or_else(|| name(one)),
+            detail(one),
+            one.withdrawal.clone().unwrap_or_default(),
+        ];
+        GraphNode {
+            class: one.node.word(),
+            kind: kind(one),
+            name: name(one),
+            detail: detail(one),
+            summary: words::cut(
+                &summary.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" · "),
+                400,
+            ),
+            address: address(app, flow, one).unwrap_or_default(),
+            is_marked: one.withdrawal.is_some(),
+        }
+    };
+    Graph::draw(flow.nodes.iter().map(node).collect(), &flow.edges).map(Block::from)
+}
+
+fn table(app: &App, flow: &Flow) -> Table {
+    let row = |one: &FlowNode| {
+        let name =
+            Cell::from(one.path.as_deref().map_or_else(|| name(one), |path| words::cut_middle(path, 70)));
+        let name = address(app, flow, one).map_or(name.clone(), |address| name.to(address));
+        let withdrawn =
+            one.withdrawal.as_deref().map(|why| Cell::badge("withdrawn rows", Tone::Bad).hint(why));
+        let steps = match one.steps {
+            0 => Cell::quiet("start"),
+            steps if steps < 0 => format!("{} before", -steps).into(),
+            steps => format!("{steps} after").into(),
+        };
+        vec![
+            name.and(parts::aliases(&one.aliases)).and(withdrawn),
+            kind(one).into(),
+            steps,
+            one.rows.map(Cell::number).into(),
+            Cell::time(one.node.commit_time),
+        ]
+    };
+    // Live models matter most, so a long table must not leave them out.
+    let (first, others): (Vec<&FlowNode>, Vec<&FlowNode>) =
+        flow.nodes.iter().partition(|one| one.steps == 0 || !one.aliases.is_empty());
+    Table::new(&["Node", "Kind", "Steps", "Rows", "Recorded"])
+        .numbers([3])
+        .rows(first.into_iter().chain(others).map(row))
+}
+
+/// Many files lead to the view that lists them.
+fn address(app: &App, flow: &Flow, one: &FlowNode) -> Option<String> {
+    let is_files = one.count > 1 && one.node.kind == Some(Kind::Source);
+    let mut fed = flow.edges.iter().filter(|(from, _)| {
+        is_files && flow.nodes.get(*from).is_some_and(|from| from.node.id == one.node.id)
+    });
+    let node = fed.next().and_then(|(_, to)| flow.nodes.get(*to)).map_or(&one.node, |view| &view.node);
+    let has_title = matches!(
+        node.kind,
+        Some(Kind::View | Kind::Service | Kind::Dataset | Kind::Model | Kind::Run | Kind::Load)
+    );
+    app.may_see(node).then(|| links::node(&if has_title { node.title() } else { node.id.to_string() }))
+}
+
+fn kind(one: &FlowNode) -> String {
+    words::label(one.node.word()) + if one.count > 1 { "s" } else { "" }
+}
+
+fn name(one: &FlowNode) -> String {
+    let graph::Node { name, version, .. } = &one.node;
+    match (one.path.as_deref(), name, version) {
+        (_, None, _) if one.count > 1 => words::counted(one.count as u64, "file"),
+        (_, Some(job), _) if one.count > 1 => job.to_string(),
+        // A path, a URL or a statement.
+        (Some(path), ..) if path.contains(char::is_whitespace) && path.len() > 60 => words::cut(path, 80),
+        (Some(path), ..) => path.trim_end_matches('/').rsplit('/').next().unwrap_or(path).to_owned(),
+        (_, Some(name), Some(version)) => format!("{name}@v{version}"),
+        (_, Some(name), None) => name.to_string(),
+        _ => one.node.title(),
+    }
+}
+
+fn aliases(one: &FlowNode) -> String {
+    one.aliases.iter().map(|alias| alias.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn detail(one: &FlowNode) -> String {
+    let runs =
+        (one.count > 1 && one.node.kind == Some(Kind::Run)).then(|| words::counted(one.count as u64, "run"));
+    let loads = (one.loads > 1).then(|| words::counted(one.loads as u64, "load"));
+    let parts = [
+        Some(aliases(one)).filter(|aliases| !aliases.is_empty()),
+        runs,
+        one.rows.map(|rows| words::counted(rows, "row")),
+        loads,
+    ];
+    let detail = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+    match &one.node.project {
+        Some(project) if detail.is_empty() => format!("in {project}"),
+        _ => detail,
+    }
+}

@@ -1,0 +1,221 @@
+//! A lookup by keys or by the id of a prediction: what did the model get?
+
+use std::collections::BTreeMap;
+
+use lineate_proto::v1::{FeatureStatus, GetFeaturesRequest, Service, service::Feature};
+use lineate_service::lookup::predictions::{self, Prediction};
+use lineate_types::{Name, TimestampUs};
+use serde_json::{Map, Value};
+
+use super::{
+    node::service::{self, KEY_FIELD, LookedUp},
+    parts::Subject,
+};
+use crate::{
+    answer::{Answer, FeatureValue},
+    failure::{Failure, Result, blocking},
+    html::{Block, Cell, Facts, Form, Section, Table, Tone, links, words},
+    visit::{Reply, Visit},
+};
+
+/// One lookup, as the page shows it.
+struct Lookup {
+    subject: Subject,
+    service: Service,
+    /// The keys and the values of the request.
+    sent: Vec<(String, Option<String>)>,
+    at: Option<TimestampUs>,
+    prediction: Option<Prediction>,
+}
+
+pub(crate) async fn page(visit: Visit) -> Result<Reply> {
+    let prediction = match visit.parsed::<Name>("project", "the name of a project")? {
+        Some(project) => {
+            Some(predictions::find(&visit.app, &project, visit.field("prediction").trim()).await?)
+        }
+        None => None,
+    };
+    let asking = visit.clone();
+    let mut lookup = blocking(move || Lookup::of(&asking, prediction)).await?;
+    let answer = lookup.ask(&visit).await;
+    blocking(move || {
+        // The log still says what the model got.
+        let failure = answer.as_ref().err().filter(|_| lookup.prediction.is_none());
+        let looked_up = failure.is_none().then(|| lookup.shown(answer.as_ref()));
+        let page = service::page(&visit, &lookup.subject, looked_up)?;
+        Ok(Reply::Page(match failure {
+            Some(failure) => page.failed(failure),
+            None => page,
+        }))
+    })
+    .await
+}
+
+impl Lookup {
+    fn of(visit: &Visit, prediction: Option<Prediction>) -> Result<Self> {
+        let title = match &prediction {
+            Some(Prediction { service, .. }) => {
+                format!("service:{}/{}@v{}", service.project, service.name, service.version)
+            }
+            None => visit.field("name").to_owned(),
+        };
+        let subject = Subject::named(&visit.app, &title, "service")?;
+        let service = subject.service(&visit.app)?;
+        let sent = match &prediction {
+            Some(logged) => {
+                let value = |name: &String| logged.values.get(name).and_then(text);
+                service::sent_columns(&service)
+                    .map(|column| (column.name.clone(), value(&column.name)))
+                    .collect()
+            }
+            None => visit
+                .fields_after(KEY_FIELD)
+                .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
+                .collect(),
+        };
+        Ok(Self { subject, service, sent, at: prediction.as_ref().map(|logged| logged.as_of), prediction })
+    }
+
+    async fn ask(&mut self, visit: &Visit) -> Result<Answer> {
+        self.at = self.at.or(visit.time("at")?);
+        let mode = if self.prediction.is_some() { "served" } else { "" };
+        let request = GetFeaturesRequest {
+            service: self.subject.reference(),
+            at_us: self.at.map(|at| at.0),
+            mode: mode.to_owned(),
+            ..GetFeaturesRequest::default()
+        };
+        let columns = self.sent.iter().map(|(name, value)| (name.clone(), vec![value.clone()]));
+        Answer::get(&visit.app, request, columns.collect(), 1).await
+    }
+
+    fn shown(&self, answer: std::result::Result<&Answer, &Failure>) -> LookedUp {
+        let at = self
+            .at
+            .or(answer.ok().map(|answer| TimestampUs(answer.reply.as_of_us)))
+            .unwrap_or(TimestampUs::MIN);
+        let mode = answer.map_or("", |answer| answer.reply.mode.as_str());
+        let found: BTreeMap<&str, FeatureValue<'_>> =
+            answer.iter().flat_map(|answer| answer.of_entity(0)).map(|value| (value.name, value)).collect();
+        let rows = self.service.features.iter().map(|feature| self.row(feature, &found, at, mode));
+        let table = Table::new(&["Feature", "Value", "Status", "Age", "From", "History"])
+            .at_most(self.service.features.len());
+        let sent = self
+            .sent
+            .iter()
+            .map(|(name, value)| Cell::quiet(name).and(Cell::value(&value.as_deref().into())));
+        let facts = Facts::default()
+            .add(
+                "Model",
+                self.prediction.as_ref().map(|logged| Cell::node(&format!("model:{}", logged.model))),
+            )
+            .add("Predicted", self.prediction.as_ref().map(|logged| Cell::value(&logged.output)))
+            .add("Entity", Cell::joined(sent, ", "))
+            .add("Time", Cell::time(at).and(Cell::quiet(meaning(mode, self.prediction.is_some()))));
+        let notes: Vec<Block> = match answer {
+            Ok(answer) => answer
+                .reply
+                .notices
+                .iter()
+                .map(|notice| Block::text(Cell::message(&notice.message)))
+                .collect(),
+            Err(failure) => vec![Block::text(Cell::message(&format!(
+                "these are the logged values; the lookup cannot be repeated: {}",
+                failure.0.message
+            )))],
+        };
+        let values: Vec<(String, String)> =
+            self.sent.iter().map(|(name, value)| (name.clone(), value.clone().unwrap_or_default())).collect();
+        let title = if self.prediction.is_some() { "What the model got" } else { "Values" };
+        LookedUp {
+            section: Section::new(title, facts).and(table.rows(rows)).and_all(notes),
+            commands: service::commands(
+                &self.subject.reference(),
+                &values,
+                &self.at.map(|at| at.to_string()).unwrap_or_default(),
+            ),
+        }
+    }
+
+    fn row(
+        &self,
+        feature: &Feature,
+        found: &BTreeMap<&str, FeatureValue<'_>>,
+        at: TimestampUs,
+        mode: &str,
+    ) -> Vec<Cell> {
+        let (now, view) = (found.get(feature.column.as_str()), self.subject.sibling("view", &feature.view));
+        let logged = self.prediction.as_ref().and_then(|logged| logged.values.get(&feature.column));
+        let value = match (logged, now.map(|now| &now.value)) {
+            (Some(logged), Some(now)) if logged != now => Cell::value(logged)
+                .and(Cell::badge("differs", Tone::Bad))
+                .below(&format!("For that time, the store now has {}.", words::cut(&now.to_string(), 200))),
+            (logged, now) => logged.or(now).map(Cell::value).into(),
+        };
+        let status = now.map(|now| match now.status {
+            FeatureStatus::Present => Cell::badge(now.status_word(), Tone::Good),
+            FeatureStatus::Null => Cell::badge(now.status_word(), Tone::Plain),
+            _ => Cell::badge(now.status_word(), Tone::Warning),
+        });
+        let age = now
+            .and_then(|now| now.event_time)
+            .map(|time| Cell::from(words::span(at.0.abs_diff(time.0))).hint(&time.to_string()));
+        if !feature.expression.is_empty() {
+            return vec![
+                feature.column.as_str().into(),
+                value,
+                status.into(),
+                Cell::default(),
+                Cell::code(&feature.expression),
+                Cell::default(),
+            ];
+        }
+        let history = self.key_of(feature, found).map(|key| {
+            let form =
+                Form::post("rows", "Rows").small().hidden("name", &view).hidden("feature", &feature.feature);
+            // As JSON, because browsers change the ends of lines in a field.
+            let form = form.hidden("key", &Value::from(key).to_string()).hidden("at", &at.to_string());
+            Cell::button(form.hidden("mode", if mode.is_empty() { "served" } else { mode }))
+        });
+        let name = Cell::link(&feature.column, links::feature(&view, &feature.feature));
+        vec![
+            name,
+            value,
+            status.into(),
+            age.into(),
+            Cell::link(&feature.view, links::node(&view)),
+            history.into(),
+        ]
+    }
+
+    /// The key by which a feature was found in its view. None if a part of it is null, or is a feature that the service does not return.
+    fn key_of(&self, feature: &Feature, found: &BTreeMap<&str, FeatureValue<'_>>) -> Option<Vec<String>> {
+        let no_values = Map::new();
+        let logged = self.prediction.as_ref().map_or(&no_values, |logged| &logged.values);
+        let part = |column: &String| match column.contains('.').then(|| column.replacen('.', "__", 1)) {
+            Some(source) => {
+                text(found.get(source.as_str()).map(|found| &found.value).or(logged.get(&source))?)
+            }
+            None => self.sent.iter().find(|(name, _)| name == column)?.1.clone(),
+        };
+        feature.key_columns.iter().map(part).collect()
+    }
+}
+
+/// A value as a lookup takes it.
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}
+
+fn meaning(mode: &str, is_prediction: bool) -> &'static str {
+    match mode {
+        _ if is_prediction => "",
+        "" => "(now)",
+        "served" => "(what the service answered then)",
+        _ => "(as in a training set made now, since this version did not answer then)",
+    }
+}

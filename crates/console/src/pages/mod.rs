@@ -1,0 +1,14 @@
+//! The pages. Each module asks operations for what one page shows, and arranges it.
+
+pub(crate) mod actions;
+pub(crate) mod feature;
+pub(crate) mod home;
+pub(crate) mod lineage;
+pub(crate) mod lookup;
+pub(crate) mod node;
+pub(crate) mod operations;
+mod parts;
+pub(crate) mod profile;
+pub(crate) mod rows;
+pub(crate) mod search;
+pub(crate) mod sql;

@@ -1,0 +1,125 @@
+//! The page of a training set: what was learned from?
+
+use lineate_ledger::record::InputRole;
+use lineate_proto::v1::{Dataset, DatasetColumn, ViewMatches};
+use lineate_service::{App, datasets, lineage::users, models::Summary};
+use lineate_types::TimestampUs;
+
+use super::detail::{Detail, may_write};
+use crate::{
+    failure::Result,
+    html::{Cell, Deferred, Facts, Notice, Page, Section, Table, links, words},
+    pages::{
+        lineage,
+        parts::{self, Subject},
+    },
+};
+
+const LISTED_MODELS: usize = 100;
+
+/// Reads from disk, so it must run on a blocking thread.
+pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page> {
+    let reference = subject.reference();
+    let (dataset, versions) = (datasets::show(app, &reference)?, subject.versions(app)?);
+    let models = users::of_dataset(app, subject.node.id, LISTED_MODELS)?;
+    let profiles = Deferred {
+        address: links::page("profile", &[("name", &subject.title)]),
+        text: "Show the profile of each column",
+    };
+    let features = dataset.columns.iter().filter(|column| !column.from_spine).count() as u64;
+    let table = format!(
+        "SELECT * FROM \"{}\".\"{}@v{}__dataset\" LIMIT 100",
+        subject.project, subject.name, subject.version
+    );
+    let commands = Section::commands(
+        &format!(
+            "lineate dataset show {reference}\nlineate dataset pull {reference} --output {}.parquet",
+            subject.name
+        ),
+        &format!("store.dataset(\"{reference}\").to_pandas()"),
+    );
+    Ok(subject
+        .page(versions.newest(), Cell::default())
+        .action("Query its rows", links::sql(&table))
+        .action("Lineage", links::lineage(&subject.title))
+        .notices(detail.withdrawal())
+        .notices(dataset.warnings.iter().map(|warning| Notice::warning(Cell::message(warning))))
+        .figure("Rows", Cell::number(dataset.rows))
+        .figure("Features", Cell::number(features))
+        .figure("Size", words::bytes(dataset.files.iter().map(|file| file.bytes).sum()))
+        .figure(
+            "Made",
+            Cell::age(subject.node.commit_time, app.now()).below(&words::time(subject.node.commit_time)),
+        )
+        .wide(Section::new("Profiles", profiles))
+        .main(matches(subject, &dataset))
+        .main(used_by(&models))
+        .main(hashes(&dataset))
+        .side(Section::new("How it was made", facts(subject, &dataset, detail)))
+        .side(detail.verification("Repeats the join from the stored rows, and compares every hash."))
+        .side(detail.approvals(may_write(app, &subject.node)))
+        .side(versions.section())
+        .side(commands)
+        .below(lineage::around(app, &subject.node, 2, 1)?))
+}
+
+fn matches(subject: &Subject, dataset: &Dataset) -> Section {
+    let share = |rows: u64| Cell::from(words::percent(rows, dataset.rows)).hint(&words::counted(rows, "row"));
+    let row = |of: &ViewMatches| {
+        let view = Cell::link(&of.view, links::node(&subject.sibling("view", &of.view)));
+        let alias = (!of.view.starts_with(&format!("{}@", of.alias)))
+            .then(|| Cell::quiet(&format!("as {}", of.alias)));
+        vec![view.and(alias), of.mode.as_str().into(), share(of.filled), share(of.null), share(of.expired)]
+    };
+    let table = Table::new(&["View", "Mode", "Matched", "No row", "Expired"]).numbers(2..5);
+    Section::new("Matches", table.rows(dataset.matches.iter().map(row)))
+}
+
+fn used_by(models: &[(Summary, Vec<InputRole>)]) -> Section {
+    let row = |(model, roles): &(Summary, Vec<InputRole>)| {
+        let roles = Cell::joined(roles.iter().map(|role| role.to_string().into()), ", ");
+        vec![Cell::node(&model.title).and(parts::aliases(&model.aliases)), roles, parts::metrics(model)]
+    };
+    let tests = models.iter().filter(|(_, roles)| roles.contains(&InputRole::Test)).count() as u64;
+    let table = Table::new(&["Model", "Used for", "Metrics"])
+        .or("no model yet; `lineate model register NAME --dataset` records one");
+    let tests =
+        (tests > 0).then(|| Cell::from(format!("the test set of {}", words::counted(tests, "model"))));
+    Section::new("Used by", table.rows(models.iter().map(row))).beside(tests.into())
+}
+
+fn hashes(dataset: &Dataset) -> Section {
+    let row = |column: &DatasetColumn| {
+        let origin = if column.from_spine { "labels" } else { "service" };
+        vec![
+            column.name.as_str().into(),
+            Cell::code(&column.r#type),
+            Cell::quiet(origin),
+            Cell::hash(&column.logical_hash),
+        ]
+    };
+    Section::new(
+        "Columns",
+        Table::new(&["Name", "Type", "From", "Hash of the values"]).rows(dataset.columns.iter().map(row)),
+    )
+}
+
+fn facts(subject: &Subject, dataset: &Dataset, detail: &Detail) -> Facts {
+    let parts = ["train", "validation", "test"].iter().zip(&dataset.split_rows);
+    let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", words::grouped(*rows))).collect();
+    let sources = detail.shown.named.iter().filter(|node| node.kind == "source").take(3);
+    let labels =
+        sources.map(|node| Cell::link(node.title.trim_start_matches("source:"), links::node(&node.id)));
+    Facts::default()
+        .add(
+            "Service",
+            Cell::link(&dataset.service, links::node(&subject.sibling("service", &dataset.service))),
+        )
+        .add("Labels", Cell::joined(labels, ", "))
+        .add("Label time", Cell::code(&dataset.time_column))
+        .add("Mode", Cell::from(dataset.mode.as_str()).or("that of each view"))
+        .add("Rows up to", Cell::time(TimestampUs(dataset.snapshot_us)))
+        .add("Split", Cell::code(&dataset.split).below(&parts.join(", ")))
+        .add("Run", detail.shown.run.as_ref().map(|run| Cell::node(&run.title)))
+        .add("Record", Cell::hash(&dataset.record))
+}

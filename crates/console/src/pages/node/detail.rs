@@ -1,0 +1,100 @@
+//! What the ledger has about a node: its record, its approvals, and the texts that these commit to.
+
+use lineate_ledger::{Commitment, Record, graph, record::Assertion, render};
+use lineate_proto::v1::{self, NodeDetail, sealed_text::State};
+use lineate_service::{App, lineage::show};
+use lineate_types::TimestampUs;
+use serde_json::Value;
+
+use crate::{
+    failure::Result,
+    html::{Block, Cell, Form, Notice, Section, Table},
+};
+
+/// A node with its related records.
+pub(super) struct Detail {
+    pub(super) shown: NodeDetail,
+    pub(super) related: Vec<(v1::Node, Record)>,
+    id: String,
+}
+
+impl Detail {
+    /// Reads from disk, so it must run on a blocking thread.
+    pub(super) fn of(app: &App, node: &graph::Node) -> Result<Self> {
+        let id = node.id.to_string();
+        let shown = show::node(app, &id)?;
+        let related = shown
+            .related
+            .iter()
+            .filter_map(|one| Some((one.node.clone()?, Record::decode(&one.record).ok()?)));
+        Ok(Self { related: related.collect(), shown, id })
+    }
+
+    pub(super) fn removed(&self) -> Option<TimestampUs> {
+        self.shown.removed_at_us.map(TimestampUs)
+    }
+
+    /// The text behind a commitment, or why there is none.
+    pub(super) fn text(&self, commitment: &str) -> Value {
+        let text = self.shown.texts.iter().find(|text| text.commitment == commitment);
+        match text.map(|text| (text.state(), &text.text)) {
+            Some((State::Kept, text)) => render::sealed_text(text),
+            Some((State::Erased, _)) => "(erased)".into(),
+            Some((State::Damaged, _)) => "(damaged)".into(),
+            _ => "(not shown)".into(),
+        }
+    }
+
+    pub(super) fn words(&self, commitment: Commitment) -> String {
+        self.words_of(&commitment.to_string())
+    }
+
+    pub(super) fn words_of(&self, commitment: &str) -> String {
+        match self.text(commitment) {
+            Value::String(text) => text,
+            other => other.to_string(),
+        }
+    }
+
+    /// Says that it was withdrawn, or made from withdrawn rows.
+    pub(super) fn withdrawal(&self) -> Option<Notice> {
+        let mark = &self.shown.withdrawal;
+        (!mark.is_empty()).then(|| Notice::bad(format!("This was {mark}.")))
+    }
+
+    /// The approvals, and a form for one more if the caller may.
+    pub(super) fn approvals(&self, may_write: bool) -> Section {
+        let rows = self.related.iter().filter_map(|(node, record)| match record {
+            Record::Assertion(Assertion { predicate, principal, value, about, .. })
+                if predicate.as_str() == Assertion::APPROVAL && about.to_string() == self.id =>
+            {
+                let note = value.map(|note| self.words(note)).unwrap_or_default();
+                Some(vec![
+                    Cell::from(self.words(*principal)).below(&note),
+                    Cell::time(TimestampUs(node.commit_time_us)),
+                ])
+            }
+            _ => None,
+        });
+        let form = Form::post("approve", "Approve").hidden("name", &self.id).line(
+            "note",
+            "Note",
+            "",
+            "what you checked",
+        );
+        let table =
+            Table::new(&["By", "When"]).or("none yet; an approval stays in the ledger for good").at_most(50);
+        Section::new("Approvals", table.rows(rows)).and_all(may_write.then(|| form.into()))
+    }
+
+    /// The form that verifies the node.
+    pub(super) fn verification(&self, what: &str) -> Section {
+        Section::new("Proofs", Block::quiet(what))
+            .and(Form::post("verify", "Verify").hidden("name", &self.id))
+    }
+}
+
+/// Whether the caller may approve and promote a node.
+pub(super) fn may_write(app: &App, node: &graph::Node) -> bool {
+    app.for_writing().is_ok_and(|writer| node.project.as_ref().is_some_and(|project| writer.may_use(project)))
+}

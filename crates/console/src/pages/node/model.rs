@@ -1,0 +1,260 @@
+//! The page of a model: should this version be live?
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_proto::v1::{self, DiffRequest, Model, ModelFile, ShowModelRequest, node_detail::Move};
+use lineate_service::{
+    App,
+    lineage::diff,
+    models::{self, Summary},
+};
+use lineate_types::TimestampUs;
+
+use super::{
+    detail::{Detail, may_write},
+    service::prediction_form,
+};
+use crate::{
+    failure::{Failure, Result},
+    html::{Block, Cell, Deferred, Facts, Form, Page, Section, Table, Tone, links, words},
+    pages::{
+        lineage,
+        parts::{self, Subject},
+    },
+    visit::Visit,
+};
+
+const LISTED_VERSIONS: usize = 15;
+/// The metrics among the large figures.
+const FIGURES: usize = 5;
+const USUAL_ALIAS: &str = "production";
+
+/// Reads from disk, so it must run on a blocking thread.
+pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail) -> Result<Page> {
+    let (app, reference) = (&visit.app, subject.reference());
+    let model = show(app, &reference)?;
+    let versions =
+        models::summaries(app, |one| one.draft.project == subject.project && one.draft.name == subject.name)?;
+    let own = versions.iter().find(|one| one.record == subject.node.id);
+    let own = own.ok_or_else(|| Failure::not_found(format!("{} was removed", subject.title)))?;
+    let other = compared(visit, subject, &versions)?;
+    let other_model = other.map(|other| show(app, other.title.trim_start_matches("model:"))).transpose()?;
+    let newest =
+        versions.last().and_then(|newest| version_of(newest).parse().ok()).unwrap_or(subject.version);
+    let mut page = subject
+        .page(newest, parts::aliases(&own.aliases).and(parts::standing(own)))
+        .action("Lineage", links::lineage(&subject.title))
+        .notices(detail.withdrawal());
+    for (name, value) in model.metrics.iter().take(FIGURES) {
+        let before = other_model.as_ref().and_then(|other| Some((other.version, other.metrics.get(name)?)));
+        let change = before.map(|(version, before)| format!("{} against v{version}", change(before, value)));
+        page = page.figure(name, parts::number(value).below(&change.unwrap_or_default()));
+    }
+    let commands = Section::commands(
+        &format!("lineate show {}\nlineate evidence {} --output evidence.zip", subject.title, subject.title),
+        &format!("store.model(\"{reference}\")\nstore.trace(\"{}\")", subject.title),
+    );
+    let writes = may_write(app, &subject.node);
+    Ok(page
+        .figure("Trained", Cell::age(own.created, app.now()).below(&words::time(own.created)))
+        .wide(lineage::around(app, &subject.node, u32::MAX, 1)?)
+        .main(values("Metrics", &model, other_model.as_ref(), |model| &model.metrics))
+        .main(values("Parameters", &model, other_model.as_ref(), |model| &model.parameters))
+        .main(other.map(|other| differences(subject, other, &versions)))
+        .main(version_list(subject, &versions))
+        .main(files(&model))
+        .side(Section::new("Training", facts(&model, detail)))
+        .side(detail.approvals(writes))
+        .side(aliases(subject, detail, writes))
+        .side(prediction_form(visit, subject).map(|form| Section::new("What did it get?", form)))
+        .side(detail.verification(
+            "Repeats the joins of its training sets, and hashes every record and file behind it.",
+        ))
+        .side(commands))
+}
+
+/// What differs in all that two versions were made from. It can compare labels, so the page of a model defers it.
+pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
+    let found = diff::nodes(app, &DiffRequest { left: left.to_owned(), right: right.to_owned() }, &|_| ())?;
+    let link = |node: &v1::Node| Cell::link(&node.title, links::node(&node.id));
+    let mut rows: Vec<Vec<Cell>> = Vec::new();
+    for changed in &found.changed {
+        let [before, after] = [&changed.left, &changed.right].map(|node| Cell::from(node.as_ref().map(link)));
+        let kind = changed.left.as_ref().map_or("", |node| node.kind.as_str());
+        rows.extend(
+            (kind != "model" && kind != "run").then(|| vec![words::label(kind).into(), before, after]),
+        );
+        // These have tables of their own.
+        let others =
+            changed.differences.iter().filter(|one| !matches!(one.what.as_str(), "metric" | "parameter"));
+        rows.extend(others.map(|one| {
+            let [before, after] =
+                [&one.left, &one.right].map(|text| Cell::from(words::cut(text, 200)).or("none"));
+            vec![Cell::from(words::label(&one.what)).and(Cell::quiet(&one.of)), before, after]
+        }));
+    }
+    for kind in ["load", "seal", "view", "service", "dataset"] {
+        let only = |nodes: &[v1::Node]| {
+            let nodes: Vec<&v1::Node> = nodes.iter().filter(|node| node.kind == kind).collect();
+            let more = (nodes.len() > 3).then(|| Cell::quiet(&format!("and {} more", nodes.len() - 3)));
+            Cell::joined(nodes.into_iter().take(3).map(link).chain(more), ", ")
+        };
+        let (before, after) = (only(&found.only_left), only(&found.only_right));
+        if !before.is_empty() || !after.is_empty() {
+            rows.push(vec![
+                format!("{}s of only one", words::label(kind)).into(),
+                before.or("none"),
+                after.or("none"),
+            ]);
+        }
+    }
+    let [left, right] =
+        [&found.left, &found.right].map(|node| node.as_ref().map_or("", |node| node.title.as_str()));
+    let [left, right] =
+        [left, right].map(|title| title.rsplit_once('@').map_or(title, |(_, version)| version));
+    Ok(Table::new(&["What", left, right])
+        .or("both were made from the same data and code")
+        .at_most(60)
+        .rows(rows)
+        .into())
+}
+
+fn show(app: &App, reference: &str) -> Result<Model> {
+    Ok(models::show(app, &ShowModelRequest { model: reference.to_owned() })?)
+}
+
+/// The number of a version.
+fn version_of(model: &Summary) -> &str {
+    model.title.rsplit_once("@v").map_or("", |(_, version)| version)
+}
+
+/// The version that this one is compared with: the one that is asked for, else the live one, else the one before.
+fn compared<'a>(visit: &Visit, subject: &Subject, versions: &'a [Summary]) -> Result<Option<&'a Summary>> {
+    let others = || versions.iter().rev().filter(|one| one.record != subject.node.id);
+    if let Some(wanted) = visit.parsed::<u32>("against", "the number of a version")? {
+        let found = others().find(|one| version_of(one) == wanted.to_string());
+        return found
+            .map(Some)
+            .ok_or_else(|| Failure::not_found(format!("`{}` has no other version {wanted}", subject.name)));
+    }
+    let usual = others().find(|one| one.aliases.iter().any(|alias| alias.as_str() == USUAL_ALIAS));
+    let earlier = || others().find(|one| one.created < subject.node.commit_time);
+    Ok(usual.or_else(earlier).or_else(|| others().last()))
+}
+
+/// The difference of two numbers, with its sign. Whether more is better depends on the metric.
+fn change(before: &str, after: &str) -> String {
+    match after.parse::<f64>().ok().zip(before.parse::<f64>().ok()).map(|(after, before)| after - before) {
+        Some(change) if change > 0.0 => format!("+{}", words::rounded(change)),
+        Some(change) if change < 0.0 => format!("−{}", words::rounded(-change)),
+        Some(change) if change == 0.0 => "equal".to_owned(),
+        _ if before == after => "equal".to_owned(),
+        _ => "differs".to_owned(),
+    }
+}
+
+/// Metrics or parameters, beside those of the other version.
+fn values(
+    title: &'static str,
+    model: &Model,
+    other: Option<&Model>,
+    of: fn(&Model) -> &BTreeMap<String, String>,
+) -> Section {
+    let names: BTreeSet<&String> =
+        of(model).keys().chain(other.into_iter().flat_map(|other| of(other).keys())).collect();
+    let value =
+        |text: Option<&String>| Cell::from(text.map(|text| Cell::value(&text.as_str().into()))).or("none");
+    let row = |name: &String| {
+        let (own, before) = (of(model).get(name), other.map(|other| of(other).get(name)));
+        let changed = match (own, before) {
+            (Some(own), Some(Some(before))) if title == "Metrics" => change(before, own).into(),
+            (own, Some(before)) if own != before => Cell::badge("changed", Tone::Warning),
+            _ => Cell::default(),
+        };
+        vec![name.as_str().into(), value(own), before.map(value).into(), changed]
+    };
+    let heading = |model: &Model| [format!("v{}", model.version), model.aliases.join(", ")].join(" ");
+    let headings = ["Name", &heading(model), &other.map(heading).unwrap_or_default(), "Change"];
+    Section::new(title, Table::new(&headings).or("none were recorded").rows(names.into_iter().map(row)))
+}
+
+fn differences(subject: &Subject, other: &Summary, versions: &[Summary]) -> Section {
+    let address = links::page("differences", &[("left", &other.title), ("right", &subject.title)]);
+    let others = versions.iter().rev().filter(|one| one.record != subject.node.id).map(|one| {
+        let aliases = one.aliases.iter().map(|alias| format!(" {alias}"));
+        (version_of(one), format!("v{}{}", version_of(one), aliases.collect::<String>()))
+    });
+    let form = Form::get("node", "Compare").hidden("name", &subject.title).choice(
+        ("against", "Compare with"),
+        version_of(other),
+        others,
+    );
+    Section::of("Differences", (versions.len() > 2).then(|| form.into()).into_iter().collect())
+        .and(Deferred { address, text: "Show what differs in data and code" })
+}
+
+/// The newest versions, and all that have an alias.
+fn version_list(subject: &Subject, versions: &[Summary]) -> Section {
+    let is_shown = |one: &Summary| one.record == subject.node.id;
+    let newest_first = versions.iter().rev().enumerate();
+    let listed = newest_first
+        .filter(|(place, one)| *place < LISTED_VERSIONS || !one.aliases.is_empty() || is_shown(one));
+    let row = |(_, one): (usize, &Summary)| {
+        let name = Cell::link(&format!("v{}", version_of(one)), links::node(&one.title));
+        let name = name
+            .and(is_shown(one).then(|| Cell::badge("this one", Tone::Plain)))
+            .and(parts::aliases(&one.aliases));
+        vec![name, parts::metrics(one), parts::standing(one), Cell::time(one.created)]
+    };
+    let table = Table::new(&["Version", "Metrics", "Review", "Trained"]).rows(listed.map(row));
+    let all = match versions.len() > LISTED_VERSIONS {
+        true => format!("the newest of {}", words::grouped(versions.len() as u64)).into(),
+        false => Cell::number(versions.len() as u64),
+    };
+    Section::new("Versions", table).beside(all)
+}
+
+fn files(model: &Model) -> Option<Section> {
+    let row = |file: &ModelFile| {
+        vec![file.path.as_str().into(), words::bytes(file.bytes).into(), Cell::hash(&file.blake3)]
+    };
+    let table =
+        Table::new(&["Path", "Size", "Hash"]).numbers([1]).at_most(50).rows(model.files.iter().map(row));
+    (!model.files.is_empty()).then(|| Section::new("Files", table))
+}
+
+fn facts(model: &Model, detail: &Detail) -> Facts {
+    let dataset = |title: &String| {
+        Cell::node(&if title.contains(':') { title.clone() } else { format!("dataset:{title}") })
+    };
+    let run =
+        detail.shown.run.as_ref().map(|run| Cell::node(&run.title).and(Cell::quiet(&detail.shown.run_state)));
+    let by = detail.related.iter().find_map(|(_, record)| record.principal());
+    Facts::default()
+        .add("Trained on", Cell::joined(model.datasets.iter().map(dataset), ", ").or("no training set"))
+        .add("Code", Cell::code(&words::cut(&model.code, 300)).or("not recorded"))
+        .add("Run", run)
+        .add("By", by.map(|principal| Cell::from(detail.words(principal))))
+        .add("Record", Cell::hash(&model.record))
+}
+
+/// How the aliases of all versions moved, and the form that moves one here.
+fn aliases(subject: &Subject, detail: &Detail, may_write: bool) -> Section {
+    let version = |title: &str| {
+        Cell::link(title.rsplit_once('@').map_or("", |(_, version)| version), links::node(title))
+    };
+    let row = |moved: &Move| {
+        let to = if moved.to.is_empty() {
+            Cell::quiet("removed")
+        } else {
+            Cell::quiet("to").and(version(&moved.to))
+        };
+        let what = Cell::badge(&moved.alias, Tone::Accent).and(to).below(&detail.words_of(&moved.principal));
+        vec![what, Cell::time(TimestampUs(moved.commit_time_us))]
+    };
+    let table = Table::new(&["Alias", "When"]).or("no version was promoted yet").at_most(5);
+    let form = Form::post("promote", &format!("Promote v{}", subject.version)).hidden("name", &subject.title);
+    let form = form.required("alias", "Alias", "", USUAL_ALIAS);
+    Section::new("Aliases", table.rows(detail.shown.moves.iter().rev().map(row)))
+        .and_all(may_write.then(|| form.into()))
+}

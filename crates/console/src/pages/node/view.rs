@@ -1,0 +1,201 @@
+//! The page of a view: can I rely on it?
+
+use lineate_proto::v1::{Column, View};
+use lineate_service::{
+    App, catalog,
+    lineage::users,
+    views::activity::{self, Load},
+};
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+
+use super::detail::{Detail, may_write};
+use crate::{
+    failure::{Result, blocking},
+    html::{Bar, Block, Cell, Chart, Facts, Notice, Page, Section, Table, Tone, links, words},
+    pages::{
+        lineage,
+        parts::{self, Subject},
+    },
+    visit::Visit,
+};
+
+const PAGE_LOADS: usize = 10;
+/// The loads in the chart.
+const DRAWN_LOADS: usize = 90;
+
+pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Result<Page> {
+    let definition = catalog::view_named(&visit.app, &subject.reference())?;
+    let newest_event = activity::newest_event(&visit.app, &definition).await;
+    blocking(move || {
+        let (app, now) = (&visit.app, visit.app.now());
+        let (view, versions) = (subject.view(app)?, subject.versions(app)?);
+        let (extent, users) = (activity::extent(app, &definition)?, users::of_view(app, &definition, None)?);
+        let annotations = view.annotations.clone().unwrap_or_default();
+        let (newest_event, unknown) = match newest_event {
+            Ok(newest) => (newest, None),
+            Err(error) => {
+                (None, Some(Notice::warning(Cell::message(&format!("its newest event is unknown: {error}")))))
+            }
+        };
+        let (state, warning) =
+            freshness(&definition, newest_event, now).filter(|_| unknown.is_none()).unzip();
+        let failed = view
+            .refresh_error
+            .as_ref()
+            .map(|why| Notice::bad(Cell::message(&format!("its last refresh failed: {why}"))));
+        let age = |time: Option<TimestampUs>| {
+            Cell::from(time.map(|time| Cell::age(time, now).below(&words::time(time)))).or("none")
+        };
+        let live = users.models.iter().filter(|model| !model.aliases.is_empty()).count() as u64;
+        let reach = definition.reach().map(|reach| Cell::from(reach.to_string()));
+        let page = subject
+            .page(versions.newest(), state.into())
+            .lead(annotations.description.as_deref().unwrap_or_default())
+            .notices(failed.into_iter().chain(warning.flatten()).chain(unknown))
+            .figure(if view.events.is_empty() { "Rows" } else { "Events" }, Cell::number(extent.rows))
+            .figure("Newest event", age(newest_event))
+            .figure("Last written", age(extent.last_write))
+            .figure(
+                if view.events.is_empty() { "Time to live" } else { "Longest window" },
+                Cell::from(reach).or("no limit"),
+            )
+            .figure("Live models", Cell::number(live))
+            .main(features(&subject, &view))
+            .main(view.sql.as_ref().map(|sql| Section::new("Query", Block::code("SQL", sql))))
+            .main(
+                parts::used_by(&users)
+                    .beside(Cell::link("All that depends on it", links::impact(&subject.title))),
+            )
+            .main(loads(&visit, &subject, &definition)?)
+            .side(Section::new("Definition", facts(&subject, &view)))
+            .side(versions.section())
+            .side(detail.approvals(may_write(app, &subject.node)))
+            .side(Section::commands(
+                &format!("lineate show {}", subject.title),
+                &format!("store.view(\"{}\")", subject.reference()),
+            ));
+        let table = format!(
+            "SELECT * FROM \"{}\".\"{}@v{}__history\" LIMIT 100",
+            subject.project, subject.name, subject.version
+        );
+        let page =
+            if view.events.is_empty() { page.action("Query its rows", links::sql(&table)) } else { page };
+        Ok(page.action("Lineage", links::lineage(&subject.title)).below(lineage::around(
+            app,
+            &subject.node,
+            1,
+            1,
+        )?))
+    })
+    .await
+}
+
+/// A badge that says whether lookups find values now, and a warning if they do not. None if rows never expire.
+fn freshness(
+    view: &ViewDefinition,
+    newest: Option<TimestampUs>,
+    now: TimestampUs,
+) -> Option<(Cell, Option<Notice>)> {
+    let Some(newest) = newest else { return Some((Cell::badge("empty", Tone::Warning), None)) };
+    let reach = view.reach()?;
+    if newest >= now.saturating_sub(reach) {
+        return Some((Cell::badge("fresh", Tone::Good), None));
+    }
+    let age = words::span(now.0.abs_diff(newest.0));
+    let why = match view.aggregates() {
+        Some(_) => {
+            format!("Its newest event is {age} old, so its windows of up to {reach} are all empty now.")
+        }
+        None => format!(
+            "Its newest row is {age} old, and rows live for {reach}. So lookups of now return no values."
+        ),
+    };
+    Some((Cell::badge("expired", Tone::Warning), Some(Notice::warning(why))))
+}
+
+fn features(subject: &Subject, view: &View) -> Section {
+    let row = |(position, feature): (usize, &Column)| {
+        let described =
+            view.annotations.as_ref().and_then(|annotations| annotations.columns.get(&feature.name));
+        vec![
+            Cell::link(&feature.name, links::feature(&subject.title, &feature.name)),
+            Cell::code(&feature.r#type),
+            view.aggregates.get(position).map(|aggregate| Cell::code(&aggregate.summary)).into(),
+            described.map(|text| Cell::from(words::cut(text, 300))).into(),
+        ]
+    };
+    let table = Table::new(&["Name", "Type", "Computed as", "Description"]).at_most(view.features.len());
+    Section::new("Features", table.rows(view.features.iter().enumerate().map(row)))
+        .beside(Cell::number(view.features.len() as u64))
+}
+
+fn facts(subject: &Subject, view: &View) -> Facts {
+    let keys = view.keys.iter().map(|key| Cell::code(&key.name).and(Cell::quiet(&key.r#type)));
+    let duration = |micros: Option<i64>| micros.map(|micros| Cell::from(DurationUs(micros).to_string()));
+    let time = |micros: Option<i64>| micros.map(|micros| Cell::time(TimestampUs(micros)));
+    let identity = view.identity.as_ref().map(|identity| match identity.is_row {
+        true => Cell::from("each row"),
+        false => Cell::joined(
+            [Cell::from("keys and time")]
+                .into_iter()
+                .chain(identity.features.iter().map(|name| Cell::code(name))),
+            ", ",
+        ),
+    });
+    let events = (!view.events.is_empty()).then(|| Cell::node(&subject.sibling("view", &view.events)));
+    parts::ownership(&view.annotations.clone().unwrap_or_default())
+        .add("Entity", view.entity.as_str())
+        .add("Keys", Cell::joined(keys, ", ").or("none"))
+        .add("Events from", events)
+        .add("Event time", Cell::code(&view.event_time))
+        .add("Known at", view.created_time.as_deref().map(Cell::code))
+        .add("An event is", identity)
+        .add("Rows are kept", Cell::from(duration(view.retention_us)).or("for ever"))
+        .add("Removed before", time(view.removed_before_us))
+        .add("Refreshed every", duration(view.refresh_every_us))
+        .add("Refreshed for", time(view.refreshed_at_us))
+        .add("Defined", Cell::time(subject.node.commit_time))
+        .add("Record", Cell::hash(&view.record))
+}
+
+fn loads(visit: &Visit, subject: &Subject, view: &ViewDefinition) -> Result<Section> {
+    let (app, page) = (&visit.app, visit.page_number()?);
+    let (listed, all) = activity::loads(app, view, (page - 1) * PAGE_LOADS, PAGE_LOADS)?;
+    let (drawn, _) = activity::loads(app, view, 0, DRAWN_LOADS)?;
+    let name = |load: &Load| load.node.name.as_ref().map(ToString::to_string).unwrap_or_default();
+    let bar = |load: &Load| Bar {
+        label: format!("{}, {}", name(load), words::time(load.node.commit_time)),
+        tick: name(load),
+        value: load.node.rows.unwrap_or(0),
+    };
+    let chart = (all > 4).then(|| Chart::columns("Load", drawn.iter().rev().map(bar).collect()).into());
+    let row = |load: &Load| {
+        let withdrawn = load.withdrawn.map(|at| Cell::badge("withdrawn", Tone::Bad).hint(&at.to_string()));
+        vec![
+            Cell::link(&name(load), links::node(&load.node.title())).and(withdrawn),
+            files(app, load),
+            Cell::number(load.node.rows.unwrap_or(0)),
+            Cell::time(load.node.commit_time),
+        ]
+    };
+    let table = Table::new(&["Load", "File", "Rows", "Loaded"])
+        .numbers([2])
+        .or("no file was loaded; rows that are pushed are not listed here");
+    let pager = parts::pager(page, PAGE_LOADS, all, |page| {
+        links::page("node", &[("name", &subject.title), ("page", page)])
+    });
+    let section = Section::of("Loads", chart.into_iter().collect()).beside(Cell::number(all as u64));
+    Ok(section.and(table.rows(listed.iter().map(row))).and_all(pager))
+}
+
+/// The first file of a load, and how many more it has.
+fn files(app: &App, load: &Load) -> Cell {
+    let first = activity::file_of(app, load.node.id, 0);
+    let first = first
+        .map(|file| Cell::link(&words::cut_middle(&file.path, 60), links::node(&file.record.to_string())));
+    match (first, load.files as u64) {
+        (first, 0 | 1) => first.into(),
+        (Some(first), files) => first.and(Cell::quiet(&format!("and {} more", words::grouped(files - 1)))),
+        (None, files) => words::counted(files, "file").into(),
+    }
+}

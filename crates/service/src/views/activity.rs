@@ -1,0 +1,162 @@
+//! How much a view has, how new it is, and what was loaded into it.
+
+use std::sync::Arc;
+
+use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
+use lineate_ledger::{Record, graph};
+use lineate_node::{WantedRows, api::Freshness};
+use lineate_segment::segment::TimeRange;
+use lineate_state::{LoadId, meta::LoadState};
+use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, limits};
+
+use crate::{App, Result, blocking, lineage};
+
+/// What is known about the rows of a view without reading any. For a view of aggregates, these are its events.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Extent {
+    /// The rows that are stored. Withdrawn ones count if they share a segment with others.
+    pub rows: u64,
+    /// When rows were last written.
+    pub last_write: Option<TimestampUs>,
+    /// The greatest event time in segments without withdrawn rows.
+    newest_sealed: Option<TimestampUs>,
+    has_unsealed: bool,
+}
+
+/// A load of a view.
+#[derive(Debug, Clone)]
+pub struct Load {
+    /// Its node.
+    pub node: graph::Node,
+    /// The number of its files.
+    pub files: usize,
+    /// When it was withdrawn, if it was.
+    pub withdrawn: Option<TimestampUs>,
+}
+
+/// A file of a load.
+#[derive(Debug, Clone)]
+pub struct LoadedFile {
+    /// The record of its source.
+    pub record: Hash,
+    /// Its path as it was given.
+    pub path: String,
+}
+
+/// # Errors
+/// The caller lacks the role in the project of the view.
+pub fn extent(app: &App, view: &ViewDefinition) -> Result<Extent> {
+    app.check_project(&view.project)?;
+    let mut extent = stored(app, view.recorded_history());
+    extent.last_write = extent.last_write.map(|time| app.time_of(time));
+    Ok(extent)
+}
+
+fn stored(app: &App, history: HistoryId) -> Extent {
+    let withdrawn = app.node().meta().read().withdrawn(history);
+    let rows = app.node().rows().read();
+    let mut extent = Extent::default();
+    let Some(history) = rows.history(history) else { return extent };
+    for segment in history.sealed.values().map(|run| &run.segment).filter(|one| !one.is_withdrawn(&withdrawn))
+    {
+        extent.rows += segment.rows;
+        extent.last_write = extent.last_write.max(segment.commit_times().map(|times| times.max));
+        if !segment.has_withdrawn(&withdrawn) {
+            extent.newest_sealed = extent.newest_sealed.max(Some(segment.event_times.max));
+        }
+    }
+    for (_, run) in history.unsealed() {
+        extent.rows += run.rows.rows() as u64;
+        extent.last_write = extent.last_write.max(Some(run.summary.last_commit));
+        extent.has_unsealed = true;
+    }
+    extent
+}
+
+/// The greatest event time of the rows of a view, or of its events. It only reads rows that are not sealed, or lie beside withdrawn ones.
+///
+/// # Errors
+/// The caller lacks the role in its project, the cluster has no leader, or a segment is damaged.
+pub async fn newest_event(app: &App, view: &ViewDefinition) -> Result<Option<TimestampUs>> {
+    let sealed = extent(app, view)?.newest_sealed;
+    let events = view.aggregates().and_then(|aggregates| super::rows::view_by_id(app, aggregates.events));
+    let view = Arc::new(events.unwrap_or_else(|| view.clone()));
+    let min = sealed.map_or(TimestampUs::MIN, |time| TimestampUs(time.0.saturating_add(1)));
+    let wanted =
+        WantedRows { event_times: TimeRange { min, max: TimestampUs::MAX }, ..WantedRows::EVERYTHING };
+    let (_permit, event_time) = (app.stream_permit()?, view.keys.len());
+    let up_to = crate::lookup::time(app, None, Freshness::default()).await?.read_point();
+    let later = app.node().reads().open_rows(view, up_to, wanted, Arc::default()).await?;
+    blocking(move || {
+        let mut newest = sealed;
+        later.read(0..limits::BUCKETS, &[event_time], None, &mut |batch| {
+            let times = batch.column(0).as_primitive::<TimestampMicrosecondType>();
+            newest = newest.max(times.values().iter().copied().max().map(TimestampUs));
+            Ok(())
+        })?;
+        Ok(newest)
+    })
+    .await
+}
+
+/// The views that a service reads, and in which nothing is as recent as their time to live. It reads no rows, so it can miss a view that
+/// has just got old ones.
+pub fn expired(app: &App) -> Vec<ViewDefinition> {
+    let (catalog, now) = (app.catalog(), app.now());
+    let services = catalog.services().filter(|one| app.may_use(&one.project) && !catalog.is_retired(one));
+    let read = services.flat_map(|service| &service.features).filter_map(|one| catalog.view_by_id(one.view));
+    let newest: std::collections::BTreeMap<_, _> =
+        read.map(|view| ((&view.project, &view.name), view)).collect();
+    let is_expired = |view: &&ViewDefinition| {
+        let Some(oldest) = view.ttl.map(|ttl| now.saturating_sub(ttl)) else { return false };
+        let Ok(extent) = extent(app, view) else { return false };
+        let unsealed = extent.last_write.filter(|_| extent.has_unsealed);
+        extent.newest_sealed.max(unsealed).is_some_and(|newest| newest < oldest)
+    };
+    newest.into_values().filter(is_expired).cloned().collect()
+}
+
+/// The derived views whose last scheduled refresh failed, and why. Only the leader knows them.
+pub fn failed_refreshes(app: &App) -> Vec<(ViewDefinition, String)> {
+    let catalog = app.catalog();
+    let derived = catalog.views().filter(|view| view.derived().is_some() && app.may_use(&view.project));
+    derived.filter_map(|view| Some((view.clone(), app.refreshes().error(view.id)?))).collect()
+}
+
+/// Some loads of a view, newest first, and the number of all.
+///
+/// # Errors
+/// The caller lacks the role in the project of the view.
+pub fn loads(app: &App, view: &ViewDefinition, skipped: usize, most: usize) -> Result<(Vec<Load>, usize)> {
+    app.check_project(&view.project)?;
+    let (meta, history) = (app.node().meta().read(), view.recorded_history());
+    let all: Vec<(LoadId, &LoadState)> = meta.loads().filter(|(_, load)| load.history == history).collect();
+    let load = |(_, load): &(LoadId, &LoadState)| {
+        let withdrawn = meta.withdrawn_at(load).map(|at| meta.clock_corrections().time_of(at));
+        Some(Load { node: meta.ledger().graph().node(load.record)?, files: load.files.len(), withdrawn })
+    };
+    Ok((all.iter().rev().skip(skipped).take(most).filter_map(load).collect(), all.len()))
+}
+
+/// The file of a load that has the row at a position; none if that is not certain. Reads from disk, so it must run on a blocking thread.
+pub fn file_of(app: &App, load: Hash, position: u64) -> Option<LoadedFile> {
+    let Record::Load(load) = app.records().record(&load).ok()?? else { return None };
+    let rows_of = |source: &Hash| match app.records().record(source).ok()?? {
+        Record::Source(source) => source.file.map(|file| file.rows),
+        _ => None,
+    };
+    let record = match load.sources.as_slice() {
+        [only] => only,
+        sources => {
+            let rows: Vec<u64> = sources.iter().map(rows_of).collect::<Option<_>>()?;
+            let ends = rows.iter().scan(0, |end, rows| {
+                *end += rows;
+                Some(*end)
+            });
+            // If rows were left out, positions do not say which file.
+            let is_whole = rows.iter().sum::<u64>() == load.rows;
+            sources.iter().zip(ends).find(|(_, end)| is_whole && position < *end)?.0
+        }
+    };
+    Some(LoadedFile { record: *record, path: lineage::note(app, *record)? })
+}

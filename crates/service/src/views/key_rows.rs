@@ -1,0 +1,182 @@
+//! The rows of one key, with what a lookup made of them and the loads that they came from.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, AsArray, RecordBatch, StringArray},
+    compute::take_record_batch,
+    datatypes::{Int64Type, SchemaRef, TimestampMicrosecondType},
+};
+use lineate_ledger::graph;
+use lineate_node::{ViewRows, WantedRows, WantedVersions, api::Freshness, ranked_history_schema};
+use lineate_segment::{
+    schema::{EntityKeys, ViewSchema},
+    segment::TimeRange,
+};
+use lineate_types::{EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
+
+use super::activity::{LoadedFile, file_of};
+use crate::{App, Error, Result, blocking, lookup};
+
+/// The rows that are returned.
+pub const MOST_ROWS: usize = 100;
+
+/// Event time, created time, commit time and ordinal. The greatest one wins.
+type Rank = (i64, Option<i64>, i64, i64);
+/// The rows with the greatest ranks, each as a batch.
+type Newest = BTreeMap<Reverse<Rank>, RecordBatch>;
+
+/// The newest rows of a key up to some event time.
+pub struct KeyRows {
+    /// The view that has them. For aggregates, that of their events.
+    pub view: Arc<ViewDefinition>,
+    /// The columns of [`lineate_node::ranked_history_schema`].
+    pub schema: SchemaRef,
+    /// The rows, the one that wins first.
+    pub rows: Vec<KeyRow>,
+    /// Whether there are earlier ones.
+    pub has_more: bool,
+}
+
+/// One version of a row.
+pub struct KeyRow {
+    /// Its values, as a batch of one row.
+    pub values: RecordBatch,
+    /// What a lookup made of it.
+    pub usage: Usage,
+    /// The load that brought it; none if it was pushed.
+    pub load: Option<graph::Node>,
+    /// The file of that load.
+    pub file: Option<LoadedFile>,
+}
+
+/// What a lookup made of a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// It returned its values.
+    Returned,
+    /// It could see the row. For aggregates, it is in the longest window.
+    Visible,
+    /// The row was not known yet.
+    Later,
+}
+
+/// Reads the rows of a key that happened up to a time. `key` has the text of each key column. Without a mode, the view's own decides
+/// which rows are visible.
+///
+/// # Errors
+/// The key does not fit, the caller lacks the role in the project, or a segment is damaged.
+pub async fn read(
+    app: &App,
+    view: &ViewDefinition,
+    key: &[String],
+    at: TimestampUs,
+    mode: Option<MatchMode>,
+) -> Result<KeyRows> {
+    app.check_project(&view.project)?;
+    let permit = app.stream_permit()?;
+    let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
+    let (stored, keys) = (Arc::new(stored_view(app, view)?), Some(vec![encode(view, key)?]));
+    let window = view.aggregates().and(view.reach());
+    let event_times =
+        TimeRange { min: window.map_or(TimestampUs::MIN, |reach| at.saturating_sub(reach)), max: at };
+    let open = |versions| {
+        let wanted = WantedRows { versions, keys: keys.clone(), event_times };
+        app.node().reads().open_rows(stored.clone(), up_to, wanted, Arc::default())
+    };
+    let (all, latest) = (open(WantedVersions::All).await?, open(WantedVersions::LatestAt(at)).await?);
+    let (app, history) = (app.clone(), view.recorded_history());
+    blocking(move || {
+        let _permit = permit;
+        let visible = newest(&stored, &all.clone().seen_at(at, mode))?;
+        let returned = match window {
+            Some(_) => Newest::new(),
+            None => newest(&stored, &latest.seen_at(at, mode))?,
+        };
+        // A row that was withdrawn since is only among the visible ones.
+        let mut rows = newest(&stored, &all)?;
+        rows.extend(visible.clone());
+        let loads: BTreeMap<i64, _> = {
+            let meta = app.node().meta().read();
+            let loads = meta.loads().filter(|(_, load)| load.history == history);
+            loads
+                .map(|(_, load)| (meta.clock_corrections().time_of(load.commit_time).0, load.record))
+                .collect()
+        };
+        let has_more = rows.len() > MOST_ROWS;
+        let row = |(rank, values): (Reverse<Rank>, RecordBatch)| {
+            let Reverse((_, _, committed, ordinal)) = rank;
+            let load = loads.get(&committed).copied();
+            let usage = match (returned.contains_key(&rank), visible.contains_key(&rank)) {
+                (true, _) => Usage::Returned,
+                (false, true) => Usage::Visible,
+                (false, false) => Usage::Later,
+            };
+            let file = load.and_then(|load| file_of(&app, load, ordinal.unsigned_abs()));
+            KeyRow { values, usage, load: load.and_then(|load| app.records().node(load)), file }
+        };
+        let rows = rows.into_iter().take(MOST_ROWS).map(row).collect();
+        Ok(KeyRows { schema: ranked_history_schema(&stored), view: stored, rows, has_more })
+    })
+    .await
+}
+
+/// The view whose rows are found by the keys of this one.
+fn stored_view(app: &App, view: &ViewDefinition) -> Result<ViewDefinition> {
+    let Some(aggregates) = view.aggregates() else { return Ok(view.clone()) };
+    let catalog = app.catalog();
+    let events = catalog.view_by_id(aggregates.events).filter(|events| events.history == view.read_history());
+    let copy = || catalog.every_copy().filter(|copy| copy.history == view.read_history()).last();
+    events
+        .or_else(copy)
+        .cloned()
+        .ok_or_else(|| Error::Stopped(format!("the events of {view} are not defined")))
+}
+
+/// Reads the texts of a key as a lookup does.
+fn encode(view: &ViewDefinition, texts: &[String]) -> Result<EntityKey> {
+    let wrong = || Error::Invalid(format!("{view} needs one value for each of its {} keys", view.keys.len()));
+    if texts.len() != view.keys.len() {
+        return Err(wrong());
+    }
+    if texts.is_empty() {
+        return EntityKeys::of_rows(&[], 1)?.key(0)?.ok_or_else(wrong);
+    }
+    let keys: Vec<_> = view.keys.iter().map(|key| (key.name.clone(), key.key_type)).collect();
+    let column = |text: &String| Arc::new(StringArray::from(vec![text.as_str()])) as ArrayRef;
+    let sent = keys.iter().map(|(name, _)| name.as_str()).zip(texts.iter().map(column));
+    let sent = RecordBatch::try_from_iter(sent).map_err(lineate_segment::Error::from)?;
+    let converted = lineate_intake::convert_keys(&sent, &keys, view.naive_times_are_utc)?;
+    let columns: Vec<_> =
+        converted.columns().iter().zip(keys.iter().map(|(_, key_type)| *key_type)).collect();
+    EntityKeys::new(&columns)?.key(0)?.ok_or_else(wrong)
+}
+
+/// Reads all rows, and keeps one more than are returned.
+fn newest(view: &ViewDefinition, rows: &ViewRows) -> Result<Newest> {
+    let columns: Vec<usize> = (0..ranked_history_schema(view).fields().len()).collect();
+    let (event, features) = (view.keys.len(), ViewSchema::of(view).features().start);
+    let mut newest = Newest::new();
+    rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+        let times = |column: usize| batch.column(column).as_primitive::<TimestampMicrosecondType>().iter();
+        let created: Vec<Option<i64>> = match event + 1 < features {
+            true => times(event + 1).collect(),
+            false => vec![None; batch.num_rows()],
+        };
+        let ordinals = batch.column(columns.len() - 1).as_primitive::<Int64Type>().values();
+        let parts = times(event).flatten().zip(created).zip(times(columns.len() - 2).flatten()).zip(ordinals);
+        let ranks = parts
+            .map(|(((event, created), committed), ordinal)| Reverse((event, created, committed, *ordinal)));
+        let mut ranked: Vec<(Reverse<Rank>, u32)> = ranks.zip(0..).collect();
+        ranked.sort_unstable();
+        for (rank, row) in ranked.into_iter().take(MOST_ROWS + 1) {
+            let values = take_record_batch(&batch, &arrow::array::UInt32Array::from(vec![row]));
+            newest.insert(rank, values.map_err(lineate_segment::Error::from)?);
+        }
+        while newest.len() > MOST_ROWS + 1 {
+            newest.pop_last();
+        }
+        Ok(())
+    })?;
+    Ok(newest)
+}
