@@ -2,6 +2,8 @@
 
 import base64
 import hashlib
+import html
+import json
 import re
 import shutil
 import subprocess
@@ -220,12 +222,23 @@ def opened(page: Path, profile: Path) -> str:
 def drawn(page: str) -> tuple[list[str], set[tuple[str, str]]]:
     """The titles of the boxes in the picture of a page, and those at the two ends of each line."""
     svg = ElementTree.fromstring(re.search(r"<svg.*</svg>", page, flags=re.S)[0])
-    left, right = {}, {}
-    for node in svg.iter("g"):
-        x, y, width, height = (float(node.find("rect").get(name)) for name in ("x", "y", "width", "height"))
-        left[x, y + height / 2] = right[x + width, y + height / 2] = node.findtext("title")
+    boxes = [
+        (node.findtext("title"), *(float(node.find("rect").get(name)) for name in ("x", "y", "width", "height")))
+        for node in svg.iter("g")
+    ]
+
+    def at(x: float, y: float) -> str:
+        (title,) = (title for title, left, top, wide, high in boxes if 0 <= x - left <= wide and 0 <= y - top <= high)
+        return title
+
     lines = ([float(number) for number in re.findall(r"[-\d.]+", line.get("d"))] for line in svg.iter("path"))
-    return list(left.values()), {(right[tuple(line[:2])], left[tuple(line[-2:])]) for line in lines}
+    return [box[0] for box in boxes], {(at(*line[:2]), at(*line[-2:])) for line in lines}
+
+
+def answers(page: str) -> dict[str, str]:
+    """The text of each section of a page by its heading, in order."""
+    sections = re.findall(r"<section[^>]*><h2[^>]*>(.*?)</h2>(.*?)</section>", page, flags=re.S)
+    return {heading: " ".join(html.unescape(re.sub(r"<[^>]*>", " ", rest)).split()) for heading, rest in sections}
 
 
 def test_the_page_shows_and_checks_the_evidence_offline(collected, tmp_path):
@@ -239,13 +252,89 @@ def test_the_page_shows_and_checks_the_evidence_offline(collected, tmp_path):
     made_from = {
         "model:shop/late@v1": ["run:shop/late"],
         "run:shop/late": ["dataset:shop/spring@v1"],
-        "dataset:shop/spring@v1": ["labels.csv", "load:shop/l1", "load:shop/l2", "service:shop/shelf@v1", *views],
+        "dataset:shop/spring@v1": ["labels.csv", "load:shop/l1", "load:shop/l2", "service:shop/shelf@v1"],
         "service:shop/shelf@v1": views,
         "load:shop/l1": ["stock.parquet", "view:shop/stock@v1"],
         "load:shop/l2": ["sale.ndjson", "view:shop/sales@v1"],
     }
     assert edges == {(node, source) for node, sources in made_from.items() for source in sources}
     assert sorted(nodes) == sorted({node for edge in edges for node in edge})
+
+
+def test_the_page_opens_with_the_four_answers(collected, tmp_path):
+    directory, verifier = collected
+    shown = answers(opened(directory / "index.html", tmp_path / "profile"))
+    assert list(shown)[:4] == ["Which model?", "From what?", "Approved by whom?", "Do the proofs hold?"]
+    model, inputs, approval, proofs = list(shown.values())[:4]
+    assert model.startswith("late@v1 project shop")
+    assert inputs.startswith("spring@v1 training set, 2 rows")
+    assert all(text in inputs for text in ["stock@v1", "sales@v1", "2 loads, 3 sources"]), inputs
+    assert re.fullmatch(r"local:\S+ approved .* UTC note zq-approval", approval), approval
+    # Not every browser knows Ed25519.
+    assert (proofs.startswith("Intact and signed") and verifier in proofs) or proofs.startswith("Signature not checked")
+
+
+@pytest.fixture(scope="module")
+def reported(tmp_path_factory):
+    """The page of a model without approval or signature, from five loads of a view. Its run names a set twice."""
+    store = Lineate(tmp_path_factory.mktemp("reported"))
+    stock.prepare(store)
+    for sold in range(2, 6):
+        store.json("ingest", "sales", store.write(f"sale{sold}.ndjson", stock.sale(sold=sold)))
+    store.write("labels.csv", LABELS)
+    store.json("dataset", "create", "spring", "--spine", "labels.csv", "--service", "shelf", "--time", "at")
+    inputs = ("--input", "training=dataset:spring", "--input", "test=dataset:spring")
+    store.json("run", "start", "train", *inputs, "--param", "note=<b>zq</b>")
+    store.json("model", "register", "late", "--run", "train")
+    store.json("evidence", "model:late", "--output", "late.zip")
+    with zipfile.ZipFile(store.directory / "late.zip") as archive:
+        page = Path(archive.extract("index.html", store.directory))
+    return opened(page, store.directory / "profile")
+
+
+def test_the_training_set_is_listed_once(reported):
+    inputs = answers(reported)["From what?"]
+    assert inputs.count("spring@v1") == 1 and "(test and training)" in inputs, inputs
+
+
+def test_the_page_claims_no_approval_or_signature_that_it_lacks(reported):
+    shown = answers(reported)
+    assert shown["Approved by whom?"] == "No approval in this archive"
+    assert shown["Do the proofs hold?"].startswith("Consistent, but not signed")
+
+
+def test_values_stay_text(reported):
+    assert "<b>" not in reported and "note <b>zq</b>" in answers(reported)["How it was trained"]
+
+
+def test_many_loads_of_a_view_share_a_box(reported):
+    _, edges = drawn(reported)
+    loads = "5 loads of view:shop/sales@v1"
+    assert {("dataset:shop/spring@v1", loads), (loads, "5 sources"), (loads, "view:shop/sales@v1")} <= edges
+
+
+# Runs in the frame of a page. It reports what is too wide, and how large the text of the graph is on the screen.
+MEASURE = """<script>new MutationObserver(() => {
+  const graph = document.getElementById('graph');
+  const { left, right } = graph.getBoundingClientRect();
+  const parts = [...graph.querySelectorAll('rect, path, text')].map((part) => part.getBoundingClientRect());
+  parent.document.querySelector('output').textContent = JSON.stringify({
+    boxes: graph.querySelectorAll('.node').length,
+    outside: parts.filter((part) => part.left < left || part.right > right).length,
+    scrolls: document.documentElement.scrollWidth > document.documentElement.clientWidth,
+    scale: Math.round(graph.getScreenCTM().a * 10) / 10,
+  });
+}).observe(document.body, { attributeFilter: ['data-ready'] });</script>"""
+
+
+@pytest.mark.parametrize("width", [375, 1280])
+def test_the_graph_fits_the_page(collected, tmp_path, width):
+    # The window of a browser cannot be as narrow as a phone, but a frame can.
+    source = (collected[0] / "index.html").read_text().replace("<body>", f"<body>{MEASURE}")
+    frame = f'<iframe width="{width}" height="4000" srcdoc="{html.escape(source)}"></iframe>'
+    (tmp_path / "framed.html").write_text(f'<meta charset="utf-8"><body><output></output>{frame}')
+    measured = re.search(r"<output>(.*?)</output>", opened(tmp_path / "framed.html", tmp_path / "profile"))[1]
+    assert json.loads(measured) == {"boxes": 11, "outside": 0, "scrolls": False, "scale": 1}
 
 
 def test_the_page_follows_the_keys_from_that_of_the_first_record(followed, tmp_path):
@@ -260,19 +349,20 @@ def test_the_page_follows_the_keys_from_that_of_the_first_record(followed, tmp_p
 
 def with_change(directory: Path, change: Callable[[bytes], bytes], place: Path) -> str:
     """What the page shows of other evidence."""
-    html = (directory / "index.html").read_text()
+    source = (directory / "index.html").read_text()
     evidence = (directory / "evidence.cbor").read_bytes()
     changed = change(evidence)
     assert changed != evidence
     encoded = [base64.b64encode(data).decode() for data in (evidence, changed)]
-    assert encoded[0] in html
-    (place / "changed.html").write_text(html.replace(*encoded))
+    assert encoded[0] in source
+    (place / "changed.html").write_text(source.replace(*encoded))
     return opened(place / "changed.html", place / "profile")
 
 
 def test_the_page_finds_a_changed_record(collected, tmp_path):
     page = with_change(collected[0], lambda data: data.replace(b"zq-revision", b"zq-revisiom"), tmp_path)
     assert page.startswith(' data-state="bad"'), page[:2_000]
+    assert answers(page)["Do the proofs hold?"].startswith("No.") and "late@v1" not in page
 
 
 def test_the_page_misses_a_record_that_was_left_out(collected, tmp_path):
@@ -289,3 +379,5 @@ def test_the_page_finds_a_wrong_signature(collected, tmp_path):
     page = with_change(directory, lambda data: data.replace(signature, signature.swapcase()), tmp_path)
     # Not every browser knows Ed25519.
     assert page.startswith(' data-state="bad"') or "cannot check the signature" in page, page[:2_000]
+    assert "Intact and signed" not in page
+    assert "zq-approval" not in page or "cannot check the signature" in page

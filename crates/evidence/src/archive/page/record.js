@@ -5,7 +5,7 @@ const INPUTS = ['inputs', ['record', 'role']];
 const FIELDS = {
   genesis: ['store', 'hashes', 'secret', ['previous log', ['store', 'size', 'root']], 'key'],
   source: ['project', 'path', ['file', ['hashes', 'bytes', 'rows', 'format']], FOREIGN, 'run', 'read as'],
-  view: ['project', 'name', 'version', 'definition', 'entity', 'previous version'],
+  view: ['project', 'name', 'version', 'definition', 'entity', 'previous version', 'computed from'],
   service: ['project', 'name', 'version', 'definition', 'views'],
   load: ['project', 'view', 'files', 'number', 'rows', 'deleted rows', 'hashes', 'loaded', 'by', 'run'],
   seal: ['project', 'view', 'earlier views', 'first write', 'last write', 'rows', 'written by', 'hashes'],
