@@ -112,7 +112,7 @@ def test_the_console_shows_how_they_are_computed(bank):
         with opener.open(f"http://{bank.server.address}{path}") as answer:
             return html.unescape(answer.read().decode())
 
-    assert page("/").count("computed from payments@v1") == 2
+    assert page("/node?name=view:bank/payments").count("Computed view") == 2
     assert "sum(amount) over 3h where amount > 0" in page("/node?name=view:bank/card_stats")
 
 

@@ -23,6 +23,7 @@ pub mod packages;
 pub mod picture;
 pub mod process;
 pub mod programs;
+pub mod screenshot;
 pub mod python;
 pub mod skips;
 pub mod tidy;

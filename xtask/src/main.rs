@@ -2,18 +2,19 @@
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 
-use std::{path::Path, process::ExitCode};
+use std::{path::{Path, PathBuf}, process::ExitCode};
 
 use xtask::{
     explore, fuzz,
     gate::{self, Context, STEPS, Step},
-    long, picture, programs, tidy, tree, wheel,
+    long, picture, programs, screenshot, tidy, tree, wheel,
 };
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
-        Some(("demo-picture", rest)) => return draw(rest.first().map(String::as_str)),
+        Some(("demo-picture", rest)) => return draw(picture::make, rest),
+        Some(("console-picture", rest)) => return draw(screenshot::make, rest),
         Some(("cluster", rest)) => return run_cluster(rest),
         Some(("explore", rest)) => return run_explore(rest),
         Some(("fuzz", rest)) => return run_fuzz(rest),
@@ -37,9 +38,9 @@ fn main() -> ExitCode {
     }
 }
 
-/// Draws the picture of the demo.
-fn draw(program: Option<&str>) -> ExitCode {
-    match picture::make(&tree::root(), program) {
+/// Makes a picture for the docs.
+fn draw(make: fn(&Path, Option<&str>) -> Result<PathBuf, String>, arguments: &[String]) -> ExitCode {
+    match make(&tree::root(), arguments.first().map(String::as_str)) {
         Ok(path) => {
             println!("{}", path.display());
             ExitCode::SUCCESS
@@ -177,6 +178,7 @@ The tasks of this repository.
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
   cargo xtask fuzz [TARGET] [--minutes N]       fuzz each parser for N minutes of processor time
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
+  cargo xtask console-picture [LINEATE]         take docs/console.png of the demo's model, with Chromium
   cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`
 
 Steps, cheapest first; the gate stops at the first that fails unless told to keep going. `ci` runs build, clippy,

@@ -15,6 +15,7 @@ struct Package {
 
 const PACKAGES: &[Package] = &[
     Package { name: "chromium", program: "chromium", arguments: &["--version"] },
+    Package { name: "curl", program: "curl", arguments: &["--version"] },
     Package { name: "etcd-server", program: "etcd", arguments: &["--version"] },
     Package { name: "faketime", program: "faketime", arguments: &["--version"] },
     Package { name: "iproute2", program: "ip", arguments: &["-Version"] },

@@ -1,6 +1,7 @@
 //! What is measured, one module each: loads, pushes, lookups, training sets, queries, clusters, lineage, the Python package.
 
 mod beside;
+mod console;
 mod data_frame;
 mod endure;
 mod history_loads;
@@ -121,6 +122,8 @@ pub enum Workload {
     WindowsOnline,
     /// Withdrawing a load of 20 million rows.
     Withdrawal,
+    /// The pages of the console, with 10,000 views and a year of loads.
+    Console,
     /// W1 with two texts as keys.
     W7,
     /// A training set of 100,000 labels and 20 histories of 2 million rows.
@@ -149,7 +152,7 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 20] = [
+    pub const SMOKE: [Self; 21] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
@@ -170,6 +173,7 @@ impl Workload {
         Self::Endure,
         Self::Windows,
         Self::WindowsOnline,
+        Self::Console,
     ];
 
     /// Its name on the command line.
@@ -219,6 +223,7 @@ impl Workload {
             Self::WindowsGrowth => windows::run_growth(bench).await,
             Self::WindowsOnline => windows::run_online(bench).await,
             Self::Withdrawal => withdrawal::run(bench).await,
+            Self::Console => console::run(bench).await,
             Self::W7 => training::run_histories(bench, "W7", &Histories::W7, 5.0).await,
             Self::W2 => training::run_histories(bench, "W2", &Histories::W2, 10.0).await,
             Self::Tpch => tpch::run(bench).await,

@@ -109,8 +109,12 @@ impl fmt::Display for Block {
     }
 }
 
-// A block can only be made of a template, which has escaped its text.
+// These are templates, which have escaped their text. A block can only be made of one.
 impl HtmlSafe for Block {}
+impl HtmlSafe for Cell {}
+impl HtmlSafe for Notice {}
+impl HtmlSafe for Section {}
+impl HtmlSafe for Table {}
 
 impl Block {
     pub(crate) fn text(text: impl Into<Cell>) -> Self {

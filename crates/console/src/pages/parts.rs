@@ -138,7 +138,7 @@ pub(super) fn aliases(aliases: &[Name]) -> Cell {
 /// The first metrics of a model, on one line.
 pub(super) fn metrics(model: &Summary) -> Cell {
     let metric =
-        |(name, value): &(String, String)| Cell::quiet(&words::cut(name, 40)).and(number(value)).hint(value);
+        |(name, value): &(String, String)| Cell::quiet(&words::cut(name, 40)).and(number(value));
     let more = (model.metrics.len() > LISTED_METRICS).then(|| Cell::quiet("…"));
     Cell::joined(model.metrics.iter().take(LISTED_METRICS).map(metric).chain(more), " · ")
 }

@@ -289,3 +289,13 @@ fn store_and_backup_of_level_4_answer_as_they_did_and_know_their_files() {
         }
     }
 }
+
+#[test]
+fn store_and_backup_of_level_5_answer_as_they_did() {
+    let fixture = Fixture::named("level-5");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for target in [EMBEDDED, "--data-dir restored"] {
+        fixture.check_answers("store", target);
+        assert_eq!(fixture.json(target, "verify")["verified"], true);
+    }
+}

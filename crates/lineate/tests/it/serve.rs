@@ -30,7 +30,7 @@ fn pages_tell_health_figures_and_the_state() {
     assert!(metrics.trim_end().ends_with("# EOF"), "{metrics}");
     let overview = get("/").body;
     assert!(overview.contains("<h1>Feature store</h1>"), "{overview}");
-    assert!(overview.contains("href=\"/node?name=view:"), "{overview}");
+    assert!(overview.contains("href=\"node?name=view:"), "{overview}");
     let view = get("/node?name=view:weather");
     assert_eq!(view.status, 200);
     assert!(view.body.contains("<h2>Used by</h2>"), "{view:?}");
@@ -62,12 +62,11 @@ fn the_overview_leads_to_what_a_model_was_made_from() {
     for (node, source) in
         [("model:flights/m@v1", "dataset:flights/d@v1"), ("dataset:flights/d@v1", "view:flights/weather@v1")]
     {
-        let link = format!("/node?name={node}");
-        assert!(overview.contains(&format!("href=\"{link}\"")), "{overview}");
-        let page = serving.get(&link).expect("answers").body;
-        let (_, made_from) = page.split_once("<h2>Made from</h2>").expect("a heading");
-        let (made_from, _) = made_from.split_once("<h2>Used by</h2>").expect("a heading");
-        assert!(made_from.contains(source), "{page}");
+        assert!(overview.contains(&format!("href=\"node?name={node}\"")), "{overview}");
+        let page = serving.get(&format!("/node?name={node}")).expect("answers").body;
+        let (_, lineage) = page.split_once("<h2>Lineage</h2>").expect("a heading");
+        let (lineage, _) = lineage.split_once("</section>").expect("an end");
+        assert!(lineage.contains(&format!("href=\"node?name={source}\"")), "{page}");
     }
 }
 

@@ -50,7 +50,7 @@ pub struct FlowNode {
     pub node: graph::Node,
     /// The number of files or runs that it stands for; otherwise 1.
     pub count: usize,
-    /// For a view: its loads and seals that belong to this lineage.
+    /// For a view: its loads that belong to this lineage.
     pub loads: usize,
     /// The rows of all these records, if they have any.
     pub rows: Option<u64>,
@@ -243,7 +243,7 @@ impl Walked {
             }
             match member.kind == one.node.kind {
                 true => one.count += 1,
-                false => one.loads += usize::from(one.node.kind == Some(Kind::View)),
+                false => one.loads += usize::from(member.kind == Some(Kind::Load)),
             }
             one.rows = member.rows.map(|rows| rows + one.rows.unwrap_or(0)).or(one.rows);
         }

@@ -2,7 +2,7 @@
 
 use lineate_ledger::record::InputRole;
 use lineate_proto::v1::{Dataset, DatasetColumn, ViewMatches};
-use lineate_service::{App, datasets, lineage::users, models::Summary};
+use lineate_service::{App, datasets, lineage::{note, users}, models::Summary};
 use lineate_types::TimestampUs;
 
 use super::detail::{Detail, may_write};
@@ -55,7 +55,7 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         .main(matches(subject, &dataset))
         .main(used_by(&models))
         .main(hashes(&dataset))
-        .side(Section::new("How it was made", facts(subject, &dataset, detail)))
+        .side(Section::new("How it was made", facts(app, subject, &dataset, detail)))
         .side(detail.verification("Repeats the join from the stored rows, and compares every hash."))
         .side(detail.approvals(may_write(app, &subject.node)))
         .side(versions.section())
@@ -104,12 +104,14 @@ fn hashes(dataset: &Dataset) -> Section {
     )
 }
 
-fn facts(subject: &Subject, dataset: &Dataset, detail: &Detail) -> Facts {
+fn facts(app: &App, subject: &Subject, dataset: &Dataset, detail: &Detail) -> Facts {
     let parts = ["train", "validation", "test"].iter().zip(&dataset.split_rows);
     let parts: Vec<String> = parts.map(|(part, rows)| format!("{} {part}", words::grouped(*rows))).collect();
     let sources = detail.shown.named.iter().filter(|node| node.kind == "source").take(3);
-    let labels =
-        sources.map(|node| Cell::link(node.title.trim_start_matches("source:"), links::node(&node.id)));
+    let labels = sources.map(|node| {
+        let path = node.id.parse().ok().and_then(|id| note(app, id)).unwrap_or_else(|| node.title.clone());
+        Cell::link(&words::cut_middle(&path, 60), links::node(&node.id))
+    });
     Facts::default()
         .add(
             "Service",
