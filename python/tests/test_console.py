@@ -186,10 +186,10 @@ def test_lookup_by_key_and_time_leads_to_the_events_of_a_window(visit):
     page.get_by_role("button", name="Look up").click()
     expect(row(card(page, "Values"), "spending__amount")).to_contain_text("71.5")
     # Its key is a feature, and its events are found by a second key.
-    expect(row(card(page, "Values"), "by_town__sold_7d")).to_contain_text("2present")
+    expect(row(card(page, "Values"), "by_town__sold_7d")).to_contain_text("1present")
     row(card(page, "Values"), "by_town__sold_7d").get_by_role("button").click()
     expect(page.locator("h1")).to_have_text("town = Bonn")
-    expect(row(page, "in the window")).to_have_count(2)
+    expect(row(page, "in the window")).to_have_count(1)
 
 
 @both_ways
@@ -247,7 +247,7 @@ def test_keyboard_is_enough_to_search_and_to_follow_lineage(visit):
     expect(page.locator(".suggestions td").first).to_contain_text("churn v2")
     page.keyboard.press("Escape")
     expect(page.locator(".suggestions")).to_be_hidden()
-    page.keyboard.press("Backspace")
+    page.keyboard.type(" production")
     expect(page.locator(".suggestions")).to_be_visible()
     page.keyboard.press("ArrowDown")
     page.keyboard.press("Enter")
@@ -267,6 +267,20 @@ def test_keyboard_is_enough_to_search_and_to_follow_lineage(visit):
     expect(card(page, "Result").locator("td")).to_have_text("42")
 
 
+def test_keyboard_reaches_and_sends_the_forms(visit):
+    def send(page, field, text):
+        for _ in range(80):
+            page.keyboard.press("Tab")
+            if page.evaluate("document.activeElement.name") == field:
+                break
+        page.keyboard.type(text)
+        page.keyboard.press("Enter")
+        return page
+
+    expect(card(send(visit("node?name=service:checkout"), "key.customer_id", "3"), "Values")).to_contain_text("35.5")
+    expect(card(send(visit("node?name=view:orders"), "note", "typed"), "Approvals")).to_contain_text("typed")
+
+
 @pytest.mark.parametrize(("scheme", "width"), [("light", 1400), ("dark", 375)])
 def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
     page = visit(color_scheme=scheme, viewport={"width": width, "height": 900})
@@ -283,6 +297,11 @@ def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
     page.get_by_label("Prediction id").fill(world.prediction)
     for button, heading in [("Find the prediction", "What the model got"), ("Rows", "Rows")]:
         page.get_by_role("button", name=button).first.click()
+        expect(card(page, heading)).to_be_visible()
+        check(button)
+    for path, button, heading in [("node?name=model:churn", "Verify", "Checks"), ("sql?statement=SELECT 1", "Run", "Result")]:
+        page.goto(path)
+        page.get_by_role("button", name=button).click()
         expect(card(page, heading)).to_be_visible()
         check(button)
     page.get_by_role("searchbox").fill("spend")
@@ -325,7 +344,7 @@ def test_hostile_names_and_values_stay_text(visit):
     page.goto("feature?view=view:odd&name=motto")
     expect(row(card(page, "Values"), HOSTILE)).to_be_visible()
     page.goto("node?name=service:towns")
-    page.get_by_label("town").fill(HOSTILE)
+    page.get_by_role("textbox", name="town").fill(HOSTILE)
     page.get_by_role("button", name="Look up").click()
     expect(row(card(page, "Values"), "odd__motto")).to_contain_text(HOSTILE)
     page.get_by_role("button", name="Rows").click()
@@ -395,7 +414,12 @@ def test_search_is_the_same_in_the_command_and_in_sql_and_follows_changes(tmp_pa
             {"view": "spending", "name": "amount", "owner": "ada@example.com", "tags": "team=risk"}
         ]
         assert selected("SELECT DISTINCT description FROM system.services WHERE name = 'towns'") == [{"description": HOSTILE}]
-        client.json("model", "register", "churn", "--metric", "auc=0.5")
+        with lineate.connect(server.address) as store, store.run("train") as run:
+            run.metrics(auc=0.5)
+            run.inputs("view:spending")
+            run.model("churn")
+        assert "auc</dt><dd>0.5" in ask(server.address, "/node?name=model:churn").text
+        assert "shop/churn@v1" in ask(server.address, "/node?name=view:spending").text
         assert selected("SELECT model, metric, value FROM system.model_metrics") == [
             {"model": "churn", "metric": "auc", "value": 0.5}
         ]
@@ -405,6 +429,46 @@ def test_search_is_the_same_in_the_command_and_in_sql_and_follows_changes(tmp_pa
         assert found("grace@") == [] and selected("SELECT * FROM system.views WHERE owner LIKE 'grace%'") == []
         client.json("remove", "service:towns", "--yes")
         assert found("towns") == [] and "was removed" in ask(server.address, "/node?name=service:towns@v1").text
+
+
+def test_lineage_follows_rows_through_versions_and_withdrawals_and_to_models_that_only_ask(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store, warnings.catch_warnings():
+        warnings.simplefilter("ignore", lineate.DataWarning)
+        client, prediction = server.client, shop.fill(server, store)
+
+        def nodes(name, up, down):
+            table = ask(server.address, f"/lineage.csv?name={name}&up={up}&down={down}").body
+            return {one["path"] or one["node"]: one for one in csv.DictReader(io.StringIO(table))}
+
+        # A second version has the same rows. The service stays on the first one.
+        old = "      - {name: town, type: string}\n"
+        views = shop.DEFINITIONS.partition("services:")[0]
+        client.json("apply", "-", stdin=views.replace(old, old + "      - {name: age, type: int64}\n"))
+        client.write("late.csv", f"customer_id,at,known,amount,town,age\n1,{shop.NOW},{shop.NOW},1,Ulm,30\n")
+        client.json("ingest", "spending", "late.csv")
+        files = {f"day-{number}.csv" for number in range(5)} | {"last-a.csv", "last-b.csv", "late.csv"}
+        for name in ["view:spending@v1", "view:spending@v2", "service:checkout"]:
+            assert {node for node in nodes(name, "all", 0) if node.endswith(".csv")} == files, name
+        assert "model:shop/churn@v2" in nodes("view:spending@v2", 0, "all")
+        reached = set(nodes("load:l8", 0, "all")) - {"load:shop/l8", "view:shop/spending@v1", "view:shop/spending@v2"}
+        assert reached == {"service:shop/checkout@v1", "model:shop/churn@v1"}
+        assert "late.csv" not in nodes("model:churn@v1", "all", 0)
+
+        client.json("withdraw", "load:l6", "--reason", "wrong", "--yes")
+        found = nodes("view:spending", 1, 0)
+        assert {node for node, one in found.items() if one["withdrawal"]} == {"last-a.csv", "last-b.csv"}
+        assert "withdrawn" in nodes("view:spending", 0, "all")["model:shop/churn@v1"]["withdrawal"]
+        got = ask(server.address, "/lookup", f"project=shop&prediction={prediction}".encode()).text
+        form = dict(re.findall(r'name="(name|feature|key|at|mode)" value="(.*?)">', got)[:5])
+        assert "withdrawn since" in ask(server.address, "/rows", urllib.parse.urlencode(form).encode()).text
+
+        # A third one starts empty.
+        client.json("apply", "-", stdin=views.replace("amount, type: float64", "amount, type: string"))
+        assert list(nodes("view:spending@v3", "all", "all")) == ["view:shop/spending@v3"]
+        for _ in range(3):
+            store.register_model("churn", datasets=["labelled"])
+        assert "4 versions" in ask(server.address, "/node?name=dataset:labelled").text
+        assert len(nodes("dataset:labelled", 0, 1)) == 5
 
 
 def test_ui_serves_a_store_that_exists(place):

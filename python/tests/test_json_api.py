@@ -27,7 +27,7 @@ services:
   - name: priced
     features: [sales.amount]
     request: [{name: price, type: float64}]
-    on_demand: [{name: share, type: float64, expression: price / sales__amount}]
+    on_demand: [{name: share, expression: price / sales__amount}]
 """
 
 
@@ -38,6 +38,12 @@ def sale(customer, amount=1.0, date="2024-01-01T00:00:00Z"):
 def bought(address, customer, token=None):
     answer = ask(address, "/v1/lookup/counts", {"entities": [{"customer_id": customer}]}, token).json
     return answer["entities"][0]["features"]["recent__bought_36500d"]["value"]
+
+
+def training_set(client):
+    client.write("labels.csv", "customer_id,event_timestamp\n1,2024-02-01T00:00:00Z\n")
+    client.json("dataset", "create", "labelled", "--spine", "labels.csv", "--service", "sales_model")
+    return "labelled"
 
 
 @pytest.fixture(scope="module")
@@ -100,6 +106,7 @@ def test_push_with_a_key_takes_effect_once_also_at_the_same_time_and_after_a_cra
         assert other.status == 409 and "other rows" in other.json["message"]
         assert bought(second.address, 3) == 1
         assert not push(second.address, [sale(3)], "4712").json["duplicate"] and bought(second.address, 3) == 2
+        assert not push(second.address, [sale(3)], view="sales@v1").json["duplicate"]
 
 
 def test_sql_binds_parameters_as_values(server):
@@ -119,7 +126,8 @@ def test_sql_binds_parameters_as_values(server):
 def test_methods_without_streams_take_json(server):
     listed = ask(server.address, "/lineate.v1.Catalog/List", b"").json
     assert listed["default_project"] == "shop" and "sales" in [one.get("view", {}).get("name") for one in listed["definitions"]]
-    model = ask(server.address, "/lineate.v1.Models/Register", {"name": "churn", "metrics": {"auc": "0.7"}}).json
+    sent = {"name": "churn", "datasets": [training_set(server.client)], "metrics": {"auc": "0.7"}}
+    model = ask(server.address, "/lineate.v1.Models/Register", sent).json
     assert (model["version"], model["aliases"]) == (1, []) and model["commit_time_us"].isdigit()
     assert server.client.json("model", "list")["models"][0]["record"] == model["record"]
 
@@ -134,6 +142,8 @@ def test_methods_without_streams_take_json(server):
         ("/v1/lookup/sales_model", {"entities": [{"customer_id": 1}], "as_of": 1}, 400, "unknown field `as_of`"),
         ("/v1/lookup/sales_model", b"{", 400, '{"entities"'),
         ("/v1/lookup/sales_model", None, 405, "POST"),
+        ("/v1/lookup/sales_model", {"entities": [dict.fromkeys(range(5000), 1)]}, 400, "5000 fields"),
+        ("/v1/push/sales", [sale(1)] * 65_537, 400, "split it"),
         ("/v1/push/sales", b" ", 400, "no rows"),
         ("/v1/push/recent", sale(1), 400, "aggregates"),
         ("/v1/push/sales?stict=true", sale(1), 400, "stict"),
@@ -168,7 +178,7 @@ def test_any_node_of_a_cluster_answers_with_the_role_of_the_caller(tmp_path):
     with clustered(tmp_path) as addresses:
         cluster = Lineate(tmp_path, ("--addr", ",".join(addresses)))
         cluster.json("apply", "-", stdin=DEFINITIONS)
-        cluster.json("model", "register", "churn")
+        cluster.json("model", "register", "churn", "--dataset", training_set(cluster))
         admin = cluster.json("access", "grant", "admin", "--role", "operate")["token"]
         reader = cluster.json("--token", admin, "access", "grant", "ann", "--role", "read")["token"]
         for number, address in enumerate(addresses):
@@ -196,6 +206,9 @@ def test_tools_that_only_know_the_document_accept_the_api(tmp_path):
         # Valid requests name things that do not exist, and protobuf takes more spellings than the document names.
         skipped = "positive_data_acceptance,negative_data_rejection"
         words = ["run", f"http://{served.address}/openapi.json", "--header", f"authorization: Bearer {token}"]
+        # Most random names would end at "not found".
+        names = '[parameters]\n"path.service" = "priced"\n"path.view" = "sales"\n'
+        served.client.write("schemathesis.toml", names)
         words += ["--checks", "all", "--exclude-checks", skipped, "--phases", "examples,fuzzing", "--max-examples", "4"]
         words += ["--generation-deterministic", "--suppress-health-check", "all", "--request-timeout", str(DEADLINE_S)]
         tool = [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()"]

@@ -2,7 +2,10 @@
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 
-use std::{path::{Path, PathBuf}, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use xtask::{
     explore, fuzz,

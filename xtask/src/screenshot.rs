@@ -30,7 +30,8 @@ pub fn make(root: &Path, program: Option<&str>) -> Result<PathBuf, String> {
         Some(program) => PathBuf::from(program),
         None => programs::build(root).map_err(|cause| cause.to_string())?.join("lineate"),
     };
-    let directory = tempfile::tempdir().map_err(|cause| format!("there is no temporary directory: {cause}"))?;
+    let directory =
+        tempfile::tempdir().map_err(|cause| format!("there is no temporary directory: {cause}"))?;
     let lineate = |words: &[&str]| {
         let mut command = Command::new(&program);
         command.arg("--data-dir").arg(directory.path().join("store")).args(words);
@@ -39,7 +40,8 @@ pub fn make(root: &Path, program: Option<&str>) -> Result<PathBuf, String> {
     run(&mut lineate(&["demo"]))?;
     let serving = lineate(&["ui", "--port", "0", "--format", "json"]).stdout(Stdio::piped()).spawn();
     let mut server = serving.map_err(|cause| format!("the console does not start: {cause}"))?;
-    let mut lines = server.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines().map_while(Result::ok));
+    let mut lines =
+        server.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines().map_while(Result::ok));
     let url = lines.find_map(|line| Some(line.split_once("\"url\": \"")?.1.split_once('"')?.0.to_owned()));
     let picture = root.join(PICTURE);
     let taken = url.ok_or_else(|| "the console printed no address".to_owned()).and_then(|url| {

@@ -53,7 +53,8 @@ const PAGES: [(&str, &str, &str); 14] = [
 ];
 
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let views = ((VIEWS * bench.scale.histories) as usize).next_multiple_of(VIEWS_PER_SERVICE).max(VIEWS_PER_SERVICE);
+    let views =
+        ((VIEWS * bench.scale.histories) as usize).next_multiple_of(VIEWS_PER_SERVICE).max(VIEWS_PER_SERVICE);
     let days = ((DAYS * bench.scale.histories) as i64).max(2);
     let entity = bench.scratch.join("console.yaml");
     fs::write(&entity, ENTITY).map_err(Error::file(&entity))?;
@@ -68,11 +69,14 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let server = server.restart(&bench.lineate, &[]).await?;
     server.settle().await?;
 
-    let mut table = Table::new("Milliseconds until the whole page has arrived", &["page", "first time", "later", "kB"]);
+    let mut table =
+        Table::new("Milliseconds until the whole page has arrived", &["page", "first time", "later", "kB"]);
     let mut slowest = Vec::new();
     for (what, request, expected) in PAGES {
         let (first_ms, bytes) = timed(&server, request, expected)?;
-        let later = (0..bench.scale.runs).map(|_| Ok(timed(&server, request, expected)?.0)).collect::<Result<Vec<f64>>>()?;
+        let later = (0..bench.scale.runs)
+            .map(|_| Ok(timed(&server, request, expected)?.0))
+            .collect::<Result<Vec<f64>>>()?;
         slowest.resize(later.len(), 0.0_f64);
         slowest.iter_mut().zip(&later).for_each(|(slowest, ms)| *slowest = slowest.max(*ms));
         table.row([what.to_owned(), figure(first_ms), cell(Spread::of(later)), figure(bytes as f64 / 1e3)]);
@@ -97,18 +101,31 @@ fn view_name(view: usize) -> String {
 }
 
 fn definitions(views: std::ops::Range<usize>) -> String {
-    let features: Vec<String> = (0..FEATURES).map(|feature| format!("{{name: amount_{feature}, type: float64}}")).collect();
+    let features: Vec<String> =
+        (0..FEATURES).map(|feature| format!("{{name: amount_{feature}, type: float64}}")).collect();
     let (features, mut yaml) = (features.join(", "), "project: shop\nviews:\n".to_owned());
     for view in views.clone() {
         let (name, team) = (view_name(view), view % 40);
-        let about = format!("owner: team-{team}@example.com, description: What customers did in {name} each day, tags: {{tier: '{}'}}", view % 3);
+        let about = format!(
+            "owner: team-{team}@example.com, description: What customers did in {name} each day, tags: {{tier: '{}'}}",
+            view % 3
+        );
         // Writing to a string cannot fail.
-        let _ = writeln!(yaml, "  - {{name: {name}, entity: customer, event_time: at, ttl: 2d, {about}, features: [{features}]}}");
+        let _ = writeln!(
+            yaml,
+            "  - {{name: {name}, entity: customer, event_time: at, ttl: 2d, {about}, features: [{features}]}}"
+        );
     }
     yaml.push_str("services:\n");
     for first in views.step_by(VIEWS_PER_SERVICE) {
-        let read: Vec<String> = (first..first + VIEWS_PER_SERVICE).map(|view| format!("'{}.*'", view_name(view))).collect();
-        let _ = writeln!(yaml, "  - {{name: service_{}, features: [{}]}}", first / VIEWS_PER_SERVICE, read.join(", "));
+        let read: Vec<String> =
+            (first..first + VIEWS_PER_SERVICE).map(|view| format!("'{}.*'", view_name(view))).collect();
+        let _ = writeln!(
+            yaml,
+            "  - {{name: service_{}, features: [{}]}}",
+            first / VIEWS_PER_SERVICE,
+            read.join(", ")
+        );
     }
     yaml
 }
@@ -119,17 +136,33 @@ async fn work_for(client: &Client, days: i64) -> Result<u32> {
     for day in 0..days {
         let at = TimestampUs(FIRST_DAY_US + day * DAY_US);
         let names: Vec<String> = (0..FEATURES).map(|feature| format!("amount_{feature}")).collect();
-        let values = |id: u64| (0..FEATURES as u64).map(|feature| format!("{}.5", (id * 31 + feature) % 97)).collect::<Vec<_>>().join(",");
+        let values = |id: u64| {
+            (0..FEATURES as u64)
+                .map(|feature| format!("{}.5", (id * 31 + feature) % 97))
+                .collect::<Vec<_>>()
+                .join(",")
+        };
         let rows = (0..CUSTOMERS).map(|id| format!("{id},{at},{}\n", values(id)));
-        let file = upload(client, format!("day-{day}.csv"), format!("id,at,{}\n", names.join(",")), rows).await?;
+        let file =
+            upload(client, format!("day-{day}.csv"), format!("id,at,{}\n", names.join(",")), rows).await?;
         client.ingest(view_name(0).as_str(), vec![file], false, |_| ()).await?;
         if day % 7 == 6 || (day == days - 1 && models == 0) {
             let rows = (0..100).map(|id| format!("{id},{at},{}\n", id % 2));
-            let labels = upload(client, format!("labels-{day}.csv"), "id,event_timestamp,left\n".into(), rows).await?;
-            let request = CreateDatasetRequest { name: "weekly".into(), service: "service_0".into(), ..CreateDatasetRequest::default() };
+            let labels =
+                upload(client, format!("labels-{day}.csv"), "id,event_timestamp,left\n".into(), rows).await?;
+            let request = CreateDatasetRequest {
+                name: "weekly".into(),
+                service: "service_0".into(),
+                ..CreateDatasetRequest::default()
+            };
             client.create_dataset(request, labels, |_| ()).await?;
             let metrics = [("auc".to_owned(), format!("0.{}", 700 + day / 7))].into();
-            let request = RegisterModelRequest { name: "churn".into(), datasets: vec!["weekly".into()], metrics, ..RegisterModelRequest::default() };
+            let request = RegisterModelRequest {
+                name: "churn".into(),
+                datasets: vec!["weekly".into()],
+                metrics,
+                ..RegisterModelRequest::default()
+            };
             models = client.register_model(request, Vec::new()).await?.version;
             client.promote_model(&format!("churn@v{models}"), "production", None).await?;
         }
@@ -137,7 +170,12 @@ async fn work_for(client: &Client, days: i64) -> Result<u32> {
     Ok(models)
 }
 
-async fn upload(client: &Client, name: String, header: String, rows: impl Iterator<Item = String>) -> Result<Uploaded> {
+async fn upload(
+    client: &Client,
+    name: String,
+    header: String,
+    rows: impl Iterator<Item = String>,
+) -> Result<Uploaded> {
     let text: String = [header].into_iter().chain(rows).collect();
     Ok(client.upload(UploadSource::Bytes { name, bytes: text.into() }, |_| ()).await?)
 }
@@ -148,7 +186,10 @@ fn timed(server: &Server, request: &str, expected: &str) -> Result<(f64, usize)>
     let (start, address) = (Instant::now(), &server.serving.address);
     let exchange = || -> std::io::Result<String> {
         let (mut connection, mut answer) = (TcpStream::connect(address)?, String::new());
-        let head = format!("{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {}", form.len());
+        let head = format!(
+            "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {}",
+            form.len()
+        );
         connection.write_all(format!("{head}\r\n\r\n{form}").as_bytes())?;
         connection.read_to_string(&mut answer).map(|_| answer)
     };

@@ -14,7 +14,7 @@ use lineate_proto::v1::{
     FeatureStatus, GetFeaturesReply, GetFeaturesRequest, get_features_request::Entities,
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_service::{App, lookup};
+use lineate_service::{App, Error, lookup};
 use lineate_types::TimestampUs;
 use serde_json::Value;
 
@@ -44,8 +44,13 @@ impl Answer {
         columns: Vec<(String, Vec<Option<String>>)>,
         entities: usize,
     ) -> Result<Self> {
+        Self::check_columns(columns.len())?;
         let sent = Entities::ArrowIpc(strict_batch(columns, entities).map_err(Failure::internal)?);
-        let reply = lookup::get_features(app, GetFeaturesRequest { entities: Some(sent), ..request }).await?;
+        let reply = lookup::get_features(app, GetFeaturesRequest { entities: Some(sent), ..request }).await;
+        let reply = reply.map_err(|error| match error {
+            Error::Busy(_) => Failure::invalid("the answer is too large; send fewer entities"),
+            other => other.into(),
+        })?;
         let (schema, mut batches) =
             decode_ipc_stream(&reply.features, IpcLimits::FILE).map_err(Failure::internal)?;
         let mut views = vec![None; schema.fields().len()];
@@ -55,6 +60,15 @@ impl Answer {
             }
         }
         Ok(Self { reply, features: batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)), views })
+    }
+
+    pub(crate) fn check_columns(count: usize) -> Result<()> {
+        match lookup::LIMITS.fields {
+            most if count > most => {
+                Err(Failure::invalid(format!("an entity has {count} fields, and may have {most}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The features of an entity, in the order of the service.

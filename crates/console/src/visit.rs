@@ -120,6 +120,11 @@ where
                     Reply::Page(page) if !is_current => Reply::Page(page.notice(Notice::warning(
                         "This node cannot confirm that it has everything that the cluster has, so the page may be out of date.",
                     ))),
+                    // A file cannot warn.
+                    Reply::Csv(_) if !is_current => {
+                        let why = "this node cannot confirm that it has everything that the cluster has; try again";
+                        return Err(Error::Busy(why.to_owned()).into());
+                    }
                     reply => reply,
                 })
             };

@@ -32,8 +32,8 @@ mod write;
 
 pub use lineate_online::{EncodedFeatures, FeatureValue, FoundRows, LookupKeys, LookupPlan, Moment};
 pub use lineate_replica::{
-    Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, Recovery, Result, SecondKey,
-    Shared, StoreCopy, SystemClock,
+    Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, PredictionLog, Recovery, Result,
+    SecondKey, Shared, StoreCopy, SystemClock,
     blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk},
     notice_of_erased,
     read::{

@@ -35,8 +35,10 @@ pub struct Summary {
     pub created: TimestampUs,
     /// The aliases that point at it.
     pub aliases: Vec<Name>,
-    /// Its metrics as they were given.
-    pub metrics: Vec<(String, String)>,
+    /// Its version.
+    pub version: u32,
+    project: Name,
+    name: Name,
     /// The number of its approvals.
     pub approvals: usize,
     /// Says that it was made from withdrawn rows.
@@ -58,7 +60,9 @@ pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<V
             record: model.record,
             created: meta.clock_corrections().time_of(model.created),
             aliases: model.aliases.iter().cloned().collect(),
-            metrics: model.draft.metrics.clone(),
+            version: model.version,
+            project: model.draft.project.clone(),
+            name: model.draft.name.clone(),
             approvals: assertions.filter(|node| node.detail.as_deref() == Some(Assertion::APPROVAL)).count(),
             withdrawal: marks.of(&model.record),
         }
@@ -68,6 +72,15 @@ pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<V
         .filter(|model| is_wanted(model) && app.may_use(&model.draft.project))
         .map(summary)
         .collect())
+}
+
+/// The metrics of a version, including those of its run. Reads from disk, so it must run on a blocking thread.
+///
+/// # Errors
+/// It was removed, or a record is damaged.
+pub fn metrics(app: &App, model: &Summary) -> Result<BTreeMap<String, String>> {
+    let state = state(app, &model.project, &model.name, model.version)?;
+    Ok(app.node().meta().read().metrics_of(&state)?)
 }
 
 /// The models of a project, or of all that the caller may see.

@@ -284,7 +284,6 @@ impl Command {
                 | RegisterAgent { .. }
                 | CreateGenesis { .. }
                 | OpenSession { .. }
-                | Self::OpenKeyedSession(_)
                 | CorrectClock { .. }
                 | ChangeAccess(_)
                 | ChangeObjects(_)

@@ -181,7 +181,7 @@ pub const LOAD_KEYS: usize = 1_024;
 pub const LOOKUP_QUESTIONS: usize = 256;
 /// Requests of one session that can be in flight, and replies that it remembers.
 pub const SESSION_REQUESTS: usize = 64;
-/// Sessions of a store. Above this, the least recently used one is evicted.
+/// Sessions of a store, and idempotency keys. Above this, the least recently used one is evicted.
 pub const SESSIONS: usize = 65_536;
 /// Replies that all sessions remember together. Above this, the least recently used session is evicted.
 pub const SESSION_REPLIES: usize = 1_048_576;

@@ -9,7 +9,7 @@ use axum::{
     http::HeaderMap,
     response::Response,
 };
-use lineate_proto::{Reference, v1::GetFeaturesRequest};
+use lineate_proto::v1::GetFeaturesRequest;
 use lineate_service::{App, lookup};
 use lineate_types::{DataType, DurationUs, TimestampUs, limits};
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,6 @@ pub(super) async fn answer(
     let at = at.map_err(|cause| Failure::invalid(format!("`at`: {cause}")))?;
     let staleness = sent.max_staleness.as_deref().map(str::parse::<DurationUs>).transpose();
     let staleness = staleness.map_err(|cause| Failure::invalid(format!("`max_staleness`: {cause}")))?;
-    let columns = columns(&sent.entities, &documents(&app, &service))?;
     let request = GetFeaturesRequest {
         service,
         at_us: at.map(|at| at.0),
@@ -81,29 +80,25 @@ pub(super) async fn answer(
         max_staleness_us: staleness.map_or(0, |staleness| staleness.0.unsigned_abs()),
         ..GetFeaturesRequest::default()
     };
-    let answer = Answer::get(&app, request, columns, count).await?;
-    let values = answer.reply.statuses.len();
+    let plan = lookup::plan_of_request(&app, &request).await?;
+    let values = count * plan.service().output.fields().len();
     if values > MOST_VALUES {
         return Err(Failure::invalid(format!(
             "the answer has {values} values, and may have {MOST_VALUES}; send fewer entities"
         )));
     }
+    let documents = plan.request_columns().iter().filter(|(_, data_type)| *data_type == DataType::Json);
+    let documents = documents.map(|(name, _)| name.to_string()).collect();
+    let answer = Answer::get(&app, request, columns(&sent.entities, &documents)?, count).await?;
     let write = move || written(&answer, &sent.entities, at);
     Ok(super::reply(if values <= INLINE_VALUES { write()? } else { blocking(write).await? }))
 }
 
-/// The columns of a request that have the type `json`, so that their strings keep their quotes.
-fn documents(app: &App, service: &str) -> BTreeSet<String> {
-    // If there is no such service, the lookup says so.
-    let plan =
-        service.parse().ok().and_then(|Reference { project, name }| lookup::plan(app, project, &name).ok());
-    let columns = plan.iter().flat_map(|plan| plan.request_columns());
-    columns.filter(|(_, data_type)| *data_type == DataType::Json).map(|(name, _)| name.to_string()).collect()
-}
-
-/// The values of the entities as text, column by column. All entities must have the same columns.
+/// The values of the entities as text, column by column. All entities must have the same columns. `documents` have the type `json`,
+/// so their strings keep their quotes.
 fn columns(entities: &[Entity], documents: &BTreeSet<String>) -> Result<Vec<(String, Vec<Option<String>>)>> {
     let Some(first) = entities.first() else { return Ok(Vec::new()) };
+    Answer::check_columns(first.len())?;
     if let Some(position) = entities.iter().position(|entity| !entity.keys().eq(first.keys())) {
         let names = first.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         return Err(Failure::invalid(format!(

@@ -42,6 +42,7 @@ pub(crate) struct Page {
     main: Vec<Section>,
     side: Vec<Section>,
     below: Vec<Section>,
+    commands: Option<Section>,
     /// The text in the search box.
     searched: String,
     /// The entry of the navigation that it belongs to.
@@ -54,6 +55,8 @@ pub(crate) struct Page {
 #[template(path = "section.html")]
 pub(crate) struct Section {
     title: &'static str,
+    /// Whether its blocks stand side by side.
+    is_strip: bool,
     beside: Cell,
     blocks: Vec<Block>,
 }
@@ -207,6 +210,11 @@ impl Page {
         self
     }
 
+    /// Ends the page with [`Section::commands`].
+    pub(crate) fn elsewhere(self, commands: Section) -> Self {
+        Self { commands: Some(commands), ..self }
+    }
+
     pub(crate) fn main(mut self, section: impl Into<Option<Section>>) -> Self {
         self.main.extend(section.into());
         self
@@ -228,13 +236,14 @@ impl Section {
     }
 
     pub(crate) fn of(title: &'static str, blocks: Vec<Block>) -> Self {
-        Self { title, beside: Cell::default(), blocks }
+        Self { title, is_strip: false, beside: Cell::default(), blocks }
     }
 
     /// The command and the Python that do the same as a page. The Python has an open `store`.
     pub(crate) fn commands(command: &str, python: &str) -> Self {
         let python = (!python.is_empty()).then(|| Block::code("Python", python));
-        Self::new("The same elsewhere", Block::code("Terminal", command)).and_all(python)
+        Self { is_strip: true, ..Self::new("The same elsewhere", Block::code("Terminal", command)) }
+            .and_all(python)
     }
 
     /// Puts a count or a link beside the heading.

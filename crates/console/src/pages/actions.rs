@@ -92,7 +92,7 @@ pub(crate) async fn verify(visit: Visit) -> Result<Reply> {
         .notice(verdict)
         .main((!report.findings.is_empty()).then(|| Section::new("Problems", findings)))
         .main(Section::new("Checks", checks).beside(ledger.into()))
-        .side(Section::commands(&command, &python));
+        .elsewhere(Section::commands(&command, &python));
     Ok(Reply::Page(page))
 }
 

@@ -46,7 +46,7 @@ fn feature(visit: &Visit) -> Result<Page> {
         .main(Section::new("Values", Deferred { address, text: "Show the histogram" }))
         .main(parts::used_by(&users::of_view(app, &definition, Some(&feature.name))?))
         .side(Section::new("Definition", facts.and(parts::ownership(&annotations))))
-        .side(commands(&subject, name, view.events.is_empty())))
+        .elsewhere(commands(&subject, name, view.events.is_empty())))
 }
 
 fn commands(subject: &Subject, name: &str, has_rows: bool) -> Section {

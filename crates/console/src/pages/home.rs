@@ -61,7 +61,7 @@ fn overview(app: &App, health: &HealthReply) -> Result<Page> {
         .main(live_models(app, &live))
         .main(changes(app))
         .side(Section::new("Store", store).beside(Cell::link("Operations", "operations".into())))
-        .side(Section::commands("lineate show\nlineate model list", "store.views()\nstore.models()")))
+        .elsewhere(Section::commands("lineate show\nlineate model list", "store.views()\nstore.models()")))
 }
 
 fn first_steps() -> Page {
@@ -110,8 +110,11 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary]) -> Section {
         )
     });
     let expired = activity::expired(app).into_iter().map(|view| {
-        let ttl = view.ttl.map(|ttl| ttl.to_string()).unwrap_or_default();
-        let why = format!("No row is as new as its time to live of {ttl}, so lookups return no values.");
+        let reach = view.reach().map(|reach| reach.to_string()).unwrap_or_default();
+        let why = match view.aggregates() {
+            Some(_) => format!("It has no event in the last {reach}, so all its windows are empty."),
+            None => format!("No row is as new as its time to live of {reach}, so lookups return no values."),
+        };
         row("expired", Tone::Warning, Cell::node(&format!("view:{}/{view}", view.project)).below(&why))
     });
     let kinds: [Vec<Vec<Cell>>; 4] =
@@ -133,7 +136,7 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary]) -> Section {
 fn live_models(app: &App, live: &[Summary]) -> Section {
     let row = |model: &Summary| {
         let name = Cell::node(&model.title).and(parts::aliases(&model.aliases));
-        vec![name, parts::metrics(model), parts::standing(model), Cell::age(model.created, app.now())]
+        vec![name, parts::metrics(app, model), parts::standing(model), Cell::age(model.created, app.now())]
     };
     let table = Table::new(&["Model", "Metrics", "Review", "Trained"])
         .or("no version has an alias yet; `lineate model promote NAME@v1 production` gives it one")

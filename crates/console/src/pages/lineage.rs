@@ -10,13 +10,15 @@ use lineate_service::{
 use super::parts;
 use crate::{
     download::Csv,
-    failure::{Result, blocking},
+    failure::{Failure, Result, blocking},
     html::{Block, Cell, Form, Graph, GraphNode, Notice, Page, Section, Table, Tone, links, words},
     visit::{Reply, Visit},
 };
 
 const STEPS: [(&str, &str); 5] =
     [("0", "none"), ("1", "1 step"), ("2", "2 steps"), ("3", "3 steps"), ("all", "all")];
+const TOO_LARGE: &str =
+    "this lineage is too large for a page, so distant nodes are missing; `lineate trace` has all";
 
 /// The lineage that a visit asks for.
 struct Asked {
@@ -33,7 +35,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         if visit.field("name").trim().is_empty() {
             return start(&visit, page);
         }
-        match Asked::of(&visit) {
+        match Asked::of(&visit, true) {
             Ok(asked) => Ok(asked.page(&visit.app)),
             Err(failure) => Ok(start(&visit, page)?.failed(&failure)),
         }
@@ -45,25 +47,19 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
 pub(crate) async fn csv(visit: Visit) -> Result<Reply> {
     blocking(move || {
         let mut csv = Csv::new("lineage.csv");
-        csv.add([
-            "steps",
-            "kind",
-            "node",
-            "path",
-            "count",
-            "rows",
-            "aliases",
-            "withdrawal",
-            "recorded",
-            "id",
-        ])?;
-        for one in &Asked::of(&visit)?.flow.nodes {
+        csv.add(["steps", "kind", "node", "path", "rows", "aliases", "withdrawal", "recorded", "id"])?;
+        let flow = Asked::of(&visit, false)?.flow;
+        if flow.is_cut {
+            return Err(Failure::invalid(
+                "this lineage is too large for a download; `lineate trace` has all",
+            ));
+        }
+        for one in &flow.nodes {
             csv.add([
                 one.steps.to_string(),
                 one.node.word().to_owned(),
                 one.node.title(),
                 one.path.clone().unwrap_or_default(),
-                one.count.to_string(),
                 one.rows.map(|rows| rows.to_string()).unwrap_or_default(),
                 aliases(one),
                 one.withdrawal.clone().unwrap_or_default(),
@@ -79,12 +75,15 @@ pub(crate) async fn csv(visit: Visit) -> Result<Reply> {
 /// The picture for the page of a node. Reads from disk, so it must run on a blocking thread.
 pub(super) fn around(app: &App, node: &graph::Node, up: u32, down: u32) -> Result<Section> {
     let id = node.id.to_string();
-    let flow = flow::of(app, &id, FlowOptions { up, down, at: None })?;
+    let flow = flow::of(app, &id, FlowOptions { up, down, at: None, groups: true })?;
     let steps = |steps: u32| if steps > 3 { "all".to_owned() } else { steps.to_string() };
     let name = if node.version.is_some() && node.kind != Some(Kind::Evaluation) { node.title() } else { id };
     let address = links::page("lineage", &[("name", &name), ("up", &steps(up)), ("down", &steps(down))]);
     let picture = picture(app, &flow).unwrap_or_else(|| table(app, &flow).into());
-    Ok(Section::new("Lineage", picture).beside(Cell::link("Explore, or see it as a table", address)))
+    let cut = flow.is_cut.then(|| Block::text(Cell::message(TOO_LARGE)));
+    Ok(Section::new("Lineage", picture)
+        .and_all(cut)
+        .beside(Cell::link("Explore, or see it as a table", address)))
 }
 
 /// The page without a node.
@@ -107,7 +106,7 @@ fn start(visit: &Visit, page: Page) -> Result<Page> {
         .lead("Where something comes from, and what breaks if it is wrong.")
         .main(Section::new("Start at a node", form).and(Block::text(names)))
         .main(Section::new("Or at a live model", live))
-        .side(Section::commands(
+        .elsewhere(Section::commands(
             "lineate trace model:NAME\nlineate trace --file FILE",
             "store.trace(\"model:NAME\")",
         )))
@@ -124,7 +123,7 @@ fn form(name: &str, up: &str, down: &str, at: &str) -> Form {
 }
 
 impl Asked {
-    fn of(visit: &Visit) -> Result<Self> {
+    fn of(visit: &Visit, groups: bool) -> Result<Self> {
         let name = visit.field("name").trim().to_owned();
         let usual_up = if name.starts_with("model:") { "all" } else { "1" };
         let steps = |field: &str, usual: &str| match visit.field(field) {
@@ -136,7 +135,7 @@ impl Asked {
         };
         let ((up, up_steps), (down, down_steps), at) =
             (steps("up", usual_up)?, steps("down", "1")?, visit.time("at")?);
-        let flow = flow::of(&visit.app, &name, FlowOptions { up: up_steps, down: down_steps, at })?;
+        let flow = flow::of(&visit.app, &name, FlowOptions { up: up_steps, down: down_steps, at, groups })?;
         Ok(Self { name, up, down, flow, at: at.map(|at| at.to_string()).unwrap_or_default() })
     }
 
@@ -148,18 +147,14 @@ impl Asked {
         let live = flow.nodes.iter().filter(|one| one.steps > 0 && !one.aliases.is_empty()).count() as u64;
         let affected = (live > 0).then(|| {
             Notice::warning(format!(
-                "{} made from this.",
+                "{} on this.",
                 match live {
-                    1 => "One live model is".to_owned(),
-                    live => format!("{} live models are", words::grouped(live)),
+                    1 => "One live model depends".to_owned(),
+                    live => format!("{} live models depend", words::grouped(live)),
                 }
             ))
         });
-        let cut = flow.is_cut.then(|| {
-            Notice::warning(Cell::message(
-                "this lineage is too large for a page, so distant nodes are missing; `lineate trace` has all",
-            ))
-        });
+        let cut = flow.is_cut.then(|| Notice::warning(Cell::message(TOO_LARGE)));
         let further = flow.goes_on.then(|| {
             let all = |steps: &str| if steps == "0" { "0" } else { "all" };
             Cell::link(
@@ -184,7 +179,7 @@ impl Asked {
                     .beside(further.into()),
             )
             .main(Section::new("Nodes", table(app, flow)).beside(Cell::number(flow.nodes.len() as u64)))
-            .side(Section::commands(
+            .elsewhere(Section::commands(
                 &format!("lineate trace {quoted}{time}\nlineate trace {quoted} --down{time}"),
                 &format!("store.trace({literal}{when})\nstore.trace({literal}, down=True{when})"),
             ))
@@ -192,7 +187,7 @@ impl Asked {
 }
 
 fn picture(app: &App, flow: &Flow) -> Option<Block> {
-    let node = |one: &FlowNode| {
+    let node = |(position, one): (usize, &FlowNode)| {
         let summary = [
             kind(one),
             one.path.clone().unwrap_or_else(|| name(one)),
@@ -208,18 +203,18 @@ fn picture(app: &App, flow: &Flow) -> Option<Block> {
                 &summary.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" · "),
                 400,
             ),
-            address: address(app, flow, one).unwrap_or_default(),
+            address: address(app, flow, position).unwrap_or_default(),
             is_marked: one.withdrawal.is_some(),
         }
     };
-    Graph::draw(flow.nodes.iter().map(node).collect(), &flow.edges).map(Block::from)
+    Graph::draw(flow.nodes.iter().enumerate().map(node).collect(), &flow.edges).map(Block::from)
 }
 
 fn table(app: &App, flow: &Flow) -> Table {
-    let row = |one: &FlowNode| {
+    let row = |(position, one): (usize, &FlowNode)| {
         let name =
             Cell::from(one.path.as_deref().map_or_else(|| name(one), |path| words::cut_middle(path, 70)));
-        let name = address(app, flow, one).map_or(name.clone(), |address| name.to(address));
+        let name = address(app, flow, position).map_or(name.clone(), |address| name.to(address));
         let withdrawn =
             one.withdrawal.as_deref().map(|why| Cell::badge("withdrawn rows", Tone::Bad).hint(why));
         let steps = match one.steps {
@@ -229,27 +224,27 @@ fn table(app: &App, flow: &Flow) -> Table {
         };
         vec![
             name.and(parts::aliases(&one.aliases)).and(withdrawn),
-            kind(one).into(),
+            Cell::from(kind(one))
+                .and((one.count > 1).then(|| Cell::quiet(&words::grouped(one.count as u64)))),
             steps,
             one.rows.map(Cell::number).into(),
             Cell::time(one.node.commit_time),
         ]
     };
     // Live models matter most, so a long table must not leave them out.
-    let (first, others): (Vec<&FlowNode>, Vec<&FlowNode>) =
-        flow.nodes.iter().partition(|one| one.steps == 0 || !one.aliases.is_empty());
+    let (first, others): (Vec<_>, Vec<_>) =
+        flow.nodes.iter().enumerate().partition(|(_, one)| one.steps == 0 || !one.aliases.is_empty());
     Table::new(&["Node", "Kind", "Steps", "Rows", "Recorded"])
         .numbers([3])
         .rows(first.into_iter().chain(others).map(row))
 }
 
 /// Many files lead to the view that lists them.
-fn address(app: &App, flow: &Flow, one: &FlowNode) -> Option<String> {
+fn address(app: &App, flow: &Flow, position: usize) -> Option<String> {
+    let one = flow.nodes.get(position)?;
     let is_files = one.count > 1 && one.node.kind == Some(Kind::Source);
-    let mut fed = flow.edges.iter().filter(|(from, _)| {
-        is_files && flow.nodes.get(*from).is_some_and(|from| from.node.id == one.node.id)
-    });
-    let node = fed.next().and_then(|(_, to)| flow.nodes.get(*to)).map_or(&one.node, |view| &view.node);
+    let fed = flow.edges.range((position, 0)..(position + 1, 0)).next().filter(|_| is_files);
+    let node = &fed.and_then(|(_, view)| flow.nodes.get(*view)).unwrap_or(one).node;
     let has_title = matches!(
         node.kind,
         Some(Kind::View | Kind::Service | Kind::Dataset | Kind::Model | Kind::Run | Kind::Load)
@@ -265,7 +260,7 @@ fn name(one: &FlowNode) -> String {
     let graph::Node { name, version, .. } = &one.node;
     match (one.path.as_deref(), name, version) {
         (_, None, _) if one.count > 1 => words::counted(one.count as u64, "file"),
-        (_, Some(job), _) if one.count > 1 => job.to_string(),
+        (_, Some(name), _) if one.count > 1 => name.to_string(),
         // A path, a URL or a statement.
         (Some(path), ..) if path.contains(char::is_whitespace) && path.len() > 60 => words::cut(path, 80),
         (Some(path), ..) => path.trim_end_matches('/').rsplit('/').next().unwrap_or(path).to_owned(),
@@ -280,12 +275,13 @@ fn aliases(one: &FlowNode) -> String {
 }
 
 fn detail(one: &FlowNode) -> String {
-    let runs =
-        (one.count > 1 && one.node.kind == Some(Kind::Run)).then(|| words::counted(one.count as u64, "run"));
+    let member = if one.node.kind == Some(Kind::Run) { "run" } else { "version" };
+    let members =
+        (one.count > 1 && one.node.name.is_some()).then(|| words::counted(one.count as u64, member));
     let loads = (one.loads > 1).then(|| words::counted(one.loads as u64, "load"));
     let parts = [
         Some(aliases(one)).filter(|aliases| !aliases.is_empty()),
-        runs,
+        members,
         one.rows.map(|rows| words::counted(rows, "row")),
         loads,
     ];

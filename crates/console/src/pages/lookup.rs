@@ -30,9 +30,10 @@ struct Lookup {
 
 pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let prediction = match visit.parsed::<Name>("project", "the name of a project")? {
-        Some(project) => {
-            Some(predictions::find(&visit.app, &project, visit.field("prediction").trim()).await?)
-        }
+        Some(project) => Some(
+            predictions::find(&visit.app, &project, visit.field("prediction").trim(), visit.field("near"))
+                .await?,
+        ),
         None => None,
     };
     let asking = visit.clone();
@@ -124,14 +125,12 @@ impl Lookup {
                 failure.0.message
             )))],
         };
-        let values: Vec<(String, String)> =
-            self.sent.iter().map(|(name, value)| (name.clone(), value.clone().unwrap_or_default())).collect();
         let title = if self.prediction.is_some() { "What the model got" } else { "Values" };
         LookedUp {
             section: Section::new(title, facts).and(table.rows(rows)).and_all(notes),
             commands: service::commands(
                 &self.subject.reference(),
-                &values,
+                &self.sent,
                 &self.at.map(|at| at.to_string()).unwrap_or_default(),
             ),
         }

@@ -39,8 +39,8 @@ pub(crate) async fn page(Visit { app, .. }: Visit) -> Result<Reply> {
         .main(work(&app))
         .main(access(&app).await?)
         .side(Section::new("This node", facts(&status)))
-        .side(verify.and(Form::post("verify", "Verify the store")))
-        .side(Section::commands(
+        .side(app.check_everywhere().is_ok().then(|| verify.and(Form::post("verify", "Verify the store"))))
+        .elsewhere(Section::commands(
             "lineate cluster status\nlineate access list",
             "store.sql(\"SELECT * FROM system.nodes\").to_pandas()",
         ));

@@ -7,7 +7,7 @@ use lineate_proto::v1::{Annotations, Service, View, definition::Definition};
 use lineate_service::{
     App, catalog,
     lineage::{self, users::Users},
-    models::Summary,
+    models::{self, Summary},
 };
 use lineate_types::Name;
 
@@ -135,12 +135,12 @@ pub(super) fn aliases(aliases: &[Name]) -> Cell {
     Cell::joined(aliases.iter().map(|alias| Cell::badge(alias.as_str(), Tone::Accent)), " ")
 }
 
-/// The first metrics of a model, on one line.
-pub(super) fn metrics(model: &Summary) -> Cell {
-    let metric =
-        |(name, value): &(String, String)| Cell::quiet(&words::cut(name, 40)).and(number(value));
-    let more = (model.metrics.len() > LISTED_METRICS).then(|| Cell::quiet("…"));
-    Cell::joined(model.metrics.iter().take(LISTED_METRICS).map(metric).chain(more), " · ")
+/// The first metrics of a model, on one line. Reads from disk, so it must run on a blocking thread.
+pub(super) fn metrics(app: &App, model: &Summary) -> Cell {
+    let Ok(metrics) = models::metrics(app, model) else { return Cell::quiet("unknown") };
+    let metric = |(name, value): (&String, &String)| Cell::quiet(&words::cut(name, 40)).and(number(value));
+    let more = (metrics.len() > LISTED_METRICS).then(|| Cell::quiet("…"));
+    Cell::joined(metrics.iter().take(LISTED_METRICS).map(metric).chain(more), " · ")
 }
 
 /// The value of a metric: as it was given, unless that has many digits.

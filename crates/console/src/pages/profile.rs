@@ -106,7 +106,10 @@ async fn of_dataset(visit: &Visit, subject: &Subject) -> Result<Vec<Block>> {
             Cell::from(words::cut(&label(bin), 40))
                 .and(Cell::quiet(&words::percent(bin.count, profile.sampled)))
         });
-        let chart = (!profile.bins.is_empty()).then(|| Cell::chart(Chart::spark(name, bars(profile))));
+        // In so small a chart, the bar of all other values would flatten the rest.
+        let named = bars(profile).into_iter().zip(&profile.bins).filter(|(_, bin)| bin.label.is_some());
+        let named: Vec<Bar> = named.map(|(bar, _)| bar).collect();
+        let chart = (!named.is_empty()).then(|| Cell::chart(Chart::spark(name, named)));
         let mean = profile.mean.map(|mean| Cell::from(words::rounded(mean)));
         vec![
             name.as_str().into(),

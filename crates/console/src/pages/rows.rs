@@ -31,16 +31,17 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         "default" => None,
         mode => match_mode("mode", mode).map_err(Error::from)?,
     };
-    let found = key_rows::read(&visit.app, &view, &key, at, mode).await?;
+    let feature = visit.field("feature");
+    let found = key_rows::read(&visit.app, &view, &key, (at, mode), feature).await?;
     let pairs = view
         .keys
         .iter()
         .zip(&key)
         .map(|(column, value)| format!("{} = {}", column.name, words::cut(value, 80)));
     let title = if key.is_empty() { view.name.to_string() } else { pairs.collect::<Vec<_>>().join(", ") };
-    let lead = match view.aggregates().and(view.reach()) {
+    let lead = match key_rows::window(&view, feature) {
         Some(window) => format!(
-            "The events in the {window} up to {}, newest first, with their duplicates and corrections.",
+            "The events in the {window} before {}, newest first, with their duplicates and corrections.",
             words::time(at)
         ),
         None => format!("The rows that happened up to {}, newest first.", words::time(at)),
@@ -52,14 +53,22 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         .about(Cell::from("Rows in").and(Cell::node(&subject.title)))
         .lead(&lead)
         .place("search");
-    let section = Section::new("Rows", table(&view, &found, visit.field("feature"))).and_all(more);
-    Ok(Reply::Page(page.wide(section).wide(commands(&visit, &view, &key, at))))
+    let section = Section::new("Rows", table(&view, &found, feature)).and_all(more);
+    Ok(Reply::Page(page.wide(section).elsewhere(commands(&visit, &view, &key, at))))
 }
 
 fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str) -> Table {
     let stored = &found.view;
     let features = stored.features.iter().map(|feature| feature.name.as_str());
-    let (first, others): (Vec<&str>, Vec<&str>) = features.partition(|name| *name == wanted);
+    let is_input = |name: &str| match view.aggregate(wanted) {
+        Some(aggregate) => {
+            let inputs =
+                aggregate.value.iter().chain(&aggregate.filter).flat_map(|expression| &expression.inputs);
+            inputs.chain(aggregate.bucket.iter().map(|one| &one.column)).any(|input| input.as_str() == name)
+        }
+        None => name == wanted,
+    };
+    let (first, others): (Vec<&str>, Vec<&str>) = features.partition(|name| is_input(name));
     let features: Vec<&str> = first.into_iter().chain(others.into_iter().take(OTHER_FEATURES)).collect();
     let row = |row: &KeyRow| {
         let value = |name: &str| match (found.schema.field_with_name(name), row.values.column_by_name(name)) {
@@ -75,6 +84,7 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str) -> Table {
             (Usage::Later, _) => Cell::badge("not known yet", Tone::Warning),
         };
         let deleted = (value("__deleted") == true).then(|| Cell::badge("deleted", Tone::Bad));
+        let withdrawn = row.is_withdrawn.then(|| Cell::badge("withdrawn since", Tone::Bad));
         let load = row.load.as_ref().map(|load| {
             Cell::link(load.name.as_ref().map_or("load", |name| name.as_str()), links::node(&load.title()))
         });
@@ -85,7 +95,7 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str) -> Table {
         let origin = Cell::joined([file.into(), load.into()], " · ").or("pushed");
         let known = stored.created_time.as_ref().map(|name| time(name.as_str()));
         let values = features.iter().map(|name| Cell::value(&value(name)));
-        [time(stored.event_time.as_str()).and(usage).and(deleted)]
+        [time(stored.event_time.as_str()).and(usage).and(deleted).and(withdrawn)]
             .into_iter()
             .chain(values)
             .chain([origin, known.into(), time("__commit_time")])

@@ -113,7 +113,7 @@ fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Resul
         .place("search")
         .searched(text)
         .wide(section.and(table).and_all(pager))
-        .wide(commands(request)))
+        .elsewhere(commands(request)))
 }
 
 fn name(hit: &Hit) -> Cell {

@@ -83,8 +83,12 @@ fn editor(visit: &Visit, result: Option<Section>) -> Page {
         .wide(Section::new("Query", form).beside(Cell::quiet("Statements only read")))
         .wide(result)
         .main(Section::new("To begin", Block::text(tables)).and(Table::new(&["Example"]).rows(examples)))
-        .side(Section::commands(
-            &format!("lineate sql {option}{}", words::for_shell(shown)),
+        .elsewhere(Section::commands(
+            &format!(
+                "lineate sql {option}{}{}",
+                if shown.starts_with('-') { "-- " } else { "" },
+                words::for_shell(shown)
+            ),
             &format!("store.sql({}).to_pandas()", words::for_python(shown)),
         ))
 }

@@ -23,6 +23,7 @@ Examples:
   lineate search team=risk --kind view     views with a tag
   lineate search --kind model              all models, with their aliases
 
+Training sets are found by their name and service, and models by their name and aliases.
 In SQL, system.views, system.features and system.services have owners, descriptions and tags, and system.model_metrics \
 has the metrics of models.";
 

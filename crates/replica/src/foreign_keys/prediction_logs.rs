@@ -26,7 +26,7 @@ const NAME_BYTES: usize = 63;
 /// The length of the hash at the end of a name that is too long or taken.
 const HASH_DIGITS: usize = 8;
 
-/// A service of which a log has key columns.
+/// A service, with the key columns that a log has of it.
 struct LoggedService<'a> {
     service: &'a ServiceDefinition,
     /// Its keys in the log, without a condition.
@@ -52,6 +52,35 @@ pub(super) fn foreign_keys(catalog: &Catalog, history: HistoryId) -> Vec<Foreign
     keys
 }
 
+/// A view into which predictions are logged.
+#[derive(Debug, Clone, Copy)]
+pub struct PredictionLog<'a>(&'a ViewDefinition);
+
+impl<'a> PredictionLog<'a> {
+    /// Returns `None` if the view is no such log.
+    pub fn of(view: &'a ViewDefinition) -> Option<Self> {
+        service_column(view).map(|_| Self(view))
+    }
+
+    /// Returns the service that a row names by a title, and the feature of the log for each of its columns.
+    pub fn service(
+        self,
+        catalog: &'a Catalog,
+        title: &str,
+    ) -> Option<(&'a ServiceDefinition, BTreeMap<String, &'a Feature>)> {
+        let version = title.rsplit('/').next()?;
+        let namesakes = catalog.every_service().filter(|service| service.to_string() == version);
+        let namesakes: Vec<_> =
+            namesakes.filter_map(|service| LoggedService::of(catalog, service, self.0)).collect();
+        let service = by_title(catalog, self.0, &namesakes).get(title)?.service;
+        let columns = columns_of(catalog, service)?;
+        let logged = logged_columns(&columns, self.0)
+            .into_iter()
+            .map(|(column, feature)| (column.to_owned(), feature));
+        Some((service, logged.collect()))
+    }
+}
+
 /// Returns the column that names the service of each row, if the view is a log of predictions.
 fn service_column(view: &ViewDefinition) -> Option<&Feature> {
     let text =
@@ -62,8 +91,8 @@ fn service_column(view: &ViewDefinition) -> Option<&Feature> {
 
 fn keys_of_version(catalog: &Catalog, log: &ViewDefinition) -> Vec<ForeignKey> {
     let Some(column) = service_column(log).map(stored_field) else { return Vec::new() };
-    let services: Vec<LoggedService<'_>> =
-        catalog.every_service().filter_map(|service| LoggedService::of(catalog, service, log)).collect();
+    let services = catalog.every_service().filter_map(|service| LoggedService::of(catalog, service, log));
+    let services: Vec<LoggedService<'_>> = services.filter(|logged| !logged.keys.is_empty()).collect();
     // Each distinct key, with the values of the column `service` for which it holds.
     let mut keys: Vec<(&ForeignKey, BTreeSet<String>)> = Vec::new();
     for (title, logged) in by_title(catalog, log, &services) {
@@ -116,7 +145,6 @@ fn by_title<'s, 'a>(
 }
 
 impl<'a> LoggedService<'a> {
-    /// Returns `None` if the log has no key of the service.
     fn of(catalog: &Catalog, service: &'a ServiceDefinition, log: &ViewDefinition) -> Option<Self> {
         let columns = columns_of(catalog, service)?;
         let logged = logged_columns(&columns, log);
@@ -137,7 +165,7 @@ impl<'a> LoggedService<'a> {
             }
         }
         let is_complete = logged.len() == columns.len();
-        (!keys.is_empty()).then_some(Self { service, keys, is_complete })
+        Some(Self { service, keys, is_complete })
     }
 }
 

@@ -143,7 +143,7 @@ impl App {
 
     /// # Errors
     /// The caller does not have the required role in every project.
-    pub(crate) fn check_everywhere(&self) -> Result<()> {
+    pub fn check_everywhere(&self) -> Result<()> {
         if self.caller().has_everywhere(self.role()) { Ok(()) } else { Err(self.missing_role(Place::Store)) }
     }
 

@@ -173,7 +173,12 @@ fn related(meta: &Meta, node: &graph::Node, record: Option<&Record>) -> Vec<Hash
         Some(Record::Source(_)) => later(Kind::Load, Role::WasDerivedFrom).collect(),
         _ => Vec::new(),
     };
-    related.extend(ledger.graph().assertions_about(&node.id).map(|entry| entry.record));
+    // A long run must not push approvals out of the answer.
+    let assertions: Vec<Hash> = ledger.graph().assertions_about(&node.id).map(|entry| entry.record).collect();
+    let place = related
+        .len()
+        .min(limits::SHOWN_RECORDS.saturating_sub(assertions.len()).max(limits::SHOWN_RECORDS / 2));
+    related.splice(place..place, assertions);
     related.extend(later(Kind::Link, Role::About));
     related.extend(later(Kind::Erasure, Role::About));
     let mut seen = BTreeSet::new();

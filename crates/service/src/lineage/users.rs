@@ -21,7 +21,7 @@ pub struct Users {
     pub views: Vec<String>,
     /// The service versions by title, and whether each is retired.
     pub services: Vec<(String, bool)>,
-    /// The models whose training sets were made with these services. Those with an alias come first.
+    /// The models whose training sets were made with these services, or whose runs read the view. Those with an alias come first.
     pub models: Vec<models::Summary>,
 }
 
@@ -38,18 +38,21 @@ pub fn of_view(app: &App, view: &ViewDefinition, feature: Option<&Name>) -> Resu
     let services = catalog.services().filter(|one| one.project == view.project && reached.is_read_by(one));
     let services: Vec<&ServiceDefinition> = services.collect();
     let versions: BTreeSet<(&Name, u32)> = services.iter().map(|one| (&one.name, one.version)).collect();
-    let datasets: Vec<Hash> = {
+    let inputs: Vec<Hash> = {
         let meta = app.node().meta().read();
         let here = meta.datasets().filter(|one| one.draft.project == view.project);
         let made = here.filter(|one| versions.contains(&(&one.draft.service, one.draft.service_version)));
-        made.map(|one| one.record).collect()
+        // A run can also read a view itself. Which features it took is not known.
+        let read =
+            reached.columns.keys().filter(|_| feature.is_none()).filter_map(|id| meta.view_record(*id));
+        made.map(|one| one.record).chain(read).collect()
     };
     let service =
         |one: &ServiceDefinition| (format!("service:{}/{one}", one.project), catalog.is_retired(one));
     Ok(Users {
         views: computed.map(|view| format!("view:{}/{view}", view.project)).collect(),
         services: services.into_iter().map(service).collect(),
-        models: models_of(app, datasets)?,
+        models: models_of(app, inputs)?,
     })
 }
 
@@ -70,14 +73,19 @@ pub fn of_dataset(app: &App, dataset: Hash, most: usize) -> Result<Vec<(models::
     models_of(app, vec![dataset])?.into_iter().take(most).map(with_roles).collect()
 }
 
-/// The models that runs made after they used these training sets.
+/// The models that runs made after they used these training sets or views.
 fn models_of(app: &App, mut unvisited: Vec<Hash>) -> Result<Vec<models::Summary>> {
     let mut found = BTreeSet::new();
     while let Some(record) = unvisited.pop().filter(|_| found.len() < VISITED) {
         let meta = app.node().meta().read();
+        let kind = |id: &Hash| meta.ledger().entry(id).map(|entry| entry.kind);
+        let is_view = kind(&record) == Some(Kind::View);
         for made in meta.ledger().graph().made_from(record) {
-            match meta.ledger().entry(&made).map(|entry| entry.kind) {
-                Some(Kind::Run | Kind::RunEvent) if found.insert(made) => unvisited.push(made),
+            match kind(&made) {
+                Some(Kind::Run | Kind::RunEvent | Kind::Collection | Kind::Source) if found.insert(made) => {
+                    unvisited.push(made);
+                }
+                Some(Kind::Load | Kind::Seal) if is_view && found.insert(made) => unvisited.push(made),
                 Some(Kind::Model) => drop(found.insert(made)),
                 _ => {}
             }

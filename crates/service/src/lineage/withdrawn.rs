@@ -51,6 +51,11 @@ impl WithdrawalMarks {
         Ok(marks)
     }
 
+    /// Whether a record is a load that was withdrawn.
+    pub(crate) fn is_withdrawn(&self, record: &Hash) -> bool {
+        self.withdrawn.contains(record)
+    }
+
     /// The mark of a record, if it has one.
     pub(crate) fn of(&self, record: &Hash) -> Option<String> {
         /// More are only counted.

@@ -19,7 +19,7 @@ use crate::{App, Error, Login, Result, metrics::StatusCounts};
 pub use batch::get_batch;
 pub use large::get_features_in_pieces;
 pub use reply::{PastLookup, without_features};
-pub use request::{STRICT, get_features};
+pub use request::{STRICT, get_features, plan_of_request};
 
 /// Limits on the entities of one lookup.
 pub const LIMITS: IpcLimits = IpcLimits {

@@ -59,6 +59,23 @@ pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetF
     super::encoded(app, &plan, keys, time, reply).await
 }
 
+/// The plan that a message asks for.
+///
+/// # Errors
+/// There is no such service, or the caller lacks the role in its project.
+pub async fn plan_of_request(app: &App, request: &GetFeaturesRequest) -> Result<Arc<LookupPlan>> {
+    let reference = parse::reference("service", &request.service)?;
+    // Most requests need no second question to the leader.
+    if request.at_us.is_none()
+        && let Ok(plan) = super::plan(app, reference.project.clone(), &reference.name)
+    {
+        return Ok(plan);
+    }
+    let freshness = parse::freshness(request.max_staleness_us, request.seen_us);
+    let time = super::time(app, parse::past_time(request.at_us, &request.mode)?, freshness).await?;
+    Ok(super::plan_at(app, reference.project, &reference.name, time)?.0)
+}
+
 /// Decodes the entities of a message.
 pub(super) fn entity_rows(plan: &LookupPlan, entities: Option<Entities>) -> Result<RecordBatch> {
     match entities {

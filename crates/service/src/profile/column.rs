@@ -262,7 +262,7 @@ fn written(edge: f64, width: f64, scale: Scale) -> String {
     if (-6.0..=15.0).contains(&power) {
         return format!("{:.*}", (-power).max(0.0) as usize, edge + 0.0);
     }
-    format!("{edge:.*e}", (edge.abs().log10().floor() - power).max(0.0) as usize)
+    format!("{edge:.*e}", ((edge.abs().log10().floor() - power) as usize).min(f64::DIGITS as usize + 1))
 }
 
 #[cfg(test)]

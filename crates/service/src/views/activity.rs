@@ -1,15 +1,18 @@
 //! How much a view has, how new it is, and what was loaded into it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
-use lineate_ledger::{Record, graph};
+use lineate_ledger::{Record, graph, record::Kind};
 use lineate_node::{WantedRows, api::Freshness};
 use lineate_segment::segment::TimeRange;
 use lineate_state::{LoadId, meta::LoadState};
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, limits};
 
-use crate::{App, Result, blocking, lineage};
+use crate::{
+    App, Result, blocking,
+    lineage::{self, withdrawn::WithdrawalMarks},
+};
 
 /// What is known about the rows of a view without reading any. For a view of aggregates, these are its events.
 #[derive(Debug, Clone, Copy, Default)]
@@ -20,7 +23,8 @@ pub struct Extent {
     pub last_write: Option<TimestampUs>,
     /// The greatest event time in segments without withdrawn rows.
     newest_sealed: Option<TimestampUs>,
-    has_unsealed: bool,
+    /// No event is later, unless a row that is not sealed was written ahead of its time.
+    newest_at_most: Option<TimestampUs>,
 }
 
 /// A load of a view.
@@ -30,8 +34,8 @@ pub struct Load {
     pub node: graph::Node,
     /// The number of its files.
     pub files: usize,
-    /// When it was withdrawn, if it was.
-    pub withdrawn: Option<TimestampUs>,
+    /// Says that it was withdrawn, or made from withdrawn rows.
+    pub withdrawal: Option<String>,
 }
 
 /// A file of a load.
@@ -61,6 +65,7 @@ fn stored(app: &App, history: HistoryId) -> Extent {
     {
         extent.rows += segment.rows;
         extent.last_write = extent.last_write.max(segment.commit_times().map(|times| times.max));
+        extent.newest_at_most = extent.newest_at_most.max(Some(segment.event_times.max));
         if !segment.has_withdrawn(&withdrawn) {
             extent.newest_sealed = extent.newest_sealed.max(Some(segment.event_times.max));
         }
@@ -68,7 +73,7 @@ fn stored(app: &App, history: HistoryId) -> Extent {
     for (_, run) in history.unsealed() {
         extent.rows += run.rows.rows() as u64;
         extent.last_write = extent.last_write.max(Some(run.summary.last_commit));
-        extent.has_unsealed = true;
+        extent.newest_at_most = extent.newest_at_most.max(Some(run.summary.last_commit));
     }
     extent
 }
@@ -99,21 +104,18 @@ pub async fn newest_event(app: &App, view: &ViewDefinition) -> Result<Option<Tim
     .await
 }
 
-/// The views that a service reads, and in which nothing is as recent as their time to live. It reads no rows, so it can miss a view that
-/// has just got old ones.
+/// The views that a service reads, and in which nothing is as recent as their time to live or longest window. It reads no rows, so it can
+/// miss a view that has just got old ones.
 pub fn expired(app: &App) -> Vec<ViewDefinition> {
     let (catalog, now) = (app.catalog(), app.now());
     let services = catalog.services().filter(|one| app.may_use(&one.project) && !catalog.is_retired(one));
     let read = services.flat_map(|service| &service.features).filter_map(|one| catalog.view_by_id(one.view));
-    let newest: std::collections::BTreeMap<_, _> =
-        read.map(|view| ((&view.project, &view.name), view)).collect();
+    let read: BTreeMap<_, _> = read.map(|view| (view.id, view)).collect();
     let is_expired = |view: &&ViewDefinition| {
-        let Some(oldest) = view.ttl.map(|ttl| now.saturating_sub(ttl)) else { return false };
-        let Ok(extent) = extent(app, view) else { return false };
-        let unsealed = extent.last_write.filter(|_| extent.has_unsealed);
-        extent.newest_sealed.max(unsealed).is_some_and(|newest| newest < oldest)
+        let Some(oldest) = view.reach().map(|reach| now.saturating_sub(reach)) else { return false };
+        stored(app, view.recorded_history()).newest_at_most.is_some_and(|newest| newest < oldest)
     };
-    newest.into_values().filter(is_expired).cloned().collect()
+    read.into_values().filter(is_expired).cloned().collect()
 }
 
 /// The derived views whose last scheduled refresh failed, and why. Only the leader knows them.
@@ -129,11 +131,12 @@ pub fn failed_refreshes(app: &App) -> Vec<(ViewDefinition, String)> {
 /// The caller lacks the role in the project of the view.
 pub fn loads(app: &App, view: &ViewDefinition, skipped: usize, most: usize) -> Result<(Vec<Load>, usize)> {
     app.check_project(&view.project)?;
+    let marks = WithdrawalMarks::at(app, u64::MAX)?;
     let (meta, history) = (app.node().meta().read(), view.recorded_history());
     let all: Vec<(LoadId, &LoadState)> = meta.loads().filter(|(_, load)| load.history == history).collect();
     let load = |(_, load): &(LoadId, &LoadState)| {
-        let withdrawn = meta.withdrawn_at(load).map(|at| meta.clock_corrections().time_of(at));
-        Some(Load { node: meta.ledger().graph().node(load.record)?, files: load.files.len(), withdrawn })
+        let withdrawal = marks.of(&load.record);
+        Some(Load { node: meta.ledger().graph().node(load.record)?, files: load.files.len(), withdrawal })
     };
     Ok((all.iter().rev().skip(skipped).take(most).filter_map(load).collect(), all.len()))
 }
@@ -158,5 +161,6 @@ pub fn file_of(app: &App, load: Hash, position: u64) -> Option<LoadedFile> {
             sources.iter().zip(ends).find(|(_, end)| is_whole && position < *end)?.0
         }
     };
+    app.records().node(*record).filter(|node| node.kind == Some(Kind::Source))?;
     Some(LoadedFile { record: *record, path: lineage::note(app, *record)? })
 }

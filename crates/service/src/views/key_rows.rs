@@ -13,7 +13,7 @@ use lineate_segment::{
     schema::{EntityKeys, ViewSchema},
     segment::TimeRange,
 };
-use lineate_types::{EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
+use lineate_types::{DurationUs, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
 
 use super::activity::{LoadedFile, file_of};
 use crate::{App, Error, Result, blocking, lookup};
@@ -44,6 +44,8 @@ pub struct KeyRow {
     pub values: RecordBatch,
     /// What a lookup made of it.
     pub usage: Usage,
+    /// Whether it was withdrawn after the lookup.
+    pub is_withdrawn: bool,
     /// The load that brought it; none if it was pushed.
     pub load: Option<graph::Node>,
     /// The file of that load.
@@ -55,14 +57,14 @@ pub struct KeyRow {
 pub enum Usage {
     /// It returned its values.
     Returned,
-    /// It could see the row. For aggregates, it is in the longest window.
+    /// It could see the row. For aggregates, it is in the window.
     Visible,
     /// The row was not known yet.
     Later,
 }
 
 /// Reads the rows of a key that happened up to a time. `key` has the text of each key column. Without a mode, the view's own decides
-/// which rows are visible.
+/// which rows are visible. For aggregates, they are those in the window of `feature`, or else in the longest one.
 ///
 /// # Errors
 /// The key does not fit, the caller lacks the role in the project, or a segment is damaged.
@@ -70,16 +72,20 @@ pub async fn read(
     app: &App,
     view: &ViewDefinition,
     key: &[String],
-    at: TimestampUs,
-    mode: Option<MatchMode>,
+    (at, mode): (TimestampUs, Option<MatchMode>),
+    feature: &str,
 ) -> Result<KeyRows> {
     app.check_project(&view.project)?;
     let permit = app.stream_permit()?;
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
     let (stored, keys) = (Arc::new(stored_view(app, view)?), Some(vec![encode(view, key)?]));
-    let window = view.aggregates().and(view.reach());
-    let event_times =
-        TimeRange { min: window.map_or(TimestampUs::MIN, |reach| at.saturating_sub(reach)), max: at };
+    let window = window(view, feature);
+    let event_times = match window {
+        Some(window) => {
+            TimeRange { min: at.saturating_sub(window), max: TimestampUs(at.0.saturating_sub(1)) }
+        }
+        None => TimeRange { min: TimestampUs::MIN, max: at },
+    };
     let open = |versions| {
         let wanted = WantedRows { versions, keys: keys.clone(), event_times };
         app.node().reads().open_rows(stored.clone(), up_to, wanted, Arc::default())
@@ -94,7 +100,8 @@ pub async fn read(
             None => newest(&stored, &latest.seen_at(at, mode))?,
         };
         // A row that was withdrawn since is only among the visible ones.
-        let mut rows = newest(&stored, &all)?;
+        let present = newest(&stored, &all)?;
+        let mut rows = present.clone();
         rows.extend(visible.clone());
         let loads: BTreeMap<i64, _> = {
             let meta = app.node().meta().read();
@@ -113,12 +120,23 @@ pub async fn read(
                 (false, false) => Usage::Later,
             };
             let file = load.and_then(|load| file_of(&app, load, ordinal.unsigned_abs()));
-            KeyRow { values, usage, load: load.and_then(|load| app.records().node(load)), file }
+            KeyRow {
+                values,
+                usage,
+                is_withdrawn: !present.contains_key(&rank),
+                load: load.and_then(|load| app.records().node(load)),
+                file,
+            }
         };
         let rows = rows.into_iter().take(MOST_ROWS).map(row).collect();
         Ok(KeyRows { schema: ranked_history_schema(&stored), view: stored, rows, has_more })
     })
     .await
+}
+
+/// The window of a feature, or the longest one. None unless the view has aggregates.
+pub fn window(view: &ViewDefinition, feature: &str) -> Option<DurationUs> {
+    view.aggregate(feature).map(|aggregate| aggregate.window).or(view.aggregates().and(view.reach()))
 }
 
 /// The view whose rows are found by the keys of this one.

@@ -121,9 +121,20 @@ pub async fn write_lines(
     let pusher = open(app, view, reading)?.with_options(&FileOptions::default(), allows_absent);
     let position = match key {
         Some(key) => {
-            let ViewDefinition { project, name, .. } = catalog::view_named(app, view)?;
+            let ViewDefinition { project, name, id, .. } = catalog::view_named(app, view)?;
+            // A new version must not change the scope of a key. A view that is removed and defined again must.
+            let first = app
+                .node()
+                .meta()
+                .read()
+                .catalog()
+                .view_versions(&project, &name)
+                .first()
+                .map(|first| first.id);
+            let named = parse::reference("view", view)?.name.version.unwrap_or(0);
+            let scope = format!("{} {named}\n", first.unwrap_or(id).0);
             // Only these two hashes of the key are stored. So without it, the fingerprint says nothing about the rows.
-            let secret = Hash::of(&[format!("{project}/{name}\n").as_bytes(), key].concat());
+            let secret = Hash::of(&[scope.as_bytes(), key].concat());
             let found_by = Fingerprint::of(secret.as_bytes(), b"session");
             let (session, epoch) = app.node().writes().keyed_session(app.principal(), found_by).await?;
             let rows = lines.clone();
@@ -132,7 +143,11 @@ pub async fn write_lines(
         }
         None => None,
     };
-    let push = pusher.prepare(InputRows::Ndjson(lines), 0, position).await?;
+    let push = pusher.prepare(InputRows::Ndjson(lines), 0, position).await.map_err(|error| match error {
+        // Repeating it would not help.
+        lineate_node::Error::ResourceExhausted(too_large) => Error::Invalid(too_large),
+        other => other.into(),
+    })?;
     let written = async { pusher.write(push).await?.await }.await;
     let Written { commit_time, rows, repeated, notices } = written.map_err(|error| match error {
         lineate_node::Error::Refused(Refusal::SequenceReused { .. }) => Error::State(lineate_state::Error::Conflict(

@@ -188,7 +188,7 @@ pub(super) fn begin(catalog: &Catalog, view: &mut ViewDefinition) {
 /// in the file.
 pub(super) fn fill_after_rename(
     before: &Catalog,
-    file: &authored::Definitions,
+    in_file: &BTreeSet<&Name>,
     view: &ViewDefinition,
 ) -> Option<String> {
     let has = |other: &ViewDefinition, feature: &Feature| {
@@ -198,7 +198,7 @@ pub(super) fn fill_after_rename(
         (&other.project, &other.entity, &other.keys) == (&view.project, &view.entity, &view.keys)
             && other.computation.is_none()
             && view.identity.is_none()
-            && file.views.iter().all(|defined| defined.name != other.name)
+            && !in_file.contains(&other.name)
             && view.features.iter().all(|feature| has(other, feature))
     };
     let old = &before.views().filter(may_be).last()?.name;
@@ -226,11 +226,11 @@ pub(super) fn moved_writes(
 ) -> Result<Vec<MovedWrites>, Error> {
     let mut moved = Vec::new();
     for view in added {
-        let wanted = VersionedName { name: view.name.clone(), version: None };
-        let Ok(from) = before.view(&view.project, &wanted) else { continue };
+        let Some(from) = before.view_versions(&view.project, &view.name).pop() else { continue };
         if from.history == view.history || view.computation.is_some() {
             continue;
         }
+        let wanted = VersionedName { name: view.name.clone(), version: None };
         let receivers = after.receivers(&view.project, &wanted)?;
         let also = receivers.into_iter().filter_map(|receiver| {
             let read_by = receiver.read_by?.to_string();

@@ -23,8 +23,10 @@ use crate::Refusal;
 pub struct Sessions {
     bounds: Bounds,
     sessions: BTreeMap<SessionId, Session>,
-    /// The sessions by the time of their last use.
+    /// The sessions without a key, by the time of their last use.
     uses: BTreeSet<(TimestampUs, SessionId)>,
+    /// The same for those with a key. There is one for each push, so they must not evict the others.
+    keyed_uses: BTreeSet<(TimestampUs, SessionId)>,
     /// The sessions that have a key, by their agent and this key.
     keyed: BTreeMap<(Hash, [u8; 16]), SessionId>,
     last_issued: SessionId,
@@ -36,7 +38,7 @@ pub struct Sessions {
 /// The limits of what is remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The number of sessions.
+    /// The number of sessions with a key, and of those without.
     pub sessions: usize,
     /// The number of replies per session.
     pub replies_per_session: usize,
@@ -109,6 +111,7 @@ impl Sessions {
             bounds,
             sessions: BTreeMap::new(),
             uses: BTreeSet::new(),
+            keyed_uses: BTreeSet::new(),
             keyed: BTreeMap::new(),
             last_issued: SessionId(0),
             replies: 0,
@@ -192,8 +195,9 @@ impl Sessions {
         let id = position.session;
         // The request itself may have opened another session, which evicted this one.
         let Some(session) = self.sessions.get_mut(&id) else { return };
-        self.uses.remove(&(session.last_used, id));
-        self.uses.insert((at, id));
+        let uses = if session.key.is_some() { &mut self.keyed_uses } else { &mut self.uses };
+        uses.remove(&(session.last_used, id));
+        uses.insert((at, id));
         (session.last_used, session.last_sequence) = (at, position.sequence);
         session.replies.push_back(Remembered { fingerprint: position.fingerprint, reply });
         self.replies += 1;
@@ -222,7 +226,7 @@ impl Sessions {
     /// Adds or replaces a session.
     fn put(&mut self, id: SessionId, session: Session) {
         self.remove(id);
-        self.uses.insert((session.last_used, id));
+        self.uses_of(&session).insert((session.last_used, id));
         self.replies += session.replies.len();
         self.keyed.extend(session.key.map(|key| ((session.agent, key.0), id)));
         self.sessions.insert(id, session);
@@ -231,7 +235,7 @@ impl Sessions {
 
     fn remove(&mut self, id: SessionId) {
         if let Some(session) = self.sessions.remove(&id) {
-            self.uses.remove(&(session.last_used, id));
+            self.uses_of(&session).remove(&(session.last_used, id));
             self.replies -= session.replies.len();
             if let Some(key) = session.key {
                 self.keyed.remove(&(session.agent, key.0));
@@ -240,10 +244,16 @@ impl Sessions {
         }
     }
 
+    const fn uses_of(&mut self, session: &Session) -> &mut BTreeSet<(TimestampUs, SessionId)> {
+        if session.key.is_some() { &mut self.keyed_uses } else { &mut self.uses }
+    }
+
     fn forget_oldest(&mut self) {
-        while (self.sessions.len() > self.bounds.sessions || self.replies > self.bounds.replies)
-            && let Some((_, oldest)) = self.uses.first().copied()
-        {
+        loop {
+            let is_over =
+                |uses: &&BTreeSet<_>| uses.len() > self.bounds.sessions || self.replies > self.bounds.replies;
+            let over = [&self.uses, &self.keyed_uses].into_iter().filter(is_over);
+            let Some((_, oldest)) = over.filter_map(BTreeSet::first).min().copied() else { return };
             self.remove(oldest);
         }
     }

@@ -124,3 +124,15 @@ fn key_belongs_to_its_agent_and_ends_after_a_day_or_with_its_session() {
     assert_eq!([open(ann, 2, day + 1), open(ann, 3, day + 2), open(ann, 1, day + 3)], [4, 5, 6]);
     assert_eq!(sessions.keyed.len(), 2);
 }
+
+#[test]
+fn keys_and_the_sessions_of_clients_do_not_evict_each_other() {
+    let (mut sessions, ann) = (Sessions::with_bounds(BOUNDS), agent("ann"));
+    let (client, _) = sessions.open(ann, None, TimestampUs(0)).expect("opens");
+    let keyed = [1, 2, 3, 4, 5].map(|key| sessions.open_keyed(ann, Fingerprint([key; 16]), TimestampUs(1)).0);
+    assert!(sessions.get(client).is_some());
+    for _ in 0..5 {
+        sessions.open(ann, None, TimestampUs(2)).expect("opens");
+    }
+    assert_eq!(keyed.map(|id| sessions.get(id).is_some()), [false, false, true, true, true]);
+}

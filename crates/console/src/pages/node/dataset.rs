@@ -2,7 +2,11 @@
 
 use lineate_ledger::record::InputRole;
 use lineate_proto::v1::{Dataset, DatasetColumn, ViewMatches};
-use lineate_service::{App, datasets, lineage::{note, users}, models::Summary};
+use lineate_service::{
+    App, datasets,
+    lineage::{note, users},
+    models::Summary,
+};
 use lineate_types::TimestampUs;
 
 use super::detail::{Detail, may_write};
@@ -53,13 +57,13 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         )
         .wide(Section::new("Profiles", profiles))
         .main(matches(subject, &dataset))
-        .main(used_by(&models))
+        .main(used_by(app, &models))
         .main(hashes(&dataset))
         .side(Section::new("How it was made", facts(app, subject, &dataset, detail)))
         .side(detail.verification("Repeats the join from the stored rows, and compares every hash."))
         .side(detail.approvals(may_write(app, &subject.node)))
         .side(versions.section())
-        .side(commands)
+        .elsewhere(commands)
         .below(lineage::around(app, &subject.node, 2, 1)?))
 }
 
@@ -75,10 +79,10 @@ fn matches(subject: &Subject, dataset: &Dataset) -> Section {
     Section::new("Matches", table.rows(dataset.matches.iter().map(row)))
 }
 
-fn used_by(models: &[(Summary, Vec<InputRole>)]) -> Section {
+fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)]) -> Section {
     let row = |(model, roles): &(Summary, Vec<InputRole>)| {
         let roles = Cell::joined(roles.iter().map(|role| role.to_string().into()), ", ");
-        vec![Cell::node(&model.title).and(parts::aliases(&model.aliases)), roles, parts::metrics(model)]
+        vec![Cell::node(&model.title).and(parts::aliases(&model.aliases)), roles, parts::metrics(app, model)]
     };
     let tests = models.iter().filter(|(_, roles)| roles.contains(&InputRole::Test)).count() as u64;
     let table = Table::new(&["Model", "Used for", "Metrics"])
@@ -100,7 +104,9 @@ fn hashes(dataset: &Dataset) -> Section {
     };
     Section::new(
         "Columns",
-        Table::new(&["Name", "Type", "From", "Hash of the values"]).rows(dataset.columns.iter().map(row)),
+        Table::new(&["Name", "Type", "From", "Hash of the values"])
+            .at_most(dataset.columns.len())
+            .rows(dataset.columns.iter().map(row)),
     )
 }
 

@@ -54,7 +54,9 @@ pub(crate) async fn differences(visit: Visit) -> Result<Reply> {
         let command = format!("lineate diff {} {}", words::for_shell(left), words::for_shell(right));
         let page = Page::new("Differences").about(Cell::node(left).and("and").and(Cell::node(right)));
         let page = page.main(Section::new("Data and code", table));
-        Ok(Reply::Page(page.side(Section::commands(&command, &format!("store.diff({first}, {second})")))))
+        Ok(Reply::Page(
+            page.elsewhere(Section::commands(&command, &format!("store.diff({first}, {second})"))),
+        ))
     })
     .await
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_proto::v1::{self, DiffRequest, Model, ModelFile, ShowModelRequest, node_detail::Move};
 use lineate_service::{
     App,
-    lineage::diff,
+    lineage::{diff, resolve},
     models::{self, Summary},
 };
 use lineate_types::TimestampUs;
@@ -26,21 +26,19 @@ use crate::{
 
 const LISTED_VERSIONS: usize = 15;
 /// The metrics among the large figures.
-const FIGURES: usize = 5;
+const FIGURES: usize = 4;
 const USUAL_ALIAS: &str = "production";
 
 /// Reads from disk, so it must run on a blocking thread.
 pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail) -> Result<Page> {
     let (app, reference) = (&visit.app, subject.reference());
-    let model = show(app, &reference)?;
     let versions =
         models::summaries(app, |one| one.draft.project == subject.project && one.draft.name == subject.name)?;
     let own = versions.iter().find(|one| one.record == subject.node.id);
     let own = own.ok_or_else(|| Failure::not_found(format!("{} was removed", subject.title)))?;
     let other = compared(visit, subject, &versions)?;
-    let other_model = other.map(|other| show(app, other.title.trim_start_matches("model:"))).transpose()?;
-    let newest =
-        versions.last().and_then(|newest| version_of(newest).parse().ok()).unwrap_or(subject.version);
+    let (model, other_model) = (show(app, own)?, other.map(|other| show(app, other)).transpose()?);
+    let newest = versions.last().map_or(subject.version, |newest| newest.version);
     let mut page = subject
         .page(newest, parts::aliases(&own.aliases).and(parts::standing(own)))
         .action("Lineage", links::lineage(&subject.title))
@@ -56,12 +54,14 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail) -> Result<
     );
     let writes = may_write(app, &subject.node);
     Ok(page
+        .figure("Training rows", training_rows(app, &model))
+        .figure("Approvals", Cell::number(own.approvals as u64))
         .figure("Trained", Cell::age(own.created, app.now()).below(&words::time(own.created)))
         .wide(lineage::around(app, &subject.node, u32::MAX, 1)?)
         .main(values("Metrics", &model, other_model.as_ref(), |model| &model.metrics))
         .main(values("Parameters", &model, other_model.as_ref(), |model| &model.parameters))
         .main(other.map(|other| differences(subject, other, &versions)))
-        .main(version_list(subject, &versions))
+        .main(version_list(app, subject, &versions))
         .main(files(&model))
         .side(Section::new("Training", facts(&model, detail)))
         .side(detail.approvals(writes))
@@ -70,7 +70,7 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail) -> Result<
         .side(detail.verification(
             "Repeats the joins of its training sets, and hashes every record and file behind it.",
         ))
-        .side(commands))
+        .elsewhere(commands))
 }
 
 /// What differs in all that two versions were made from. It can compare labels, so the page of a model defers it.
@@ -119,27 +119,24 @@ pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
         .into())
 }
 
-fn show(app: &App, reference: &str) -> Result<Model> {
-    Ok(models::show(app, &ShowModelRequest { model: reference.to_owned() })?)
-}
-
-/// The number of a version.
-fn version_of(model: &Summary) -> &str {
-    model.title.rsplit_once("@v").map_or("", |(_, version)| version)
+fn show(app: &App, model: &Summary) -> Result<Model> {
+    let request = ShowModelRequest { model: model.title.trim_start_matches("model:").to_owned() };
+    Ok(Model { metrics: models::metrics(app, model)?, ..models::show(app, &request)? })
 }
 
 /// The version that this one is compared with: the one that is asked for, else the live one, else the one before.
 fn compared<'a>(visit: &Visit, subject: &Subject, versions: &'a [Summary]) -> Result<Option<&'a Summary>> {
     let others = || versions.iter().rev().filter(|one| one.record != subject.node.id);
     if let Some(wanted) = visit.parsed::<u32>("against", "the number of a version")? {
-        let found = others().find(|one| version_of(one) == wanted.to_string());
+        let found = others().find(|one| one.version == wanted);
         return found
             .map(Some)
             .ok_or_else(|| Failure::not_found(format!("`{}` has no other version {wanted}", subject.name)));
     }
     let usual = others().find(|one| one.aliases.iter().any(|alias| alias.as_str() == USUAL_ALIAS));
     let earlier = || others().find(|one| one.created < subject.node.commit_time);
-    Ok(usual.or_else(earlier).or_else(|| others().last()))
+    let live = || others().find(|one| !one.aliases.is_empty());
+    Ok(usual.or_else(live).or_else(earlier).or_else(|| others().last()))
 }
 
 /// The difference of two numbers, with its sign. Whether more is better depends on the metric.
@@ -182,11 +179,11 @@ fn differences(subject: &Subject, other: &Summary, versions: &[Summary]) -> Sect
     let address = links::page("differences", &[("left", &other.title), ("right", &subject.title)]);
     let others = versions.iter().rev().filter(|one| one.record != subject.node.id).map(|one| {
         let aliases = one.aliases.iter().map(|alias| format!(" {alias}"));
-        (version_of(one), format!("v{}{}", version_of(one), aliases.collect::<String>()))
+        (one.version.to_string(), format!("v{}{}", one.version, aliases.collect::<String>()))
     });
     let form = Form::get("node", "Compare").hidden("name", &subject.title).choice(
         ("against", "Compare with"),
-        version_of(other),
+        &other.version.to_string(),
         others,
     );
     Section::of("Differences", (versions.len() > 2).then(|| form.into()).into_iter().collect())
@@ -194,17 +191,17 @@ fn differences(subject: &Subject, other: &Summary, versions: &[Summary]) -> Sect
 }
 
 /// The newest versions, and all that have an alias.
-fn version_list(subject: &Subject, versions: &[Summary]) -> Section {
+fn version_list(app: &App, subject: &Subject, versions: &[Summary]) -> Section {
     let is_shown = |one: &Summary| one.record == subject.node.id;
     let newest_first = versions.iter().rev().enumerate();
     let listed = newest_first
         .filter(|(place, one)| *place < LISTED_VERSIONS || !one.aliases.is_empty() || is_shown(one));
     let row = |(_, one): (usize, &Summary)| {
-        let name = Cell::link(&format!("v{}", version_of(one)), links::node(&one.title));
+        let name = Cell::link(&format!("v{}", one.version), links::node(&one.title));
         let name = name
             .and(is_shown(one).then(|| Cell::badge("this one", Tone::Plain)))
             .and(parts::aliases(&one.aliases));
-        vec![name, parts::metrics(one), parts::standing(one), Cell::time(one.created)]
+        vec![name, parts::metrics(app, one), parts::standing(one), Cell::time(one.created)]
     };
     let table = Table::new(&["Version", "Metrics", "Review", "Trained"]).rows(listed.map(row));
     let all = match versions.len() > LISTED_VERSIONS {
@@ -212,6 +209,16 @@ fn version_list(subject: &Subject, versions: &[Summary]) -> Section {
         false => Cell::number(versions.len() as u64),
     };
     Section::new("Versions", table).beside(all)
+}
+
+fn dataset_title(dataset: &str) -> String {
+    if dataset.contains(':') { dataset.to_owned() } else { format!("dataset:{dataset}") }
+}
+
+fn training_rows(app: &App, model: &Model) -> Cell {
+    let rows = |dataset: &String| resolve(app, &dataset_title(dataset)).ok()?.rows;
+    let rows = model.datasets.iter().map(rows).sum::<Option<u64>>().filter(|_| !model.datasets.is_empty());
+    Cell::from(rows.map(Cell::number)).or("unknown")
 }
 
 fn files(model: &Model) -> Option<Section> {
@@ -224,9 +231,7 @@ fn files(model: &Model) -> Option<Section> {
 }
 
 fn facts(model: &Model, detail: &Detail) -> Facts {
-    let dataset = |title: &String| {
-        Cell::node(&if title.contains(':') { title.clone() } else { format!("dataset:{title}") })
-    };
+    let dataset = |dataset: &String| Cell::node(&dataset_title(dataset));
     let run =
         detail.shown.run.as_ref().map(|run| Cell::node(&run.title).and(Cell::quiet(&detail.shown.run_state)));
     let by = detail.related.iter().find_map(|(_, record)| record.principal());

@@ -67,7 +67,7 @@ pub(super) fn page(app: &App, node: &graph::Node, detail: &Detail) -> Result<Pag
         .side(Section::new("In the ledger", ledger))
         .side(can_be_approved.then(|| detail.approvals(may_write(app, node))))
         .side(has_lineage.then(|| detail.verification("Hashes this record and all that it was made from.")))
-        .side(commands))
+        .elsewhere(commands))
 }
 
 fn fields(app: &App, detail: &Detail) -> Facts {

@@ -37,8 +37,8 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         .add("Record", Cell::hash(&service.record));
     let retired =
         service.retired.then(|| Notice::warning("This version is retired, and answers no more lookups."));
-    let example: Vec<(String, String)> =
-        sent_columns(&service).map(|one| (one.name.clone(), "VALUE".into())).collect();
+    let example: Vec<(String, Option<String>)> =
+        sent_columns(&service).map(|one| (one.name.clone(), Some("VALUE".into()))).collect();
     let (found, commands) = match looked_up {
         Some(LookedUp { section, commands }) => (Some(section), commands),
         None => (None, commands(&subject.reference(), &example, "")),
@@ -53,7 +53,7 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         .main(features(subject, &service))
         .side(Section::new("Definition", facts))
         .side(versions.section())
-        .side(commands)
+        .elsewhere(commands)
         .below(lineage::around(app, &subject.node, 1, 2)?))
 }
 
@@ -66,15 +66,17 @@ pub(in crate::pages) fn sent_columns(service: &Service) -> impl Iterator<Item = 
 /// The form that finds a prediction in the project of a service or model. None if the project logs none.
 pub(super) fn prediction_form(visit: &Visit, subject: &Subject) -> Option<Form> {
     let form = Form::post("lookup", "Find the prediction").hidden("project", subject.project.as_str());
+    let form = form.hidden("near", subject.name.as_str());
     let form = form.required("prediction", "Prediction id", visit.field("prediction"), "");
     (!predictions::logs(&visit.app, &subject.project).is_empty()).then_some(form)
 }
 
 /// The command, the Python and the request for one lookup.
-pub(in crate::pages) fn commands(service: &str, values: &[(String, String)], at: &str) -> Section {
+pub(in crate::pages) fn commands(service: &str, values: &[(String, Option<String>)], at: &str) -> Section {
     let pairs: Vec<String> = values
         .iter()
         .map(|(name, value)| {
+            let value = value.as_deref().unwrap_or_default();
             format!("{name}={}", value.replace('%', "%25").replace(',', "%2C").replace('=', "%3D"))
         })
         .collect();
@@ -83,7 +85,14 @@ pub(in crate::pages) fn commands(service: &str, values: &[(String, String)], at:
     let mut request = serde_json::json!({"entities": [entity]});
     if !values.is_empty() {
         command += &format!(" --entity {}", words::for_shell(&pairs.join(",")));
-        python += &format!(", {entity}");
+        let item = |(name, value): &(String, Option<String>)| {
+            format!(
+                "{}: {}",
+                words::for_python(name),
+                value.as_deref().map_or_else(|| "None".to_owned(), words::for_python)
+            )
+        };
+        python += &format!(", {{{}}}", values.iter().map(item).collect::<Vec<_>>().join(", "));
     }
     if let Some(request) = request.as_object_mut().filter(|_| !at.is_empty()) {
         command += &format!(" --at {at}");
@@ -122,6 +131,8 @@ fn features(subject: &Subject, service: &Service) -> Section {
         };
         vec![name, Cell::code(&feature.r#type), from, Cell::code(&feature.key_columns.join(", "))]
     };
-    let table = Table::new(&["Column", "Type", "From", "By"]).rows(service.features.iter().map(row));
+    let table = Table::new(&["Column", "Type", "From", "By"])
+        .at_most(service.features.len())
+        .rows(service.features.iter().map(row));
     Section::new("Features", table).beside(Cell::number(service.features.len() as u64))
 }

@@ -70,7 +70,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .side(Section::new("Definition", facts(&subject, &view)))
             .side(versions.section())
             .side(detail.approvals(may_write(app, &subject.node)))
-            .side(Section::commands(
+            .elsewhere(Section::commands(
                 &format!("lineate show {}", subject.title),
                 &format!("store.view(\"{}\")", subject.reference()),
             ));
@@ -97,7 +97,8 @@ fn freshness(
     now: TimestampUs,
 ) -> Option<(Cell, Option<Notice>)> {
     let Some(newest) = newest else { return Some((Cell::badge("empty", Tone::Warning), None)) };
-    let reach = view.reach()?;
+    // Rows of the future say nothing about what lookups find now.
+    let reach = view.reach().filter(|_| newest <= now)?;
     if newest >= now.saturating_sub(reach) {
         return Some((Cell::badge("fresh", Tone::Good), None));
     }
@@ -170,7 +171,9 @@ fn loads(visit: &Visit, subject: &Subject, view: &ViewDefinition) -> Result<Sect
     };
     let chart = (all > 4).then(|| Chart::columns("Load", drawn.iter().rev().map(bar).collect()).into());
     let row = |load: &Load| {
-        let withdrawn = load.withdrawn.map(|at| Cell::badge("withdrawn", Tone::Bad).hint(&at.to_string()));
+        let withdrawn = load.withdrawal.as_deref().map(|mark| {
+            Cell::badge(if mark == "withdrawn" { mark } else { "withdrawn rows" }, Tone::Bad).hint(mark)
+        });
         vec![
             Cell::link(&name(load), links::node(&load.node.title())).and(withdrawn),
             files(app, load),

@@ -73,10 +73,10 @@ pub(crate) fn annotation_updates(
     changes: &[Change],
     notes: &[Note],
 ) -> Vec<AnnotationUpdate> {
-    let mut updates = Vec::new();
-    for change in changes {
-        let Some((kind, name)) = definition(change) else { continue };
-        let of_it = notes.iter().filter(|note| note.kind == kind && note.name == name);
+    let (mut updates, mut by_name) = (Vec::new(), BTreeMap::<&Name, Vec<&Note>>::new());
+    notes.iter().for_each(|note| by_name.entry(&note.name).or_default().push(note));
+    for (kind, name) in changes.iter().filter_map(definition) {
+        let of_it = by_name.get(&name).into_iter().flatten().filter(|note| note.kind == kind);
         let said: BTreeMap<Subject, &str> =
             of_it.map(|note| (subject(note.predicate, &note.text), note.text.as_str())).collect();
         updates.extend(updates_of(replica, project, kind, &name, said));

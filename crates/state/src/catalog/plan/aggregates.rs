@@ -86,9 +86,8 @@ impl Planner<'_> {
     }
 
     fn add_aggregates(&mut self, view: ViewDefinition, events: &ViewDefinition, has_new_copy: bool) {
-        let wanted = VersionedName { name: view.name.clone(), version: None };
-        let (kind, mut details, breaks) = match self.catalog.view(&self.project, &wanted) {
-            Ok(present) => {
+        let (kind, mut details, breaks) = match self.catalog.view_versions(&self.project, &view.name).pop() {
+            Some(present) => {
                 let (id, version, history) = (present.id, present.version, present.history);
                 if *present == (ViewDefinition { id, version, history, ..view.clone() }) {
                     return self.push_change(
@@ -101,7 +100,7 @@ impl Planner<'_> {
                 }
                 (ChangeKind::Changed, self.differences(present, &view), self.users_of(present))
             }
-            Err(_) => {
+            None => {
                 let summary = format!("{}, from the events of {events}", summary(&view));
                 (ChangeKind::New, vec![summary], Vec::new())
             }

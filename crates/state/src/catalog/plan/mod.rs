@@ -14,9 +14,7 @@ use std::{
     fmt,
 };
 
-use lineate_types::{
-    DataType, EntityDefinition, KeyType, Name, NodeKind, ServiceDefinition, VersionedName, ViewDefinition,
-};
+use lineate_types::{DataType, EntityDefinition, KeyType, Name, NodeKind, ServiceDefinition, ViewDefinition};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -205,6 +203,8 @@ struct Planner<'a> {
     before: &'a Catalog,
     check: &'a CheckExpression<'a>,
     file: &'a authored::Definitions,
+    /// The names of the views in the file.
+    view_names: BTreeSet<&'a Name>,
     project: Name,
     changes: Vec<Change>,
     changed_answers: Vec<ChangedAnswers>,
@@ -230,6 +230,7 @@ impl<'a> Planner<'a> {
             before,
             check,
             file,
+            view_names: file.views.iter().map(|view| &view.name).collect(),
             project: file.project.clone(),
             changes: Vec::new(),
             changed_answers: Vec::new(),
@@ -259,8 +260,9 @@ impl Planner<'_> {
 
     /// Checks that a view does not become another kind of view, whose writers and readers would fail.
     fn check_kind(&self, authored: &authored::View) -> Result<(), Error> {
-        let wanted = VersionedName { name: authored.name.clone(), version: None };
-        let Ok(present) = self.catalog.view(&self.project, &wanted) else { return Ok(()) };
+        let Some(present) = self.catalog.view_versions(&self.project, &authored.name).pop() else {
+            return Ok(());
+        };
         let has = match (present.aggregates(), present.derived()) {
             (Some(_), _) => "aggregates",
             (_, Some(_)) => "a query",

@@ -31,8 +31,10 @@ impl Planner<'_> {
         self.note_columns(NodeKind::Service, &authored.name, request.chain(computed));
         let wanted = VersionedName { name: authored.name.clone(), version: None };
         // A retired service that is defined again gets a new version.
-        let present = self.catalog.live_service(&self.project, &wanted).ok().cloned();
         let next = self.catalog.versions_of_service(&self.project, &authored.name).len() as u32 + 1;
+        // The error for an unknown name would compare it with all others.
+        let present =
+            (next > 1).then(|| self.catalog.live_service(&self.project, &wanted).ok().cloned()).flatten();
         let (kind, version) = match &present {
             None => (ChangeKind::New, next),
             Some(present) if present.features == features && present.on_demand == on_demand => {

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ServiceDefinition, VersionedName,
-    ViewDefinition, limits,
+    DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ServiceDefinition, ViewDefinition, limits,
 };
 
 use super::{
@@ -22,8 +21,7 @@ use crate::{
 
 impl Planner<'_> {
     pub(super) fn view(&mut self, authored: &authored::View) -> Result<(), Error> {
-        let wanted = VersionedName { name: authored.name.clone(), version: None };
-        let present = self.catalog.view(&self.project, &wanted).ok().cloned();
+        let present = self.catalog.view_versions(&self.project, &authored.name).pop().cloned();
         let mut view = self.resolve_view(authored)?;
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
@@ -32,7 +30,8 @@ impl Planner<'_> {
         self.note_columns(NodeKind::View, &authored.name, features);
         let Some(present) = present else {
             let details = vec![summary(&view)];
-            let breaks = history::fill_after_rename(self.before, self.file, &view).into_iter().collect();
+            let breaks =
+                history::fill_after_rename(self.before, &self.view_names, &view).into_iter().collect();
             self.add_view(ChangeKind::New, view, details, breaks);
             return Ok(());
         };

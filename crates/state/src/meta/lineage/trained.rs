@@ -273,6 +273,20 @@ impl Meta {
         Ok(Reply::Versioned { version, record })
     }
 
+    /// The metrics that a model was registered with, and those that its run had reported until then.
+    ///
+    /// # Errors
+    /// A record is damaged.
+    pub fn metrics_of(&self, model: &ModelState) -> Result<BTreeMap<String, String>> {
+        let facts = match self.ledger.record(&model.record)? {
+            Some(Record::Model(recorded)) => self.run_facts(recorded.run)?,
+            _ => None,
+        };
+        let of_run =
+            facts.into_iter().flat_map(|facts| facts.metrics).map(|(name, value)| (name, value.to_string()));
+        Ok(of_run.chain(model.draft.metrics.iter().cloned()).collect())
+    }
+
     /// Returns the run that created a model: the one that it was registered with, or a new one.
     fn run_of_model(&self, agent: Hash, draft: &RegisterModel) -> Result<MadeBy> {
         let inputs: BTreeSet<Input> = draft.datasets.iter().map(training).collect();

@@ -28,6 +28,7 @@ pub(super) const FEATURES: SystemTable = SystemTable {
     read: |session, node| {
         Page::all(views(session).flat_map(|view| {
             let said = node.definitions().annotations(NodeKind::View, &view.project, &view.name);
+            let of_view = row![said.owner.as_deref(), tags(&said)];
             let feature_row = |feature: &Feature| {
                 let aggregate = view.aggregate(feature.name.as_str()).map(ToString::to_string);
                 row![
@@ -38,11 +39,12 @@ pub(super) const FEATURES: SystemTable = SystemTable {
                     feature.data_type.to_string(),
                     aggregate,
                     said.columns.get(feature.name.as_str()).map(String::as_str),
-                    said.owner.as_deref(),
-                    tags(&said),
                 ]
             };
-            view.features.iter().map(feature_row).collect::<Vec<_>>()
+            view.features
+                .iter()
+                .map(|feature| [feature_row(feature), of_view.clone()].concat())
+                .collect::<Vec<_>>()
         }))
     },
 };

@@ -142,7 +142,9 @@ impl Source for SystemSource {
             let mut page = self.session.served.run(move |node| read(&session, node))?;
             page.rows.truncate(left);
             left -= page.rows.len();
-            take(batch_of(self.table.columns, &self.columns, &page.rows)?)?;
+            for rows in values::parts(&page.rows, &self.columns) {
+                take(batch_of(self.table.columns, &self.columns, rows)?)?;
+            }
             next = page.next;
         }
         Ok(())

@@ -1,10 +1,10 @@
 //! `system.model_metrics`.
 
 use lineate_node::Node;
-use lineate_state::meta::ModelState;
+use lineate_state::meta::{Meta, ModelState};
 
 use super::{
-    PAGE_ROWS, Page, SystemTable,
+    Page, SystemTable,
     datasets::{FullName, next_names},
     values::{
         ColumnType::{Float, Number, Text},
@@ -12,6 +12,9 @@ use super::{
     },
 };
 use crate::host::session::Session;
+
+/// Versions after which a page ends. Their runs are read from disk.
+const PAGE_MODELS: usize = 64;
 
 /// One row for each metric of each version of a model.
 pub(super) const MODEL_METRICS: SystemTable = SystemTable {
@@ -23,14 +26,16 @@ pub(super) const MODEL_METRICS: SystemTable = SystemTable {
 fn metrics(session: &Session, node: &Node, last: Option<FullName>) -> Page {
     let meta = node.meta().read();
     let models = meta.models().map(|model| ((&model.draft.project, &model.draft.name), model));
-    let (models, end) = next_names(models, last.as_ref(), PAGE_ROWS);
+    let (models, end) = next_names(models, last.as_ref(), PAGE_MODELS);
     let models = models.into_iter().filter(|model| session.may_read(Some(&model.draft.project)));
-    Page::part(models.flat_map(rows_of).collect(), end, metrics)
+    Page::part(models.flat_map(|model| rows_of(&meta, model)).collect(), end, metrics)
 }
 
-fn rows_of(model: &ModelState) -> impl Iterator<Item = Row> {
+fn rows_of(meta: &Meta, model: &ModelState) -> impl Iterator<Item = Row> {
     let ModelState { draft, version, .. } = model;
-    draft.metrics.iter().map(move |(metric, value)| {
-        row![&draft.project, &draft.name, *version, metric.as_str(), value.parse::<f64>().ok()]
+    // A damaged record does not hide the other models.
+    let metrics = meta.metrics_of(model).unwrap_or_else(|_| draft.metrics.iter().cloned().collect());
+    metrics.into_iter().map(move |(metric, value)| {
+        row![&draft.project, &draft.name, *version, metric, value.parse::<f64>().ok()]
     })
 }

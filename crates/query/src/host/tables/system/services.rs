@@ -12,6 +12,7 @@ use super::{
 };
 
 /// One row for each feature of each version of a service. Owner, description and tags are those of the service.
+/// Only a feature that the service computes has a description of its own there.
 pub(super) const SERVICES: SystemTable = SystemTable {
     name: "services",
     columns: &[
@@ -26,6 +27,7 @@ pub(super) const SERVICES: SystemTable = SystemTable {
         ("owner", Text),
         ("description", Text),
         ("tags", Text),
+        ("column_description", Text),
     ],
     read: |session, node| {
         let services = session.catalog.services();
@@ -60,7 +62,13 @@ pub(super) const SERVICES: SystemTable = SystemTable {
             };
             let computed = service.on_demand_features().iter().map(computed_row);
             let rows = service.features.iter().map(feature_row).chain(computed);
-            rows.map(|row| [row, annotations.clone()].concat()).collect::<Vec<_>>()
+            let names = service.on_demand_features().iter().map(|feature| feature.name.as_str());
+            let described =
+                service.features.iter().map(|_| None).chain(names.map(|name| said.columns.get(name)));
+            let whole = |(row, text): (_, Option<&String>)| {
+                [row, annotations.clone(), row![text.map(String::as_str)]].concat()
+            };
+            rows.zip(described).map(whole).collect::<Vec<_>>()
         }))
     },
 };

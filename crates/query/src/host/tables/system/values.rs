@@ -11,7 +11,7 @@ use arrow::{
     error::ArrowError,
 };
 use lineate_segment::schema::timestamp_type;
-use lineate_types::{DurationUs, Hash, Name, TimestampUs};
+use lineate_types::{DurationUs, Hash, Name, TimestampUs, limits};
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,8 @@ pub(super) enum Value {
     Flag(bool),
     Float(f64),
     Number(i64),
-    Text(String),
+    /// Many rows can have one long description.
+    Text(Arc<str>),
     Time(TimestampUs),
 }
 
@@ -55,6 +56,22 @@ impl ColumnType {
             Self::Time => timestamp_type(),
         }
     }
+}
+
+/// Splits rows so that the texts in some columns of each part fit well into a message.
+pub(super) fn parts<'r>(rows: &'r [Row], columns: &[usize]) -> Vec<&'r [Row]> {
+    let (mut parts, mut start, mut bytes) = (Vec::new(), 0, 0);
+    for (position, row) in rows.iter().enumerate() {
+        if bytes > limits::MESSAGE_BYTES / 4 {
+            parts.extend(rows.get(start..position));
+            (start, bytes) = (position, 0);
+        }
+        let size =
+            |column: &usize| if let Some(Value::Text(text)) = row.get(*column) { text.len() } else { 0 };
+        bytes += columns.iter().map(size).sum::<usize>();
+    }
+    parts.extend(rows.get(start..));
+    parts
 }
 
 /// Some columns of some rows, as an Arrow table. A value of another type than its column is null.
@@ -141,31 +158,31 @@ impl From<usize> for Value {
 
 impl From<&str> for Value {
     fn from(text: &str) -> Self {
-        Self::Text(text.to_owned())
+        Self::Text(text.into())
     }
 }
 
 impl From<String> for Value {
     fn from(text: String) -> Self {
-        Self::Text(text)
+        Self::Text(text.into())
     }
 }
 
 impl From<&Name> for Value {
     fn from(name: &Name) -> Self {
-        Self::Text(name.to_string())
+        name.to_string().into()
     }
 }
 
 impl From<Hash> for Value {
     fn from(hash: Hash) -> Self {
-        Self::Text(hash.to_string())
+        hash.to_string().into()
     }
 }
 
 impl From<DurationUs> for Value {
     fn from(duration: DurationUs) -> Self {
-        Self::Text(duration.to_string())
+        duration.to_string().into()
     }
 }
 
