@@ -459,6 +459,9 @@ def test_lineage_follows_rows_through_versions_and_withdrawals_and_to_models_tha
         assert {node for node, one in found.items() if one["withdrawal"]} == {"last-a.csv", "last-b.csv"}
         assert "withdrawn" in nodes("view:spending", 0, "all")["model:shop/churn@v1"]["withdrawal"]
         got = ask(server.address, "/lookup", f"project=shop&prediction={prediction}".encode()).text
+        assert "Rows of spending@v1 were withdrawn" in got
+        assert re.findall(r">(last-.\.csv)<", ask(server.address, "/lineage?name=LAST-A").text) == ["last-a.csv"]
+        assert [one["node"] for one in client.json("search", "production")["results"]] == ["model:shop/churn@v1"]
         form = dict(re.findall(r'name="(name|feature|key|at|mode)" value="(.*?)">', got)[:5])
         assert "withdrawn since" in ask(server.address, "/rows", urllib.parse.urlencode(form).encode()).text
 

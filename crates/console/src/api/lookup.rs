@@ -69,7 +69,10 @@ pub(super) async fn answer(
             limits::LOOKUP_ENTITIES
         )));
     }
-    let at = sent.at.as_deref().map(str::parse::<TimestampUs>).transpose();
+    let time = |text: &str| {
+        text.parse::<TimestampUs>().or_else(|cause| format!("{text}T00:00:00Z").parse().map_err(|_| cause))
+    };
+    let at = sent.at.as_deref().map(time).transpose();
     let at = at.map_err(|cause| Failure::invalid(format!("`at`: {cause}")))?;
     let staleness = sent.max_staleness.as_deref().map(str::parse::<DurationUs>).transpose();
     let staleness = staleness.map_err(|cause| Failure::invalid(format!("`max_staleness`: {cause}")))?;

@@ -59,7 +59,7 @@ fn overview(app: &App, health: &HealthReply) -> Result<Page> {
         .figure("Models", count("model"))
         .main(attention(app, health, &live))
         .main(live_models(app, &live))
-        .main(changes(app))
+        .below(changes(app))
         .side(Section::new("Store", store).beside(Cell::link("Operations", "operations".into())))
         .elsewhere(Section::commands("lineate show\nlineate model list", "store.views()\nstore.models()")))
 }

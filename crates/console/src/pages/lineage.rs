@@ -3,7 +3,10 @@
 use lineate_ledger::{graph, record::Kind};
 use lineate_service::{
     App,
-    lineage::flow::{self, Flow, FlowNode, FlowOptions},
+    lineage::{
+        files,
+        flow::{self, Flow, FlowNode, FlowOptions},
+    },
     models,
 };
 
@@ -17,6 +20,7 @@ use crate::{
 
 const STEPS: [(&str, &str); 5] =
     [("0", "none"), ("1", "1 step"), ("2", "2 steps"), ("3", "3 steps"), ("all", "all")];
+const LISTED_FILES: usize = 50;
 const TOO_LARGE: &str =
     "this lineage is too large for a page, so distant nodes are missing; `lineate trace` has all";
 
@@ -37,7 +41,10 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         }
         match Asked::of(&visit, true) {
             Ok(asked) => Ok(asked.page(&visit.app)),
-            Err(failure) => Ok(start(&visit, page)?.failed(&failure)),
+            Err(failure) => match files(&visit) {
+                Some(files) => start(&visit, page.main(files)),
+                None => Ok(start(&visit, page)?.failed(&failure)),
+            },
         }
     })
     .await
@@ -86,6 +93,18 @@ pub(super) fn around(app: &App, node: &graph::Node, up: u32, down: u32) -> Resul
         .beside(Cell::link("Explore, or see it as a table", address)))
 }
 
+/// The loaded files with the name that is asked for. None if there are none.
+fn files(visit: &Visit) -> Option<Section> {
+    let found = files::named(&visit.app, visit.field("name").trim(), LISTED_FILES);
+    let row = |(node, path): &(graph::Node, String)| {
+        let link = Cell::link(&words::cut_middle(path, 100), links::impact(&node.id.to_string()));
+        vec![link, node.rows.map(Cell::number).into(), Cell::time(node.commit_time)]
+    };
+    let table = Table::new(&["File", "Rows", "Loaded"]).numbers([1]).rows(found.iter().map(row));
+    let newest = (found.len() == LISTED_FILES).then(|| Cell::from(format!("the newest {LISTED_FILES}")));
+    (!found.is_empty()).then(|| Section::new("Files with this name", table).beside(newest.into()))
+}
+
 /// The page without a node.
 fn start(visit: &Visit, page: Page) -> Result<Page> {
     let live = models::summaries(&visit.app, |model| !model.aliases.is_empty())?;
@@ -98,8 +117,8 @@ fn start(visit: &Visit, page: Page) -> Result<Page> {
         .at_most(50)
         .rows(live.iter().map(row));
     let names = Cell::message(
-        "write `view:NAME`, `service:NAME`, `dataset:NAME`, `model:NAME@ALIAS` or `load:l7`, or `source:b3:HASH` for a file by its \
-         BLAKE3 hash; every page also leads here",
+        "write the name of a loaded file, `view:NAME`, `service:NAME`, `dataset:NAME`, `model:NAME@ALIAS`, `load:l7`, or \
+         `source:b3:HASH` for a file by its BLAKE3 hash; every page also leads here",
     );
     let form = form(visit.field("name"), visit.field("up"), visit.field("down"), visit.field("at"));
     Ok(page
@@ -147,10 +166,10 @@ impl Asked {
         let live = flow.nodes.iter().filter(|one| one.steps > 0 && !one.aliases.is_empty()).count() as u64;
         let affected = (live > 0).then(|| {
             Notice::warning(format!(
-                "{} on this.",
+                "{} on this, by what it learned from or by what its service answers with.",
                 match live {
                     1 => "One live model depends".to_owned(),
-                    live => format!("{} live models depend", words::grouped(live)),
+                    live => format!("{} live models each depend", words::grouped(live)),
                 }
             ))
         });
@@ -278,9 +297,10 @@ fn detail(one: &FlowNode) -> String {
     let member = if one.node.kind == Some(Kind::Run) { "run" } else { "version" };
     let members =
         (one.count > 1 && one.node.name.is_some()).then(|| words::counted(one.count as u64, member));
-    let loads = (one.loads > 1).then(|| words::counted(one.loads as u64, "load"));
+    let loads = (one.loads > 0).then(|| words::counted(one.loads as u64, "load"));
     let parts = [
         Some(aliases(one)).filter(|aliases| !aliases.is_empty()),
+        one.withdrawal.as_ref().map(|_| "withdrawn rows".to_owned()),
         members,
         one.rows.map(|rows| words::counted(rows, "row")),
         loads,

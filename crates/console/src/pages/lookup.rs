@@ -1,9 +1,13 @@
 //! A lookup by keys or by the id of a prediction: what did the model get?
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_proto::v1::{FeatureStatus, GetFeaturesRequest, Service, service::Feature};
-use lineate_service::lookup::predictions::{self, Prediction};
+use lineate_service::{
+    App, catalog,
+    lookup::predictions::{self, Prediction},
+    views::activity,
+};
 use lineate_types::{Name, TimestampUs};
 use serde_json::{Map, Value};
 
@@ -14,7 +18,7 @@ use super::{
 use crate::{
     answer::{Answer, FeatureValue},
     failure::{Failure, Result, blocking},
-    html::{Block, Cell, Facts, Form, Section, Table, Tone, links, words},
+    html::{Block, Cell, Facts, Form, Notice, Section, Table, Tone, links, words},
     visit::{Reply, Visit},
 };
 
@@ -43,7 +47,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         // The log still says what the model got.
         let failure = answer.as_ref().err().filter(|_| lookup.prediction.is_none());
         let looked_up = failure.is_none().then(|| lookup.shown(answer.as_ref()));
-        let page = service::page(&visit, &lookup.subject, looked_up)?;
+        let page = service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app));
         Ok(Reply::Page(match failure {
             Some(failure) => page.failed(failure),
             None => page,
@@ -136,6 +140,22 @@ impl Lookup {
         }
     }
 
+    /// Warns if the answer of a past time may have come from rows that were withdrawn since.
+    fn withdrawals(&self, app: &App) -> Option<Notice> {
+        let at = self.at?;
+        let views: BTreeSet<&str> =
+            self.service.features.iter().map(|feature| feature.view.as_str()).collect();
+        let has_lost_rows = |view: &&str| {
+            let view = catalog::view_named(app, &format!("{}/{view}", self.subject.project));
+            view.is_ok_and(|view| activity::has_lost_rows_since(app, &view, at))
+        };
+        let views = views.into_iter().filter(has_lost_rows).collect::<Vec<_>>().join(", ");
+        let warning = format!(
+            "Rows of {views} were withdrawn after this time. “Rows” shows whether a value came from them."
+        );
+        (!views.is_empty()).then(|| Notice::warning(warning))
+    }
+
     fn row(
         &self,
         feature: &Feature,
@@ -158,6 +178,8 @@ impl Lookup {
         });
         let age = now
             .and_then(|now| now.event_time)
+            // A window has the time of its lookup.
+            .filter(|time| *time != at)
             .map(|time| Cell::from(words::span(at.0.abs_diff(time.0))).hint(&time.to_string()));
         if !feature.expression.is_empty() {
             return vec![

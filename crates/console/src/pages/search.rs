@@ -137,9 +137,14 @@ fn commands(SearchRequest { text, project, kind, .. }: &SearchRequest) -> Sectio
     };
     let words = option("--", text).replacen(" -- ", if text.starts_with('-') { " -- " } else { " " }, 1);
     let command = format!("lineate search{}{}{words}", option("--project", project), option("--kind", kind));
-    let pattern = text.split_whitespace().next().unwrap_or_default().replace('\'', "''");
-    let statement = format!(
-        "SELECT * FROM system.features WHERE concat_ws(' ', name, description, owner, tags) ILIKE '%{pattern}%'"
-    );
-    Section::commands(&command, &format!("store.sql({}).to_pandas()", words::for_python(&statement)))
+    let (table, texts) = match kind.as_str() {
+        "view" | "service" => (format!("{kind}s"), "project, name, description, owner, tags"),
+        "model" | "dataset" => (format!("{kind}s"), "project, name"),
+        _ => ("features".to_owned(), "project, view, name, description, owner, tags"),
+    };
+    let has = |word: &str| format!("concat_ws(' ', {texts}) ILIKE '%{}%'", word.replace('\'', "''"));
+    let conditions = text.split_whitespace().map(has).collect::<Vec<_>>().join(" AND ");
+    let statement = format!("SELECT * FROM system.{table} WHERE {conditions}");
+    let statement = statement.trim_end_matches(" WHERE ");
+    Section::commands(&command, &format!("store.sql({}).to_pandas()", words::for_python(statement)))
 }

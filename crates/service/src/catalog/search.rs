@@ -28,7 +28,7 @@ enum Candidate<'a> {
     Trained(&'a Trained),
 }
 
-/// The newest version of a training set or model.
+/// A version of a training set or model.
 struct Trained {
     kind: NodeKind,
     project: Name,
@@ -53,7 +53,7 @@ pub fn search(app: &App, request: &SearchRequest) -> Result<SearchReply> {
     }
     let words = Words::of(text)?;
     let is_wanted = |of: &Name| (project.is_empty() || of.as_str() == project) && app.may_use(of);
-    let (index, trained) = (app.catalog_cache().index(app.node()), trained(app));
+    let (index, trained) = (app.catalog_cache().index(app.node()), trained(app, &words));
     let mut found: Vec<(u32, Candidate<'_>)> = Vec::new();
     for (name, indexed) in index.definitions.iter().filter(|((project, ..), _)| is_wanted(project)) {
         let own = words.scores(name.2.as_str(), &indexed.text);
@@ -78,8 +78,8 @@ pub fn search(app: &App, request: &SearchRequest) -> Result<SearchReply> {
     Ok(SearchReply { hits: hits.collect(), counts })
 }
 
-/// The newest version of each training set and model.
-fn trained(app: &App) -> Vec<Trained> {
+/// The newest version of each training set and model, or the version whose alias is among the words.
+fn trained(app: &App, words: &Words) -> Vec<Trained> {
     let meta = app.node().meta().read();
     let datasets: BTreeMap<_, _> =
         meta.datasets().map(|one| ((&one.draft.project, &one.draft.name), one)).collect();
@@ -91,13 +91,14 @@ fn trained(app: &App) -> Vec<Trained> {
         summary: format!("{} from {}", counted(newest.draft.rows, "row"), newest.draft.service),
         text: format!("{project}\n{}", newest.draft.service),
     });
-    let mut models: BTreeMap<_, (u32, Vec<String>)> = BTreeMap::new();
+    let mut models: BTreeMap<_, ((bool, u32), Vec<String>)> = BTreeMap::new();
     for model in meta.models() {
         let (version, aliases) = models.entry((&model.draft.project, &model.draft.name)).or_default();
-        *version = model.version;
+        let is_named = model.aliases.iter().any(|alias| words.0.iter().any(|word| word == alias.as_str()));
+        *version = (is_named, model.version).max(*version);
         aliases.extend(model.aliases.iter().map(|alias| format!("{alias}: v{}", model.version)));
     }
-    let models = models.into_iter().map(|((project, name), (version, aliases))| Trained {
+    let models = models.into_iter().map(|((project, name), ((_, version), aliases))| Trained {
         kind: NodeKind::Model,
         project: project.clone(),
         name: name.clone(),

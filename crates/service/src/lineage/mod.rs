@@ -1,6 +1,7 @@
 //! The lineage graph: tracing it from a node, and the nodes as messages.
 
 pub mod diff;
+pub mod files;
 pub mod flow;
 pub mod links;
 pub mod recall;

@@ -118,6 +118,12 @@ pub fn expired(app: &App) -> Vec<ViewDefinition> {
     read.into_values().filter(is_expired).cloned().collect()
 }
 
+/// Whether rows that a view had at some time were withdrawn later.
+pub fn has_lost_rows_since(app: &App, view: &ViewDefinition, at: TimestampUs) -> bool {
+    let withdrawn = app.node().meta().read().withdrawn(view.recorded_history());
+    withdrawn.spans().iter().any(|span| (app.time_of(span.first)..app.time_of(span.at)).contains(&at))
+}
+
 /// The derived views whose last scheduled refresh failed, and why. Only the leader knows them.
 pub fn failed_refreshes(app: &App) -> Vec<(ViewDefinition, String)> {
     let catalog = app.catalog();

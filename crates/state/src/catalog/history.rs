@@ -186,22 +186,17 @@ pub(super) fn begin(catalog: &Catalog, view: &mut ViewDefinition) {
 
 /// If a new view may be an earlier one under another name, says how it gets the rows. The earlier one has all of its features, and is not
 /// in the file.
-pub(super) fn fill_after_rename(
-    before: &Catalog,
-    in_file: &BTreeSet<&Name>,
-    view: &ViewDefinition,
-) -> Option<String> {
+pub(super) fn fill_after_rename(not_in_file: &[&ViewDefinition], view: &ViewDefinition) -> Option<String> {
     let has = |other: &ViewDefinition, feature: &Feature| {
         other.feature(feature.name.as_str()).is_some_and(|(_, known)| known.data_type == feature.data_type)
     };
     let may_be = |other: &&ViewDefinition| {
-        (&other.project, &other.entity, &other.keys) == (&view.project, &view.entity, &view.keys)
+        (&other.entity, &other.keys) == (&view.entity, &view.keys)
             && other.computation.is_none()
             && view.identity.is_none()
-            && !in_file.contains(&other.name)
             && view.features.iter().all(|feature| has(other, feature))
     };
-    let old = &before.views().filter(may_be).last()?.name;
+    let old = &not_in_file.iter().copied().rfind(may_be)?.name;
     let new = &view.name;
     Some(format!(
         "{view} has no rows yet; if it is `{old}` under a new name, `lineate fill {new} --from {old}` loads its rows"

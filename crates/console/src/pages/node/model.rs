@@ -136,7 +136,7 @@ fn compared<'a>(visit: &Visit, subject: &Subject, versions: &'a [Summary]) -> Re
     let usual = others().find(|one| one.aliases.iter().any(|alias| alias.as_str() == USUAL_ALIAS));
     let earlier = || others().find(|one| one.created < subject.node.commit_time);
     let live = || others().find(|one| !one.aliases.is_empty());
-    Ok(usual.or_else(live).or_else(earlier).or_else(|| others().last()))
+    Ok(usual.or_else(live).or_else(earlier).or_else(|| others().next_back()))
 }
 
 /// The difference of two numbers, with its sign. Whether more is better depends on the metric.
@@ -144,7 +144,7 @@ fn change(before: &str, after: &str) -> String {
     match after.parse::<f64>().ok().zip(before.parse::<f64>().ok()).map(|(after, before)| after - before) {
         Some(change) if change > 0.0 => format!("+{}", words::rounded(change)),
         Some(change) if change < 0.0 => format!("−{}", words::rounded(-change)),
-        Some(change) if change == 0.0 => "equal".to_owned(),
+        Some(0.0) => "equal".to_owned(),
         _ if before == after => "equal".to_owned(),
         _ => "differs".to_owned(),
     }
@@ -259,7 +259,7 @@ fn aliases(subject: &Subject, detail: &Detail, may_write: bool) -> Section {
     };
     let table = Table::new(&["Alias", "When"]).or("no version was promoted yet").at_most(5);
     let form = Form::post("promote", &format!("Promote v{}", subject.version)).hidden("name", &subject.title);
-    let form = form.required("alias", "Alias", "", USUAL_ALIAS);
+    let form = form.required("alias", "Alias", "", &format!("such as {USUAL_ALIAS}"));
     Section::new("Aliases", table.rows(detail.shown.moves.iter().rev().map(row)))
         .and_all(may_write.then(|| form.into()))
 }

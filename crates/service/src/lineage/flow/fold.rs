@@ -110,12 +110,13 @@ fn shown_nodes(walked: &Walked<'_>, steps: BTreeMap<Hash, i32>, marks: &Withdraw
         else {
             continue;
         };
-        let rows = member.rows.map(|rows| rows + one.rows.unwrap_or(0)).or(one.rows);
         match member.kind {
             Some(Kind::Load) if walked.is_of_definition() && marks.is_withdrawn(&member.id) => {}
-            Some(Kind::Load) => (one.loads, one.rows) = (one.loads + 1, rows),
-            Some(Kind::Seal) => one.rows = rows,
-            Some(Kind::Source | Kind::Run) if one.steps != 0 => (one.count, one.rows) = (one.count + 1, rows),
+            Some(Kind::Load) => one.loads += 1,
+            Some(Kind::Source | Kind::Run) if one.steps != 0 => {
+                one.count += 1;
+                one.rows = member.rows.map(|rows| rows + one.rows.unwrap_or(0)).or(one.rows);
+            }
             Some(Kind::Dataset | Kind::Model) => {
                 (one.count, one.rows) = (one.count + 1, None);
                 one.withdrawal = one.withdrawal.take().or_else(|| marks.of(&member.id));

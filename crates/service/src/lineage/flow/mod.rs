@@ -53,7 +53,7 @@ pub struct FlowNode {
     pub count: usize,
     /// For a view: its loads that belong to this lineage.
     pub loads: usize,
-    /// The rows of all these records, if they have any.
+    /// The rows of the files, the load or the training set.
     pub rows: Option<u64>,
     /// The steps from the start; negative towards its inputs.
     pub steps: i32,

@@ -203,8 +203,8 @@ struct Planner<'a> {
     before: &'a Catalog,
     check: &'a CheckExpression<'a>,
     file: &'a authored::Definitions,
-    /// The names of the views in the file.
-    view_names: BTreeSet<&'a Name>,
+    /// The versions of the other views of the project, oldest first.
+    not_in_file: Vec<&'a ViewDefinition>,
     project: Name,
     changes: Vec<Change>,
     changed_answers: Vec<ChangedAnswers>,
@@ -225,12 +225,16 @@ impl<'a> Planner<'a> {
                 file.project
             )));
         }
+        let in_file: BTreeSet<&Name> = file.views.iter().map(|view| &view.name).collect();
         let mut planner = Self {
             catalog: before.clone(),
             before,
             check,
             file,
-            view_names: file.views.iter().map(|view| &view.name).collect(),
+            not_in_file: before
+                .views()
+                .filter(|view| view.project == file.project && !in_file.contains(&view.name))
+                .collect(),
             project: file.project.clone(),
             changes: Vec::new(),
             changed_answers: Vec::new(),

@@ -30,8 +30,7 @@ impl Planner<'_> {
         self.note_columns(NodeKind::View, &authored.name, features);
         let Some(present) = present else {
             let details = vec![summary(&view)];
-            let breaks =
-                history::fill_after_rename(self.before, &self.view_names, &view).into_iter().collect();
+            let breaks = history::fill_after_rename(&self.not_in_file, &view).into_iter().collect();
             self.add_view(ChangeKind::New, view, details, breaks);
             return Ok(());
         };
