@@ -11,14 +11,13 @@ import urllib.parse
 import warnings
 from types import SimpleNamespace
 
+import lineate
 import pytest
 import shop
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 from program import DEADLINE_S, Lineate, _started, binary, environment, serving
 from shop import HOSTILE, ask
-
-import lineate
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 PAGES = [
@@ -135,7 +134,9 @@ def test_does_this_feature_exist(visit, script):
     expect(card(page, "Values").locator(".facts")).to_contain_text(re.compile(r"Rows121\s+Missing0%.*Least0.5", re.S))
     bars = card(page, "Values").locator("svg rect title").all_text_contents()
     assert sum(int(bar.rpartition(": ")[2]) for bar in bars) == len(values)
-    for low, high, count in (found.groups() for bar in bars if (found := re.fullmatch(r"(\d+) to below (\d+): (\d+)", bar))):
+    for low, high, count in (
+        found.groups() for bar in bars if (found := re.fullmatch(r"(\d+) to below (\d+): (\d+)", bar))
+    ):
         assert int(count) == sum(int(low) <= value < int(high) for value in values)
     search(page, "nothing_like_it")
     expect(page.locator("main")).to_contain_text("Nothing has all these words")
@@ -224,7 +225,7 @@ def test_should_this_version_be_live(visit, world, script):
     assert {"churn@v2", "labelled@v2", "checkout@v1", "spending@v1", "7 files", "recent@v1", "orders@v1"} <= drawn
     if not script:
         page.get_by_role("link", name="Show what differs").click()
-    expect(row(page, "Code")).to_contain_text("rev-1rev-2")
+    expect(row(page, "Code")).to_contain_text("rev-2rev-1")
     page.goto("node?name=model:churn@v2")
     page.get_by_role("button", name="Verify").click()
     expect(page.locator("h1")).to_have_text("Verified")
@@ -289,7 +290,9 @@ def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
         expect(settled(page).locator("input[type=search]")).to_be_visible()
         assert page.evaluate("document.documentElement.scrollWidth") <= width, name
         violations = Axe().run(page).response["violations"]
-        assert [(one["id"], one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in violations] == [], name
+        assert [(one["id"], one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in violations] == [], (
+            name
+        )
 
     for path in [*PAGES, "node?name=view:nowhere", "node?name=service:checkout"]:
         page.goto(path or "./")
@@ -299,7 +302,10 @@ def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
         page.get_by_role("button", name=button).first.click()
         expect(card(page, heading)).to_be_visible()
         check(button)
-    for path, button, heading in [("node?name=model:churn", "Verify", "Checks"), ("sql?statement=SELECT 1", "Run", "Result")]:
+    for path, button, heading in [
+        ("node?name=model:churn", "Verify", "Checks"),
+        ("sql?statement=SELECT 1", "Run", "Result"),
+    ]:
         page.goto(path)
         page.get_by_role("button", name=button).click()
         expect(card(page, heading)).to_be_visible()
@@ -413,7 +419,9 @@ def test_search_is_the_same_in_the_command_and_in_sql_and_follows_changes(tmp_pa
         assert selected("SELECT view, name, owner, tags FROM system.features WHERE description LIKE 'Velocity%'") == [
             {"view": "spending", "name": "amount", "owner": "ada@example.com", "tags": "team=risk"}
         ]
-        assert selected("SELECT DISTINCT description FROM system.services WHERE name = 'towns'") == [{"description": HOSTILE}]
+        assert selected("SELECT DISTINCT description FROM system.services WHERE name = 'towns'") == [
+            {"description": HOSTILE}
+        ]
         with lineate.connect(server.address) as store, store.run("train") as run:
             run.metrics(auc=0.5)
             run.inputs("view:spending")

@@ -86,7 +86,10 @@ def test_push_takes_lines_a_list_or_one_object_and_all_of_its_rows_or_none(serve
     [notice] = ask(server.address, "/v1/push/sales", row | {"other": 1}).json["notices"]
     assert (notice["kind"], notice["column"]) == ("ignored", "other")
     del row["amount"]
-    assert [ask(server.address, f"/v1/push/sales{query}", row).status for query in ("", "?allow_absent=true")] == [400, 200]
+    assert [ask(server.address, f"/v1/push/sales{query}", row).status for query in ("", "?allow_absent=true")] == [
+        400,
+        200,
+    ]
 
 
 def test_push_with_a_key_takes_effect_once_also_at_the_same_time_and_after_a_crash(tmp_path):
@@ -126,7 +129,9 @@ def test_sql_binds_parameters_as_values(server):
 
 def test_methods_without_streams_take_json(server):
     listed = ask(server.address, "/lineate.v1.Catalog/List", b"").json
-    assert listed["default_project"] == "shop" and "sales" in [one.get("view", {}).get("name") for one in listed["definitions"]]
+    assert listed["default_project"] == "shop" and "sales" in [
+        one.get("view", {}).get("name") for one in listed["definitions"]
+    ]
     sent = {"name": "churn", "datasets": [training_set(server.client)], "metrics": {"auc": "0.7"}}
     model = ask(server.address, "/lineate.v1.Models/Register", sent).json
     assert (model["version"], model["aliases"]) == (1, []) and model["commit_time_us"].isdigit()
@@ -171,7 +176,9 @@ def test_commands_of_the_guide_run(server):
     variables = environment(URL=f"http://{server.address}", no_proxy="*")
     for command in commands:
         command = command.replace("curl", "curl --silent --fail-with-body", 1)
-        ended = subprocess.run(["sh", "-c", command], env=variables, capture_output=True, timeout=DEADLINE_S, check=False)
+        ended = subprocess.run(
+            ["sh", "-c", command], env=variables, capture_output=True, timeout=DEADLINE_S, check=False
+        )
         assert ended.returncode == 0 and json.loads(ended.stdout), (command, ended)
 
 
@@ -183,9 +190,13 @@ def test_any_node_of_a_cluster_answers_with_the_role_of_the_caller(tmp_path):
         admin = cluster.json("access", "grant", "admin", "--role", "operate")["token"]
         reader = cluster.json("--token", admin, "access", "grant", "ann", "--role", "read")["token"]
         for number, address in enumerate(addresses):
-            assert ask(address, "/v1/push/sales", [sale(7)], admin, idempotency_key="k").json["duplicate"] == (number > 0)
+            assert ask(address, "/v1/push/sales", [sale(7)], admin, idempotency_key="k").json["duplicate"] == (
+                number > 0
+            )
             assert bought(address, 7, reader) == 1
-            assert ask(address, "/v1/sql", {"statement": "SELECT count(*) AS n FROM sales"}, reader).json["rows"] == [{"n": 1}]
+            assert ask(address, "/v1/sql", {"statement": "SELECT count(*) AS n FROM sales"}, reader).json["rows"] == [
+                {"n": 1}
+            ]
             promote = {"model": "churn@v1", "alias": f"json_{number}"}
             for path, body in [("/lineate.v1.Models/Promote", promote), ("/v1/push/sales", [sale(7)])]:
                 kinds = [ask(address, path, body, token).json["kind"] for token in (None, reader)]

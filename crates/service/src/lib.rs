@@ -3,8 +3,8 @@
 //! Every operation takes an [`App`], which is the store as one caller may use it. Requests and replies are the messages of
 //! `proto/lineate/v1`, rows are Arrow batches, and a stream that fails ends with a status of gRPC.
 //!
-//! - [`catalog`], [`writes`], [`lookup`], [`views`], [`datasets`], [`sql`], [`profile`]: definitions and features;
-//! - [`runs`], [`models`], [`lineage`], [`records`], [`ledger`], [`verify`], [`erasure`]: provenance;
+//! - [`catalog`], [`writes`], [`lookup`], [`predictions`], [`views`], [`datasets`], [`sql`], [`profile`]: definitions and features;
+//! - [`runs`], [`models`], [`lineage`], [`users`], [`records`], [`ledger`], [`verify`], [`erasure`]: provenance;
 //! - [`admin`], [`upkeep`]: the server and its cluster.
 //!
 //! The other modules are what operations and protocols share: access, errors and their responses ([`http`]), the names of [`methods`],
@@ -36,6 +36,7 @@ pub mod metrics;
 pub mod model_files;
 pub mod models;
 pub mod network;
+pub mod predictions;
 pub mod profile;
 pub mod records;
 pub mod runs;
@@ -44,6 +45,7 @@ pub mod sql;
 pub mod streams;
 pub mod trace;
 pub mod upkeep;
+pub mod users;
 pub mod verify;
 pub mod views;
 pub mod writes;

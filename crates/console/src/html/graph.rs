@@ -13,7 +13,7 @@ use super::words;
 /// The most boxes and lines. The layout takes too long for more, and no one could read it.
 const MOST_BOXES: usize = 100;
 const MOST_LINES: usize = 250;
-const WIDTH: f64 = 168.0;
+const WIDTH: f64 = 182.0;
 const HEIGHT: f64 = 58.0;
 /// The characters that fit into a box.
 const NAME_CHARACTERS: usize = 20;

@@ -1,6 +1,6 @@
 //! The page of a feature: what does it look like, and who uses it?
 
-use lineate_service::{catalog, lineage::users};
+use lineate_service::{catalog, users};
 use lineate_types::Name;
 
 use super::parts::{self, Subject};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_proto::v1::{FeatureStatus, GetFeaturesRequest, Service, service::Feature};
 use lineate_service::{
     App, catalog,
-    lookup::predictions::{self, Prediction},
+    predictions::{self, Prediction},
     views::activity,
 };
 use lineate_types::{Name, TimestampUs};

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use lineate_ledger::graph;
 use lineate_proto::v1::{Annotations, Service, View, definition::Definition};
 use lineate_service::{
-    App, catalog,
-    lineage::{self, users::Users},
+    App, catalog, lineage,
     models::{self, Summary},
+    users::Users,
 };
 use lineate_types::Name;
 
@@ -18,6 +18,8 @@ use crate::{
 
 /// The rows of a list of users or versions.
 const LISTED: usize = 20;
+/// The models without an alias in a list of users.
+const LISTED_OLD_MODELS: usize = 3;
 /// The metrics of a model in a list.
 const LISTED_METRICS: usize = 3;
 
@@ -170,9 +172,10 @@ pub(super) fn used_by(users: &Users) -> Section {
     };
     let view = |title: &String| vec![Cell::node(title), "Computed view".into(), Cell::default()];
     let live = users.models.iter().take_while(|model| !model.aliases.is_empty()).count();
+    let others = users.services.len() + users.views.len() + LISTED_OLD_MODELS;
     let table = Table::new(&["Name", "Kind", "State"])
         .or("nothing yet; lookups and training sets read features through a service")
-        .at_most(LISTED + live)
+        .at_most(live + others.min(LISTED))
         .rows(users.models.iter().take(live).map(model))
         .rows(users.services.iter().rev().map(service))
         .rows(users.views.iter().map(view))

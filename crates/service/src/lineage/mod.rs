@@ -6,7 +6,6 @@ pub mod flow;
 pub mod links;
 pub mod recall;
 pub mod show;
-pub mod users;
 pub(crate) mod withdrawn;
 
 use std::collections::BTreeMap;

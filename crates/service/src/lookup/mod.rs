@@ -4,7 +4,6 @@
 
 mod batch;
 mod large;
-pub mod predictions;
 mod reply;
 mod request;
 

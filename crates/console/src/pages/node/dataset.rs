@@ -2,11 +2,7 @@
 
 use lineate_ledger::record::InputRole;
 use lineate_proto::v1::{Dataset, DatasetColumn, ViewMatches};
-use lineate_service::{
-    App, datasets,
-    lineage::{note, users},
-    models::Summary,
-};
+use lineate_service::{App, datasets, lineage::note, models::Summary, users};
 use lineate_types::TimestampUs;
 
 use super::detail::{Detail, may_write};

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_proto::v1::{self, DiffRequest, Model, ModelFile, ShowModelRequest, node_detail::Move};
+use lineate_proto::v1::{
+    self, DiffRequest, Model, ModelFile, ShowModelRequest, diff_reply::Difference, node_detail::Move,
+};
 use lineate_service::{
     App,
     lineage::{diff, resolve},
@@ -84,10 +86,22 @@ pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
         rows.extend(
             (kind != "model" && kind != "run").then(|| vec![words::label(kind).into(), before, after]),
         );
-        // These have tables of their own.
-        let others =
-            changed.differences.iter().filter(|one| !matches!(one.what.as_str(), "metric" | "parameter"));
-        rows.extend(others.map(|one| {
+        let has_only_other_values = |one: &&Difference| {
+            let [left, right] =
+                [&one.left, &one.right].map(|text| text.rsplit_once(" b3:").map(|(data_type, _)| data_type));
+            one.what == "column" && left.is_some() && left == right
+        };
+        let (columns, others): (Vec<_>, Vec<_>) = changed.differences.iter().partition(has_only_other_values);
+        if !columns.is_empty() {
+            let names = columns.iter().map(|one| one.of.as_str()).collect::<Vec<_>>().join(", ");
+            let count = || Cell::number(columns.len() as u64);
+            rows.push(vec![
+                Cell::from("Columns with other values").below(&words::cut(&names, 200)),
+                count(),
+                count(),
+            ]);
+        }
+        rows.extend(others.into_iter().filter(|one| !is_shown_elsewhere(one)).map(|one| {
             let [before, after] =
                 [&one.left, &one.right].map(|text| Cell::from(words::cut(text, 200)).or("none"));
             vec![Cell::from(words::label(&one.what)).and(Cell::quiet(&one.of)), before, after]
@@ -117,6 +131,14 @@ pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
         .at_most(60)
         .rows(rows)
         .into())
+}
+
+/// Metrics and parameters have tables of their own, and training sets and loads have rows.
+fn is_shown_elsewhere(difference: &Difference) -> bool {
+    let Difference { what, of, left, right, .. } = difference;
+    let is_data = of.starts_with("dataset:") || of.starts_with("collection ");
+    matches!(what.as_str(), "metric" | "parameter")
+        || (what == "input" && is_data && (left.is_empty() || right.is_empty()))
 }
 
 fn show(app: &App, model: &Summary) -> Result<Model> {
@@ -159,8 +181,10 @@ fn values(
 ) -> Section {
     let names: BTreeSet<&String> =
         of(model).keys().chain(other.into_iter().flat_map(|other| of(other).keys())).collect();
-    let value =
-        |text: Option<&String>| Cell::from(text.map(|text| Cell::value(&text.as_str().into()))).or("none");
+    let shown = |text: &String| {
+        if title == "Metrics" { parts::number(text) } else { Cell::value(&text.as_str().into()) }
+    };
+    let value = |text: Option<&String>| Cell::from(text.map(shown)).or("none");
     let row = |name: &String| {
         let (own, before) = (of(model).get(name), other.map(|other| of(other).get(name)));
         let changed = match (own, before) {
@@ -176,7 +200,7 @@ fn values(
 }
 
 fn differences(subject: &Subject, other: &Summary, versions: &[Summary]) -> Section {
-    let address = links::page("differences", &[("left", &other.title), ("right", &subject.title)]);
+    let address = links::page("differences", &[("left", &subject.title), ("right", &other.title)]);
     let others = versions.iter().rev().filter(|one| one.record != subject.node.id).map(|one| {
         let aliases = one.aliases.iter().map(|alias| format!(" {alias}"));
         (one.version.to_string(), format!("v{}{}", one.version, aliases.collect::<String>()))

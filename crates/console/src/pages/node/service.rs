@@ -1,7 +1,7 @@
 //! The page of a service, with the form for lookups.
 
 use lineate_proto::v1::{Column, Service, service::Feature};
-use lineate_service::lookup::predictions;
+use lineate_service::predictions;
 
 use crate::{
     failure::Result,

@@ -2,8 +2,7 @@
 
 use lineate_proto::v1::{Column, View};
 use lineate_service::{
-    App, catalog,
-    lineage::users,
+    App, catalog, users,
     views::activity::{self, Load},
 };
 use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
