@@ -67,7 +67,8 @@ def test_lookup_has_the_values_of_the_command_with_all_their_digits(server):
     ask(server.address, "/v1/push/sales", sale(key, 4.0, "2024-01-02T00:00:00Z"))
     then = ask(server.address, "/v1/lookup/sales_model", {"entities": entities, "at": answer["as_of"]}).json
     assert (then["entities"], then["mode"]) == (answer["entities"], "served")
-    assert ask(server.address, "/v1/lookup/rates", {"entities": [{}], "at": "2024-01-02"}).json["at"].endswith("00:00Z")
+    dated = ask(server.address, "/v1/lookup/rates", {"entities": [{}], "at": "2024-01-02"}).json
+    assert dated["at"] == "2024-01-02T00:00:00.000000Z"
     priced = ask(server.address, "/v1/lookup/priced", {"entities": [{"customer_id": key, "price": 1}]}).json
     assert priced["entities"][0]["features"]["share"] == {"value": 0.25, "status": "present", "event_time": None}
     ask(server.address, "/v1/push/rate", {"date": "2024-01-01T00:00:00Z", "euro": 1.1})

@@ -1,7 +1,7 @@
 //! The lineage of a node as people picture it: data flows from files through views, services and training sets to models.
 //!
-//! The ledger has a record for each load, event and assertion. [`walk`] finds them, and adds what the ledger has no edge for, such as a
-//! service that answers with the rows of a load. [`fold`] makes few nodes of them.
+//! The ledger has a record for each load, event and assertion. `walk` finds them, and adds what the ledger has no edge for, such as a
+//! service that answers with the rows of a load. `fold` makes few nodes of them.
 
 mod fold;
 mod walk;
