@@ -49,11 +49,15 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let more = found
         .has_more
         .then(|| Block::quiet(&format!("These are the newest {}. SQL returns all.", key_rows::MOST_ROWS)));
+    let is_wide = found.view.features.len() > OTHER_FEATURES;
+    let note =
+        format!("Beside those of the value, up to {OTHER_FEATURES} features are shown. SQL returns all.");
+    let narrowed = is_wide.then(|| Block::quiet(&note));
     let page = Page::new(&title)
         .about(Cell::from("Rows in").and(Cell::node(&subject.title)))
         .lead(&lead)
         .place("search");
-    let section = Section::new("Rows", table(&view, &found, feature)).and_all(more);
+    let section = Section::new("Rows", table(&view, &found, feature)).and_all(more).and_all(narrowed);
     Ok(Reply::Page(page.wide(section).elsewhere(commands(&visit, &view, &key, at))))
 }
 
