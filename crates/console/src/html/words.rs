@@ -3,7 +3,7 @@
 use lineate_ledger::render::{is_display_control, on_one_line};
 use lineate_types::TimestampUs;
 
-pub(crate) use lineate_ledger::graph::grouped;
+pub(crate) use lineate_ledger::graph::{counted, grouped};
 
 /// Spells out the characters that would be invisible, or would turn the text around them.
 pub(crate) fn visible(text: &str) -> String {
@@ -58,11 +58,6 @@ pub(crate) fn label(word: &str) -> String {
 fn capital(text: &str) -> String {
     let mut characters = text.chars();
     characters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(characters).collect()
-}
-
-/// `1 row`, `1,024 rows`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
 /// A share, which is only 0 % or 100 % if it is exactly so.

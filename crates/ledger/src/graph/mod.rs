@@ -27,7 +27,7 @@ mod walk;
 pub use at::At;
 pub use diff::{Diff, Differ};
 pub use learned::LinkEdge;
-pub use node::{Node, grouped};
+pub use node::{Node, counted, grouped};
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};
 
 use std::{collections::BTreeMap, ops::Range};

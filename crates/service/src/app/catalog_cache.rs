@@ -9,7 +9,7 @@ use std::{
 };
 
 use lineate_ledger::{
-    graph::{At, Direction},
+    graph::{At, Direction, counted},
     record::{Kind, Role},
 };
 use lineate_node::{Annotations, Node};
@@ -158,9 +158,4 @@ fn indexed(node: &Node, catalog: &Catalog, (project, kind, name): &DefinitionNam
     });
     let (features, text) = (features.collect(), words.join("\n").to_lowercase());
     Some(Indexed { version, summary, annotations, text, features })
-}
-
-/// `1 row`, `2 rows`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", lineate_ledger::graph::grouped(number), if number == 1 { "" } else { "s" })
 }

@@ -5,12 +5,13 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use lineate_ledger::graph::counted;
 use lineate_proto::v1::{SearchReply, SearchRequest, search_reply::Hit};
 use lineate_types::{Name, NodeKind};
 
 use crate::{
     App, Error, Result,
-    app::catalog_cache::{DefinitionName, Indexed, IndexedFeature, counted},
+    app::catalog_cache::{DefinitionName, Indexed, IndexedFeature},
 };
 
 /// The kinds of results. This is their order if they fit equally well.
