@@ -1,0 +1,13 @@
+# What the pipelines for Airflow, Kubeflow and DVC load and train on. ../python/customers.py makes such rows and labels.
+project: main
+entities: [{name: customer, keys: [{name: customer_id, type: int64}]}]
+views:
+  - name: purchases
+    entity: customer
+    event_time: date
+    ttl: 60d
+    features: [{name: amount, type: float64}, {name: purchases, type: int64}, {name: total, type: float64}]
+services: [{name: loyalty, features: ["purchases.*"]}]
+checks:
+  - name: enough_customers
+    fails: SELECT 1 FROM purchases__history HAVING count(DISTINCT customer_id) < 300
