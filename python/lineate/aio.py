@@ -44,13 +44,22 @@ class _Async(Generic[_Sync]):
         self.sync = sync
 
 
+async def _in_thread(method: Callable[..., _R], /, *args: Any, **kwargs: Any) -> _R:
+    """Calls a method of a class without `Async`, which takes a model of this module as its `sync`."""
+
+    def plain(value: Any) -> Any:
+        return value.sync if isinstance(value, AsyncModel) else value
+
+    return await asyncio.to_thread(method, *map(plain, args), **{name: plain(one) for name, one in kwargs.items()})
+
+
 def _awaited(
     method: Callable[Concatenate[_Sync, _P], _R],
 ) -> Callable[Concatenate[_Async[_Sync], _P], Coroutine[Any, Any, _R]]:
     """A method, to be awaited."""
 
     async def call(self: _Async[_Sync], /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
-        return await asyncio.to_thread(method, self.sync, *args, **kwargs)
+        return await _in_thread(method, self.sync, *args, **kwargs)
 
     call.__doc__ = method.__doc__
     return call
@@ -62,7 +71,7 @@ def _made(
     """A method to be awaited, whose result has such methods, too."""
 
     async def call(self: _Async[_Sync], /, *args: _P.args, **kwargs: _P.kwargs) -> _Made:
-        return make(await asyncio.to_thread(method, self.sync, *args, **kwargs))
+        return make(await _in_thread(method, self.sync, *args, **kwargs))
 
     call.__doc__ = method.__doc__
     return call
@@ -165,6 +174,7 @@ class AsyncRun(_Async[Run]):
         """Its node in the lineage graph."""
         return self.sync.node
 
+    base_model = _awaited(Run.base_model)
     finish = _awaited(Run.finish)
     inputs = _awaited(Run.inputs)
     metrics = _awaited(Run.metrics)

@@ -19,7 +19,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from . import _queries, _wire
+from . import _base_models, _queries, _wire
 from ._connection import Retry
 from ._upload import BytesSource, Source, Uploaded, file_source, local_path
 from .errors import InvalidError, LineateError, unexpected
@@ -87,6 +87,25 @@ class Run:
             recorded = _queries.record(client, query, f"{self._message.project}/", self.id)
             named += [recorded.record] if recorded else []
         self._add_inputs(dict.fromkeys(named, role))
+
+    def base_model(
+        self, path: str | os.PathLike[str], *, name: str | None = None, revision: str | None = None
+    ) -> Model:
+        """Records the pretrained model that the run tunes, from its local directory or file. Call it before `model`.
+        `store.trace(base, down=True)` then finds every model of the project that was tuned from the same files.
+
+        The caches of Hugging Face, PyTorch Hub and TF Hub tell `name` and `revision`. Elsewhere, the name is that of
+        the path. The result is a version of the model `base_NAME`, with the parameters `name`, `revision` and `sha256`.
+        The weights are not uploaded: its only file, `SHA256SUMS`, has their hashes. Hidden files do not count.
+
+        If a model of the project has these files already, it is the result, whatever its name is. So is one with other
+        files of the same name and commit. A parameter of the run keeps the name, revision and hash that it had here.
+        """
+        local = _base_models.Local.read(path, name, revision)
+        base = _base_models.recorded(self._store._client, self._message.project, local)
+        self._add_inputs({base.node: "base_model"})
+        self.parameters({f"base_model.{base.name.partition('/')[2]}": local})
+        return base
 
     def outputs(self, *nodes: str) -> None:
         """Records what the run made. What was made inside its `with` block is recorded already."""
