@@ -2,6 +2,7 @@
 
 mod any_case;
 mod events;
+mod first_project;
 mod resolve;
 pub mod search;
 mod watches;
@@ -36,6 +37,8 @@ use crate::{
     streams::{Events, work},
 };
 
+use first_project::SecondProject;
+pub use first_project::ensure_project;
 pub use resolve::{
     has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, versions, view,
     view_named,
@@ -49,11 +52,12 @@ pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
     let ApplyRequest { files, plan_only, position, confirmed_version } = request;
     let requester = parse::requester(app.principal(), position)?;
     let definitions = read(app, files).await?;
+    let second = SecondProject::of(app, &definitions.project);
     let applied = match confirmed_version.filter(|_| !plan_only) {
         Some(version) => app.node().definitions().apply_confirmed(requester, &definitions, version).await?,
         None => app.node().definitions().apply(requester, &definitions, plan_only).await?,
     };
-    Ok(watches::warn(app, &definitions, plan_message(applied)).await)
+    first_project::settle(app, second, watches::warn(app, &definitions, plan_message(applied)).await).await
 }
 
 /// Applies definitions that the server wrote for a caller.
@@ -77,7 +81,7 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
     let ApplyRequest { files, position, confirmed_version, .. } = request;
     let requester = parse::requester(app.principal(), position)?;
     let definitions = read(app, files).await?;
-    let app = app.clone();
+    let (app, second) = (app.clone(), SecondProject::of(app, &definitions.project));
     Ok(plan_events(|progress| async move {
         let applying = app.node().definitions().apply_with_progress(
             requester,
@@ -85,7 +89,8 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
             confirmed_version,
             progress,
         );
-        Ok(watches::warn(&app, &definitions, plan_message(applying.await?)).await)
+        let plan = watches::warn(&app, &definitions, plan_message(applying.await?)).await;
+        first_project::settle(&app, second, plan).await
     }))
 }
 
@@ -93,9 +98,10 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
 pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
     let requester = parse::requester(app.principal(), None)?;
     let definitions = read(app, request.files).await?;
-    let node = app.node().clone();
+    let (app, second) = (app.clone(), SecondProject::of(app, &definitions.project));
     Ok(plan_events(|progress| async move {
-        Ok(plan_message(node.definitions().plan_with_progress(requester, definitions, progress).await?))
+        let planned = app.node().definitions().plan_with_progress(requester, definitions, progress).await?;
+        first_project::settle(&app, second, plan_message(planned)).await
     }))
 }
 
