@@ -2,7 +2,8 @@
 //!
 //! An experiment can have another place for them, such as a bucket (`artifact_location`). Clients then write there themselves.
 //!
-//! Invariant: a file appears when all of its parts are recorded. A new one replaces an earlier one with the same path.
+//! Invariant: a file appears when all of its parts are recorded. A new one replaces an earlier one with the same path, and a deletion hides
+//! what was written before it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -13,110 +14,103 @@ use axum::{
     Extension, Json,
     body::Body,
     extract::{Path, Query},
-    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    http::{
+        HeaderMap,
+        header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    },
     response::{IntoResponse, Response},
 };
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use lineate_ledger::Commitment;
-use lineate_node::{
-    OpenedText,
-    api::{ForeignMetadata, ForeignName, Imported, SourceRequest},
-};
-use lineate_service::{App, Error, Result, blocking, writes::uploads};
-use lineate_types::{Name, RunRef, limits};
+use lineate_node::api::{ForeignMetadata, Imported, SourceRequest};
+use lineate_service::{App, Error, Result, writes::uploads};
+use lineate_types::{Name, RunRef};
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use super::{
-    MlflowError, logged_models, name, number, past,
+    MlflowError, logged_models, name, number,
+    parts::{self, Parts},
+    past::{self, Past},
     registry::{self, Origin},
-    runs, text, unknown,
+    runs,
+    scope::{Key, Scope},
+    text, unknown,
     version_files::{self, VersionPath},
 };
-use crate::events_of;
 
-const SCHEME: &str = "mlflow-artifacts:/";
+pub(super) const SCHEME: &str = "mlflow-artifacts:/";
 /// How a source begins that is relative to a run.
 pub(super) const RUNS: &str = "runs:/";
 /// A time after all requests.
 const NOW: i64 = i64::MAX;
 /// Bytes of the path of a file. It is also found by each directory above it.
 const PATH_BYTES: usize = 4_096;
+/// How the deletion of a file or directory is kept.
+const DELETION: &str = "artifact deletion";
 
 /// A stored file.
 struct Artifact {
     /// Below the directory that was asked for.
     path: String,
     bytes: i64,
-    parts: ForeignName,
+    parts: Parts,
 }
 
 /// Stores a file.
 pub(super) async fn write(
     Extension(app): Extension<App>,
     Path(path): Path<String>,
+    headers: HeaderMap,
     body: Body,
 ) -> std::result::Result<Json<Value>, MlflowError> {
-    let app = app.for_writing()?;
-    check(&path)?;
-    if VersionPath::of(&path).is_some() {
-        let why = "belongs to a version of a model, which never changes; register a new version";
-        return Err(Error::Invalid(format!("`{path}` {why}")).into());
-    }
-    let (upload, mut body) = (Uuid::new_v4().simple().to_string(), body.into_data_stream());
-    let (mut part, mut bytes) = (Vec::new(), 0);
-    while let Some(piece) = body.next().await {
-        let mut piece = piece.map_err(|cause| Error::Invalid(format!("the file did not arrive: {cause}")))?;
-        bytes += piece.len();
-        if bytes > limits::ARTIFACT_BYTES {
-            return Err(MlflowError::from(Error::Invalid(format!(
-                "`{path}` has more than {} bytes; create the experiment with an `artifact_location` in another store",
-                limits::ARTIFACT_BYTES
-            ))));
-        }
-        while !piece.is_empty() {
-            let room = limits::SEALED_TEXT_BYTES - part.len();
-            part.extend_from_slice(&piece.split_to(room.min(piece.len())));
-            if part.len() == limits::SEALED_TEXT_BYTES {
-                write_part(&app, &path, &upload, std::mem::take(&mut part)).await?;
-            }
-        }
-    }
-    if !part.is_empty() {
-        write_part(&app, &path, &upload, part).await?;
-    }
-    let parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
-    let directories = parents.map(|parent| name("directory", &[parent]));
-    let names = directories.chain([name("artifact", &[&path])]).collect();
-    let event = json!({"path": path, "bytes": bytes, "upload": upload}).to_string().into_bytes();
-    let source = SourceRequest {
-        project: app.project(None)?,
-        location: format!("{SCHEME}{path}"),
-        run: run_of(&app, &path),
-        foreign: ForeignMetadata { time: None, name: Some("artifact".into()), event: Some(event) },
-    };
-    past::import(&app, None, names, Imported::Source(source)).await?;
+    let app = Scope::new(app, &headers)?.writing()?;
+    check_changeable(&path)?;
+    let file = parts::write(&app, &path, body).await?;
+    record(&app, "artifact", &path, &file).await?;
     Ok(Json(json!({})))
 }
 
-async fn write_part(app: &App, path: &str, upload: &str, part: Vec<u8>) -> Result<()> {
-    let source = SourceRequest {
-        project: app.project(None)?,
-        location: format!("{SCHEME}{path}"),
-        run: None,
-        foreign: ForeignMetadata { event: Some(part), ..ForeignMetadata::default() },
-    };
-    past::import(app, None, vec![parts_of(upload)], Imported::Source(source)).await?;
-    Ok(())
+/// Hides a file, or all files in and below a directory.
+pub(super) async fn delete(
+    Extension(app): Extension<App>,
+    Path(path): Path<String>,
+    headers: HeaderMap,
+) -> std::result::Result<Json<Value>, MlflowError> {
+    let (app, path) = (Scope::new(app, &headers)?.writing()?, path.trim_end_matches('/'));
+    // A caller that may not write here would find nothing, and take that for a success.
+    app.existing_project()?;
+    check_changeable(path)?;
+    if newest(&app, path).await?.is_some() || !below(&app, path).await?.is_empty() {
+        record(&app, DELETION, path, &json!({"path": path})).await?;
+    }
+    Ok(Json(json!({})))
 }
 
-fn parts_of(upload: &str) -> ForeignName {
-    name("upload", &[upload])
+/// Records that a path was written or deleted. It is also found by each directory above it.
+async fn record(app: &Scope, kind: &'static str, path: &str, change: &Value) -> Result<()> {
+    let names =
+        parents(path).map(|parent| name("directory", &[parent])).chain([name(kind, &[path])]).collect();
+    let event = Some(change.to_string().into_bytes());
+    let source = SourceRequest {
+        project: app.project_to_write().await?,
+        location: format!("{SCHEME}{path}"),
+        run: run_of(app, path).filter(|_| kind != DELETION),
+        foreign: ForeignMetadata { time: None, name: Some(kind.to_owned()), event },
+    };
+    past::import(app, None, names, Imported::Source(source)).await.map(drop)
+}
+
+fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').filter_map(|(at, _)| path.get(..at))
+}
+
+fn check_changeable(path: &str) -> Result<()> {
+    check(path)?;
+    let why = "belongs to a version of a model, which never changes; register a new version";
+    VersionPath::of(path).map_or(Ok(()), |_| Err(Error::Invalid(format!("`{path}` {why}"))))
 }
 
 /// The run whose artifact has this path: `EXPERIMENT/RUN/artifacts/…`.
-fn run_of(app: &App, path: &str) -> Option<RunRef> {
+fn run_of(app: &Scope, path: &str) -> Option<RunRef> {
     past::run(app, path.split('/').nth(1)?).ok()
 }
 
@@ -134,13 +128,15 @@ fn check(path: &str) -> Result<()> {
 pub(super) async fn read(
     Extension(app): Extension<App>,
     Path(path): Path<String>,
+    headers: HeaderMap,
 ) -> std::result::Result<Response, MlflowError> {
+    let app = Scope::new(app, &headers)?;
     let body = match VersionPath::of(&path) {
         Some(of_version) => Body::from_stream(of_version.read(&app).await?),
         None => {
             let of_file = newest(&app, &path).await?.ok_or_else(|| unknown("artifact", &path))?;
-            Body::from_stream(stream::iter(parts(&app, &of_file).await?).then(move |part| {
-                let read = read_part(app.clone(), part);
+            Body::from_stream(stream::iter(of_file.texts(&app).await?).then(move |part| {
+                let read = parts::read(app.clone(), part);
                 async move { read.await.map_err(|error| io::Error::other(error.to_string())) }
             }))
         }
@@ -154,47 +150,51 @@ pub(super) async fn read(
     Ok((headers, body).into_response())
 }
 
-/// The name of the parts of a file as it was written last, if there is such a file.
-async fn newest(app: &App, path: &str) -> Result<Option<ForeignName>> {
-    let stored = past::read_one(app, name("artifact", &[path])).await?;
-    Ok(stored.last().and_then(|last| text(&last.fields, "upload")).map(parts_of))
+/// What happened to an `artifact` or in a `directory`, oldest first. That includes the deletions of the directories above it.
+async fn changes(app: &Scope, kind: &'static str, path: &str) -> Result<Vec<Past>> {
+    // No such path was ever written.
+    if path.len() > PATH_BYTES {
+        return Ok(Vec::new());
+    }
+    let deleted = parents(path).chain([path]).map(|path| name(DELETION, &[path]));
+    let names: Vec<Key> = deleted.chain([name(kind, &[path])]).collect();
+    let mut changes: Vec<Past> = past::read(app, &names).await?.into_iter().flatten().collect();
+    changes.sort_by_key(|change| change.seq);
+    Ok(changes)
 }
 
-/// The parts of a file.
-async fn parts(app: &App, name: &ForeignName) -> Result<Vec<Commitment>> {
-    let (records, app) = (app.records().imported(name).await?, app.clone());
-    blocking(move || events_of(&app, &records)).await
-}
-
-async fn read_part(app: App, part: Commitment) -> Result<Bytes> {
-    let read = move || match app.records().open_text(part)? {
-        OpenedText::Text(bytes) => Ok(bytes.into()),
-        OpenedText::Erased => Err(Error::Invalid("a part of this file was erased".into())),
-    };
-    blocking(read).await
+/// The parts of a file as it was written last, if there is such a file.
+async fn newest(app: &Scope, path: &str) -> Result<Option<Parts>> {
+    Ok(changes(app, "artifact", path).await?.last().and_then(|last| Parts::of(&last.fields)))
 }
 
 /// The files in and below a directory, each as it was written last.
-async fn below(app: &App, directory: &str) -> Result<Vec<Artifact>> {
-    let stored = past::read_one(app, name("directory", &[directory])).await?;
+async fn below(app: &Scope, directory: &str) -> Result<Vec<Artifact>> {
     let mut newest: BTreeMap<String, Artifact> = BTreeMap::new();
-    for past in &stored {
-        let path =
-            text(&past.fields, "path").and_then(|path| path.strip_prefix(directory)?.strip_prefix('/'));
-        if let (Some(path), Some(upload)) = (path, text(&past.fields, "upload")) {
+    for past in changes(app, "directory", directory).await? {
+        let Some(path) = text(&past.fields, "path") else { continue };
+        if past.call == DELETION {
+            newest.retain(|file, _| file != path && inside(file, path).is_none());
+        } else if let Some((relative, parts)) = inside(path, directory).zip(Parts::of(&past.fields)) {
             let bytes = number(&past.fields, "bytes").unwrap_or_default();
-            let artifact = Artifact { path: path.to_owned(), bytes, parts: parts_of(upload) };
-            newest.insert(path.to_owned(), artifact);
+            newest.insert(path.to_owned(), Artifact { path: relative.to_owned(), bytes, parts });
         }
     }
     Ok(newest.into_values().collect())
+}
+
+/// A path relative to a directory, if it is below that.
+fn inside<'p>(path: &'p str, directory: &str) -> Option<&'p str> {
+    path.strip_prefix(directory)?.strip_prefix('/')
 }
 
 /// Lists a directory.
 pub(super) async fn list(
     Extension(app): Extension<App>,
     Query(parameters): Query<BTreeMap<String, String>>,
+    headers: HeaderMap,
 ) -> std::result::Result<Json<Value>, MlflowError> {
+    let app = Scope::new(app, &headers)?;
     let directory = parameters.get("path").map_or("", |path| path.trim_matches('/'));
     let mut files: BTreeMap<String, Value> = BTreeMap::new();
     let sizes: Vec<(String, Value)> = match VersionPath::of(directory) {
@@ -222,7 +222,7 @@ pub(super) async fn list(
 ///
 /// # Errors
 /// There is no such run, model or version.
-pub(super) async fn uri_of_source(app: &App, source: &str) -> std::result::Result<String, MlflowError> {
+pub(super) async fn uri_of_source(app: &Scope, source: &str) -> std::result::Result<String, MlflowError> {
     if let Some((title, number)) = version_in(source) {
         return uri_of_version(app, registry::origin_of(app, title, number).await?).await;
     }
@@ -233,12 +233,13 @@ pub(super) async fn uri_of_source(app: &App, source: &str) -> std::result::Resul
 }
 
 /// Where the files of a version are: where its source was when it was registered, also if that was deleted since. If a file there was
-/// replaced since, or the source is a single file or another version's own files, it is the directory of the version's own files.
+/// replaced or deleted since, or the source is a single file or another version's own files, it is the directory of the
+/// version's own files.
 ///
 /// # Errors
 /// The location was not kept with the version, and its source was removed from the store or erased.
 pub(super) async fn uri_of_version(
-    app: &App,
+    app: &Scope,
     mut origin: Origin,
 ) -> std::result::Result<String, MlflowError> {
     let (own, registered_ms) = (origin.own.clone(), origin.registered_ms);
@@ -254,7 +255,7 @@ pub(super) async fn uri_of_version(
     let Some((own, path)) = own.zip(uri.strip_prefix(SCHEME)) else { return Ok(uri) };
     let path = path.trim_matches('/');
     let is_own = VersionPath::of(path).is_some()
-        || newest(app, path).await?.is_some()
+        || !app.named(&name("artifact", &[path])).await?.is_empty()
         || was_replaced(app, path, registered_ms).await?;
     Ok(if is_own { own } else { uri })
 }
@@ -264,9 +265,12 @@ pub(super) fn uri_of_own_files(model: &Name, version: u32) -> String {
     format!("{SCHEME}{}", version_files::directory(model, version))
 }
 
-/// Whether a file that was in a directory at a time was written again afterwards.
-async fn was_replaced(app: &App, directory: &str, since_ms: i64) -> Result<bool> {
-    let written = past::read_one(app, name("directory", &[directory])).await?;
+/// Whether a file that was in a directory at a time was written again or deleted afterwards.
+async fn was_replaced(app: &Scope, directory: &str, since_ms: i64) -> Result<bool> {
+    let written = changes(app, "directory", directory).await?;
+    if written.iter().any(|change| change.call == DELETION && change.time_ms >= since_ms) {
+        return Ok(true);
+    }
     let paths = |is_later: bool| -> BTreeSet<&str> {
         let files = written.iter().filter(|file| (file.time_ms > since_ms) == is_later);
         files.filter_map(|file| text(&file.fields, "path")).collect()
@@ -279,14 +283,14 @@ fn file_name(path: &str) -> &str {
 }
 
 /// What a source that is not a version meant at a time.
-async fn uri_at(app: &App, source: &str, at_ms: i64) -> std::result::Result<String, MlflowError> {
+async fn uri_at(app: &Scope, source: &str, at_ms: i64) -> std::result::Result<String, MlflowError> {
     if let Some(rest) = source.strip_prefix(RUNS) {
         let (run, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (found, root) = runs::find(app, run).await?;
         let place = format!("{root}/{run}/artifacts/{path}").trim_end_matches('/').to_owned();
         let Some(directory) = place.strip_prefix(SCHEME) else { return Ok(place) };
-        let first_file =
-            past::read_one(app, name("directory", &[directory])).await?.first().map(|file| file.time_ms);
+        let written = past::read_one(app, name("directory", &[directory])).await?;
+        let first_file = written.iter().find(|file| file.call != DELETION).map(|file| file.time_ms);
         // A version can be registered before its files are there.
         for at_ms in [at_ms, NOW] {
             if first_file.is_some_and(|written_ms| written_ms <= at_ms) {
@@ -321,14 +325,14 @@ fn version_in(source: &str) -> Option<(&str, i64)> {
 }
 
 /// Makes uploads of the files of a model that are stored here, so that it can be registered with them.
-pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
+pub(super) async fn upload(app: &Scope, uri: &str) -> Result<Vec<(String, u64)>> {
     let Some(directory) = uri.strip_prefix(SCHEME) else { return Ok(Vec::new()) };
     let directory = directory.trim_matches('/');
     if let Some(version) = VersionPath::of(directory) {
         return upload_version(app, &version).await;
     }
     let below = below(app, directory).await?.into_iter();
-    let mut files: Vec<(String, ForeignName)> = below.map(|file| (file.path, file.parts)).collect();
+    let mut files: Vec<(String, Parts)> = below.map(|file| (file.path, file.parts)).collect();
     if files.is_empty() {
         // The source can be a single file.
         files.extend(newest(app, directory).await?.map(|parts| (file_name(directory).to_owned(), parts)));
@@ -336,8 +340,8 @@ pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
     let mut uploads = Vec::new();
     for (path, of_file) in files {
         let mut sink = uploads::begin(app).await?;
-        for part in parts(app, &of_file).await? {
-            sink.write(read_part(app.clone(), part).await?).await?;
+        for part in of_file.texts(app).await? {
+            sink.write(parts::read(app.clone(), part).await?).await?;
         }
         uploads.push((path, sink.finish().await?.id));
     }
@@ -345,7 +349,7 @@ pub(super) async fn upload(app: &App, uri: &str) -> Result<Vec<(String, u64)>> {
 }
 
 /// Makes uploads of the files of another version.
-async fn upload_version(app: &App, version: &VersionPath) -> Result<Vec<(String, u64)>> {
+async fn upload_version(app: &Scope, version: &VersionPath) -> Result<Vec<(String, u64)>> {
     let mut uploads = Vec::new();
     for file in version.files(app).await? {
         let (mut sink, mut content) = (uploads::begin(app).await?, version.join(&file.path).read(app).await?);

@@ -1,9 +1,9 @@
-//! Experiments. Their runs are those of the job with the same name.
+//! Experiments. A run is one of the job with the name that its experiment had when it began.
 
 use std::collections::BTreeSet;
 
-use lineate_node::api::{ForeignName, Imported, SourceRequest};
-use lineate_service::App;
+use lineate_node::api::{ForeignMetadata, Imported, SourceRequest};
+use lineate_service::Error;
 use lineate_types::Hash;
 use serde_json::{Value, json};
 
@@ -12,12 +12,17 @@ use super::{
     filter::{Column, ColumnValue, Filter, Orders, Searched},
     is_wanted, lifecycle_stage, list, listed, name, page, pairs,
     past::{self, Past},
+    scope::{Key, Scope},
     text, unknown,
 };
 
 /// The experiment of runs that name none. It always exists.
 const DEFAULT: &str = "Default";
 const DEFAULT_ID: &str = "0";
+/// The field that is added to the request that creates an experiment, if its id does not follow from its name.
+const ID: &str = "lineate_experiment_id";
+/// Experiments that can be created with the same name, each after the one before was renamed.
+const NAMESAKES: u32 = 1_000;
 /// Experiments on one page of a search.
 const PAGE: i64 = 50_000;
 const SEARCHED: Searched = Searched {
@@ -39,13 +44,14 @@ pub(super) struct Experiment {
 
 impl Experiment {
     /// An experiment, as its requests made it. There are none for the one that always exists, until it gets a tag.
-    fn new(name: &str, requests: &[Past]) -> Self {
-        let (id, nothing) = (id_of(name), Value::Null);
-        let created = creation(requests);
+    fn new(id: &str, requests: &[Past]) -> Option<Self> {
+        let (created, nothing) = (creation(requests), Value::Null);
         let fields = created.map_or(&nothing, |created| &created.fields);
+        let mut name = text(fields, "name").or((id == DEFAULT_ID).then_some(DEFAULT))?;
         let (mut tags, mut is_deleted) = (pairs(fields, "tags"), false);
         for past in requests {
             match past.call.as_str() {
+                "experiments/update" => name = text(&past.fields, "new_name").unwrap_or(name),
                 "experiments/delete" => is_deleted = true,
                 "experiments/restore" => is_deleted = false,
                 _ => past.change_tag(&mut tags),
@@ -53,14 +59,25 @@ impl Experiment {
         }
         let artifacts = text(fields, "artifact_location")
             .map_or_else(|| format!("mlflow-artifacts:/{id}"), str::to_owned);
-        Self {
-            id,
+        Some(Self {
+            id: id.to_owned(),
             name: name.to_owned(),
             artifacts,
             is_deleted,
             created_ms: created.map_or(0, |created| created.time_ms),
             changed_ms: requests.last().map_or(0, |last| last.time_ms),
             tags: listed(&tags),
+        })
+    }
+
+    /// # Errors
+    /// It was deleted.
+    pub(super) fn check_active(&self) -> lineate_service::Result<()> {
+        match self.is_deleted {
+            true => {
+                Err(Error::Invalid(format!("the experiment `{}` was deleted; restore it first", self.name)))
+            }
+            false => Ok(()),
         }
     }
 
@@ -77,7 +94,7 @@ impl Experiment {
     }
 }
 
-/// The id of an experiment: a number, as everywhere in MLflow, that depends on its name alone.
+/// The id of an experiment: a number, as everywhere in MLflow, that depends on its first name alone.
 fn id_of(name: &str) -> String {
     if name == DEFAULT {
         return DEFAULT_ID.to_owned();
@@ -93,7 +110,7 @@ pub(super) fn id_of_number(number: u64) -> String {
     if number == 0 { DEFAULT_ID.to_owned() } else { format!("{number:018}") }
 }
 
-fn named(id: &str) -> ForeignName {
+fn named(id: &str) -> Key {
     name("experiment", &[id])
 }
 
@@ -106,35 +123,91 @@ fn creation(requests: &[Past]) -> Option<&Past> {
 ///
 /// # Errors
 /// It does not exist.
-pub(super) async fn find(app: &App, id: &str) -> Result<Experiment, MlflowError> {
-    find_called(app, id, id).await
+pub(super) async fn find(app: &Scope, id: &str) -> Result<Experiment, MlflowError> {
+    read(app, id).await?.ok_or_else(|| unknown("experiment", id))
 }
 
-/// The same, for an error that names it as the client does.
-async fn find_called(app: &App, id: &str, called: &str) -> Result<Experiment, MlflowError> {
-    let requests = past::read_one(app, named(id)).await?;
-    match creation(&requests).and_then(|created| text(&created.fields, "name")) {
-        Some(name) => Ok(Experiment::new(name, &requests)),
-        None if id == DEFAULT_ID => Ok(Experiment::new(DEFAULT, &requests)),
-        None => Err(unknown("experiment", called)),
+/// Returns an experiment, if it exists.
+pub(super) async fn read(app: &Scope, id: &str) -> lineate_service::Result<Option<Experiment>> {
+    Ok(Experiment::new(id, &past::read_one(app, named(id)).await?))
+}
+
+/// The name of the requests that gave a name to an experiment whose id does not follow from it.
+fn called(title: &str) -> Key {
+    name("experiment called", &[title])
+}
+
+/// The id of the experiment that a request created or renamed.
+fn id_in(request: &Past) -> Option<String> {
+    let fields = &request.fields;
+    match request.call.as_str() {
+        "experiments/create" => {
+            text(fields, ID).map(str::to_owned).or_else(|| text(fields, "name").map(id_of))
+        }
+        _ => text(fields, "experiment_id").map(str::to_owned),
     }
+}
+
+/// Returns the experiment that has a name now, if there is one.
+async fn read_called(app: &Scope, title: &str) -> lineate_service::Result<Option<Experiment>> {
+    let others: BTreeSet<String> =
+        past::read_one(app, called(title)).await?.iter().filter_map(id_in).collect();
+    for id in [id_of(title)].into_iter().chain(others) {
+        if let Some(found) = read(app, &id).await?.filter(|found| found.name == title) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// The first id for a name that no experiment has.
+async fn free_id(app: &Scope, title: &str) -> lineate_service::Result<String> {
+    let later = (1..NAMESAKES).map(|number| id_of(&format!("{title}\0{number}")));
+    for id in [id_of(title)].into_iter().chain(later) {
+        if id != DEFAULT_ID && app.named(&named(&id)).await?.is_empty() {
+            return Ok(id);
+        }
+    }
+    Err(Error::Invalid(format!("{NAMESAKES} experiments were created as `{title}`; choose another name")))
+}
+
+fn taken(title: &str) -> MlflowError {
+    MlflowError::AlreadyExists(format!("the experiment `{title}`"))
 }
 
 pub(super) async fn create(request: &Request) -> MlflowReply {
-    let title = request.text("name")?;
-    let id = id_of(title);
-    if find(&request.app, &id).await.is_ok() {
-        return Err(MlflowError::AlreadyExists(format!("the experiment `{title}`")));
+    let (app, title) = (&request.app, request.text("name")?);
+    let _naming = request.shared.naming.lock().await;
+    if read_called(app, title).await?.is_some() {
+        return Err(taken(title));
     }
+    let id = free_id(app, title).await?;
+    let is_namesake = id != id_of(title);
+    let event = Some(request.bytes_with([(ID, is_namesake.then(|| id.as_str().into()))]));
     let source = SourceRequest {
-        project: request.app.project(None)?,
+        project: app.project_to_write().await?,
         location: format!("mlflow:experiments/{title}"),
         run: None,
-        foreign: request.foreign("creation_time"),
+        foreign: ForeignMetadata { event, ..request.foreign("creation_time") },
     };
-    past::import(&request.app, Some(named(&id)), vec![name("experiments", &[])], Imported::Source(source))
-        .await?;
+    let names = [name("experiments", &[])].into_iter().chain(is_namesake.then(|| called(title))).collect();
+    past::import(app, Some(named(&id)), names, Imported::Source(source)).await?;
     Ok(json!({"experiment_id": id}))
+}
+
+/// Records a new name of an experiment. Its id and its files stay.
+pub(super) async fn rename(request: &Request) -> MlflowReply {
+    let (app, id, title) = (&request.app, request.text("experiment_id")?, request.text("new_name")?);
+    let _naming = request.shared.naming.lock().await;
+    find(app, id).await?.check_active()?;
+    match read_called(app, title).await? {
+        Some(other) if other.id != id => return Err(taken(title)),
+        Some(_) => {}
+        None => {
+            past::note(request, None, vec![named(id), called(title)], request.foreign("")).await?;
+        }
+    }
+    Ok(json!({}))
 }
 
 /// Records a tag of an experiment, or that it is deleted or restored, with its runs.
@@ -150,7 +223,7 @@ pub(super) async fn get(request: &Request, id: &str) -> MlflowReply {
 
 pub(super) async fn get_by_name(request: &Request) -> MlflowReply {
     let title = request.text("experiment_name")?;
-    let found = find_called(&request.app, &id_of(title), title).await?;
+    let found = read_called(&request.app, title).await?.ok_or_else(|| unknown("experiment", title))?;
     Ok(json!({"experiment": found.json()}))
 }
 
@@ -159,11 +232,10 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     let filter = Filter::of(fields, &SEARCHED)?;
     let orders = Orders::of(fields, "creation_time DESC", &SEARCHED)?;
     let created = past::read_one(&request.app, name("experiments", &[])).await?;
-    let titles = created.iter().filter_map(|past| text(&past.fields, "name")).chain([DEFAULT]);
-    let titles: Vec<&str> = titles.collect();
-    let names: Vec<ForeignName> = titles.iter().map(|title| named(&id_of(title))).collect();
+    let ids: Vec<String> = created.iter().filter_map(id_in).chain([DEFAULT_ID.to_owned()]).collect();
+    let names: Vec<Key> = ids.iter().map(|id| named(id)).collect();
     let requests = past::read(&request.app, &names).await?;
-    let all = titles.iter().zip(&requests).map(|(title, requests)| Experiment::new(title, requests));
+    let all = ids.iter().zip(&requests).filter_map(|(id, requests)| Experiment::new(id, requests));
     let all = all.filter(|experiment| is_wanted(fields, "view_type", experiment.is_deleted));
     let mut found: Vec<Value> = all.map(|experiment| experiment.json()).collect();
     found.retain(|experiment| filter.matches(|column| value(experiment, column)));
@@ -180,15 +252,12 @@ fn value(experiment: &Value, column: &Column) -> Option<ColumnValue> {
     }
 }
 
-/// Returns the experiments that a search names.
-///
-/// # Errors
-/// One does not exist.
+/// Returns those of the experiments that a search names that exist.
 pub(super) async fn searched(request: &Request) -> Result<Vec<Experiment>, MlflowError> {
     let ids: BTreeSet<&str> = list(&request.fields, "experiment_ids").filter_map(Value::as_str).collect();
     let mut found = Vec::with_capacity(ids.len());
     for id in ids {
-        found.push(find(&request.app, id).await?);
+        found.extend(read(&request.app, id).await?);
     }
     Ok(found)
 }

@@ -376,7 +376,11 @@ fn words(text: &str) -> Option<Vec<Word>> {
                 let mut quoted = String::new();
                 loop {
                     match letters.next()? {
-                        next if next == letter => break,
+                        // As in MLflow, a doubled quote does not end the text, and stays doubled.
+                        next if next == letter => match letters.next_if_eq(&letter) {
+                            Some(second) => quoted.extend([next, second]),
+                            None => break,
+                        },
                         next => quoted.push(next),
                     }
                 }

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use lineate_node::api::{ForeignMetadata, ForeignName};
-use lineate_service::{App, Error};
+use lineate_node::api::ForeignMetadata;
+use lineate_service::Error;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
     MlflowError, MlflowReply, Request, experiments,
     filter::{Column, ColumnValue, Filter, Orders, Searched},
-    list, listed, name, page, pairs,
+    list, listed,
+    made_up_name::made_up_name,
+    name, page, pairs,
     past::{self, Past},
     place::Place,
-    runs, text, unknown,
+    runs,
+    scope::{Key, Scope},
+    text, unknown,
 };
 
 /// Logged models on one page of a search.
@@ -46,12 +50,12 @@ pub(super) struct LoggedModel {
     json: Value,
 }
 
-fn named(id: &str) -> ForeignName {
+fn named(id: &str) -> Key {
     name("logged model", &[id])
 }
 
 /// The name of the reports that have metrics of a model.
-pub(super) fn measured(id: &str) -> ForeignName {
+pub(super) fn measured(id: &str) -> Key {
     name("metrics of logged model", &[id])
 }
 
@@ -59,7 +63,7 @@ pub(super) fn measured(id: &str) -> ForeignName {
 ///
 /// # Errors
 /// It does not exist.
-pub(super) async fn find(app: &App, id: &str) -> Result<LoggedModel, MlflowError> {
+pub(super) async fn find(app: &Scope, id: &str) -> Result<LoggedModel, MlflowError> {
     let model = find_even_if_deleted(app, id).await?;
     if model.is_deleted { Err(unknown("logged model", id)) } else { Ok(model) }
 }
@@ -68,7 +72,7 @@ pub(super) async fn find(app: &App, id: &str) -> Result<LoggedModel, MlflowError
 ///
 /// # Errors
 /// It never existed.
-pub(super) async fn find_even_if_deleted(app: &App, id: &str) -> Result<LoggedModel, MlflowError> {
+pub(super) async fn find_even_if_deleted(app: &Scope, id: &str) -> Result<LoggedModel, MlflowError> {
     let past = past::read_one(app, named(id)).await?;
     let created = past.first().ok_or_else(|| unknown("logged model", id))?;
     let experiment = experiments::find(app, text(&created.fields, "experiment_id").unwrap_or("0")).await?;
@@ -77,7 +81,7 @@ pub(super) async fn find_even_if_deleted(app: &App, id: &str) -> Result<LoggedMo
 
 /// The location of the files of the last model that a run had logged under a name at a time, and had not deleted.
 pub(super) async fn of_run(
-    app: &App,
+    app: &Scope,
     experiment: &str,
     run: &str,
     title: &str,
@@ -115,7 +119,7 @@ fn model(id: &str, created: &Past, past: &[Past], root: &str) -> LoggedModel {
         "info": {
             "model_id": id,
             "experiment_id": last("experiment_id").unwrap_or("0"),
-            "name": last("name"),
+            "name": last("name").map_or_else(|| made_up_name(id), str::to_owned),
             "artifact_uri": artifacts,
             "creation_timestamp_ms": created.time_ms,
             "last_updated_timestamp_ms": past.last().map_or(created.time_ms, |past| past.time_ms),
@@ -160,7 +164,7 @@ fn last_metrics(id: &str, reports: &[Past]) -> Vec<Value> {
 pub(super) async fn create(request: &Request) -> MlflowReply {
     let (app, fields) = (&request.app, &request.fields);
     let experiment = text(fields, "experiment_id").unwrap_or("0");
-    experiments::find(app, experiment).await?;
+    experiments::find(app, experiment).await?.check_active()?;
     let run = text(fields, "source_run_id").map(|run| past::run(app, run)).transpose()?;
     let id = format!("m-{}", Uuid::new_v4().simple());
     // The id is not in the request, so it is kept as the name of the event.
@@ -212,8 +216,8 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     let mut found = Vec::new();
     for experiment in experiments::searched(request).await? {
         let all = past::read_one(app, name("logged models", &[&experiment.id])).await?;
-        let names: Vec<ForeignName> = all.iter().map(|created| named(&created.call)).collect();
-        let reported_in: Vec<ForeignName> = all.iter().map(|created| measured(&created.call)).collect();
+        let names: Vec<Key> = all.iter().map(|created| named(&created.call)).collect();
+        let reported_in: Vec<Key> = all.iter().map(|created| measured(&created.call)).collect();
         let (changes, reports) = (past::read(app, &names).await?, past::read(app, &reported_in).await?);
         for ((created, requests), reports) in all.iter().zip(&changes).zip(&reports) {
             if !is_deleted(requests) {
@@ -292,7 +296,7 @@ mod tests {
     use super::*;
 
     fn report(call: &str, fields: Value) -> Past {
-        Past { call: call.to_owned(), fields, time_ms: 1 }
+        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1 }
     }
 
     #[test]

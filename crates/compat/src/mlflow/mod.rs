@@ -3,20 +3,25 @@
 //! - An experiment is a job, and its runs are runs of that job, with their parameters, metrics and datasets.
 //! - Versions of registered models are models, and aliases are aliases.
 //! - Answers are computed from the requests that came before, which the records keep (`past`). So what was erased is gone here, too.
+//! - A request is about one project (`scope`).
 //! - What is deleted is hidden from clients of MLflow, and stays in the lineage.
 //! - A version keeps the files that its source named when it was registered. The request is kept with that location added.
 //!
-//! Deliberately absent: deleting aliases, which lookups use, and the routes of MLflow's own pages.
+//! Deliberately absent: deleting aliases and renaming models, which lookups use, and the routes of MLflow's own pages.
 
 mod artifacts;
 mod experiments;
 mod filter;
 mod logged_models;
+mod made_up_name;
 mod newest_points;
+mod parts;
 mod past;
 mod place;
 mod registry;
 mod runs;
+mod scope;
+mod stage;
 mod version_files;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -29,30 +34,40 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{any, get},
 };
-use lineate_node::api::{ForeignMetadata, ForeignName};
-use lineate_service::{App, Error, Result, catalog};
-use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, limits};
+use lineate_node::api::ForeignMetadata;
+use lineate_service::{App, Error, Result};
+use lineate_types::{ErrorKind, HasKind, TimestampUs, limits};
 use serde_json::{Map, Value, json};
+use tokio::sync::Mutex;
 
 use crate::body_of;
 use newest_points::NewestPoints;
+use scope::{Key, Scope};
 
 pub(super) fn routes() -> Router<App> {
-    let artifact = get(artifacts::read).put(artifacts::write);
+    let artifact = get(artifacts::read).put(artifacts::write).delete(artifacts::delete);
     Router::new()
         .route("/api/2.0/mlflow/{*call}", any(answer))
         .route("/api/2.0/mlflow-artifacts/artifacts", get(artifacts::list))
         .route("/api/2.0/mlflow-artifacts/artifacts/{*path}", artifact)
-        .layer(Extension(Arc::<NewestPoints>::default()))
+        .layer(Extension(Arc::<Shared>::default()))
 }
 
 /// The answer to a request.
 type MlflowReply = std::result::Result<Value, MlflowError>;
 
+/// What all requests share.
+#[derive(Default)]
+struct Shared {
+    newest_points: NewestPoints,
+    /// Held while an experiment gets a name, so that no other one gets the same.
+    naming: Mutex<()>,
+}
+
 /// A request, and the app of its caller.
 struct Request {
-    app: App,
-    newest_points: Arc<NewestPoints>,
+    app: Scope,
+    shared: Arc<Shared>,
     /// What it asks for, such as `runs/log-metric`.
     call: String,
     /// Its body, or its query parameters.
@@ -62,7 +77,7 @@ struct Request {
 
 async fn answer(
     Extension(app): Extension<App>,
-    Extension(newest_points): Extension<Arc<NewestPoints>>,
+    Extension(shared): Extension<Arc<Shared>>,
     method: Method,
     Path(call): Path<String>,
     Query(parameters): Query<Vec<(String, String)>>,
@@ -71,7 +86,8 @@ async fn answer(
 ) -> std::result::Result<Json<Value>, MlflowError> {
     let is_read =
         method == Method::GET || matches!(call.split_once('/'), Some((_, "search" | "get-latest-versions")));
-    let app = if is_read { app } else { app.for_writing()? };
+    let app = Scope::new(app, &headers)?;
+    let app = if is_read { app } else { app.writing()? };
     let body = body_of(&headers, body, limits::SEALED_TEXT_BYTES).await?;
     // Only these can do without a body. What is kept of others would be empty.
     let has_address_alone = body.is_empty() && (method == Method::GET || method == Method::DELETE);
@@ -81,17 +97,21 @@ async fn answer(
     };
     let fields = read_fields(&bytes)
         .map_err(|cause| Error::Invalid(format!("the body is not an object in JSON: {cause}")))?;
-    let request = Request { app, newest_points, call, fields, bytes };
+    let request = Request { app, shared, call, fields, bytes };
     dispatch(&method, &request).await.map(Json)
 }
 
 /// The query parameters of a URL, as the fields that a body would have.
 fn fields_of(parameters: Vec<(String, String)>) -> Value {
-    // The only one that can be repeated.
-    let (orders, others): (Vec<_>, Vec<_>) = parameters.into_iter().partition(|(name, _)| name == "order_by");
-    let mut fields: Map<String, Value> =
-        others.into_iter().map(|(name, value)| (name, Value::String(value))).collect();
-    fields.insert("order_by".to_owned(), orders.into_iter().map(|(_, order)| order).collect());
+    // The only ones that can be repeated.
+    let mut fields = Map::new();
+    for (name, value) in parameters {
+        if !matches!(name.as_str(), "order_by" | "stages") {
+            fields.insert(name, value.into());
+        } else if let Value::Array(values) = fields.entry(name).or_insert_with(|| json!([])) {
+            values.push(value.into());
+        }
+    }
     Value::Object(fields)
 }
 
@@ -138,6 +158,7 @@ async fn dispatch(method: &Method, request: &Request) -> MlflowReply {
             | "experiments/delete"
             | "experiments/restore",
         ) => experiments::change(request).await,
+        ("POST", "experiments/update") => experiments::rename(request).await,
         ("POST", "runs/create") => runs::create(request).await,
         ("GET", "runs/get") => runs::get(request).await,
         ("POST", "runs/search") => runs::search(request).await,
@@ -145,21 +166,24 @@ async fn dispatch(method: &Method, request: &Request) -> MlflowReply {
         (
             "POST",
             "runs/update" | "runs/log-metric" | "runs/log-parameter" | "runs/log-batch" | "runs/set-tag"
-            | "runs/delete-tag" | "runs/log-inputs" | "runs/outputs" | "runs/delete" | "runs/restore",
+            | "runs/delete-tag" | "runs/log-inputs" | "runs/outputs" | "runs/log-model" | "runs/delete"
+            | "runs/restore",
         ) => runs::change(request).await,
         ("POST", "logged-models") => logged_models::create(request).await,
         ("POST", "registered-models/create") => registry::create(request).await,
         ("GET", "registered-models/get") => registry::get(request).await,
         ("GET", "registered-models/search") => registry::search(request).await,
-        ("POST", "registered-models/get-latest-versions") => registry::latest_versions(request).await,
+        ("GET" | "POST", "registered-models/get-latest-versions") => registry::latest_versions(request).await,
         ("POST", "registered-models/set-tag")
         | ("PATCH", "registered-models/update")
         | ("DELETE", "registered-models/delete-tag" | "registered-models/delete") => {
             registry::change(request).await
         }
+        ("POST", "registered-models/rename") => Err(registry::no_rename().into()),
         ("POST", "registered-models/alias") => registry::set_alias(request).await,
         ("GET", "registered-models/alias") => registry::get_alias(request).await,
         ("POST", "model-versions/create") => registry::create_version(request).await,
+        ("POST", "model-versions/transition-stage") => registry::transition(request).await,
         ("GET", "model-versions/get") => registry::get_version(request).await,
         ("GET", "model-versions/search") => registry::search_versions(request).await,
         ("GET", "model-versions/get-download-uri") => registry::download_uri(request).await,
@@ -186,6 +210,19 @@ impl Request {
             name: Some(self.call.clone()),
             event: Some(self.bytes.clone()),
         }
+    }
+
+    /// Its bytes, with fields that only the server may set. Those without a value are left out.
+    fn bytes_with<const N: usize>(&self, own: [(&str, Option<Value>); N]) -> Vec<u8> {
+        let mut fields = self.fields.as_object().cloned().unwrap_or_default();
+        for (field, value) in own {
+            match value {
+                Some(value) => fields.insert(field.to_owned(), value),
+                None => fields.remove(field),
+            };
+        }
+        let fields = Value::Object(fields);
+        if fields == self.fields { self.bytes.clone() } else { fields.to_string().into_bytes() }
     }
 }
 
@@ -239,13 +276,8 @@ const fn lifecycle_stage(is_deleted: bool) -> &'static str {
     if is_deleted { "deleted" } else { "active" }
 }
 
-/// The project that belongs to MLflow: the default one.
-fn project(app: &App) -> Result<Name> {
-    catalog::project(app, None)
-}
-
-fn name(kind: &str, texts: &[&str]) -> ForeignName {
-    ForeignName::new(&format!("mlflow {kind}"), texts.iter().copied())
+fn name(kind: &'static str, texts: &[&str]) -> Key {
+    Key::new(kind, texts)
 }
 
 /// The part of an answer that fits on a page, and the token for the next one.

@@ -1,8 +1,8 @@
-//! The newest point of each metric of the runs that are currently reporting.
+//! The newest point of each metric of the runs that are currently reporting, and whether they may report.
 
 use std::collections::BTreeMap;
 
-use lineate_service::{App, Result};
+use lineate_service::Result;
 use lineate_types::Hash;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -11,6 +11,7 @@ use super::{
     past,
     place::Place,
     runs::{metrics, named},
+    scope::Scope,
     text,
 };
 use crate::recent_runs::RecentRuns;
@@ -29,23 +30,33 @@ struct Reported {
     last: Option<(u32, Hash)>,
     /// The newest point of each metric.
     places: BTreeMap<String, Place>,
+    standing: Standing,
+}
+
+/// What decides whether a run takes reports.
+#[derive(Default, Clone)]
+pub(super) struct Standing {
+    /// The id of its experiment; none unless it is a run of MLflow.
+    pub(super) experiment: Option<String>,
+    pub(super) is_deleted: bool,
 }
 
 impl NewestPoints {
-    /// The value of each metric at the last step of these points, unless the run has reported a later one.
+    /// The value of each metric at the last step of these points, unless the run has reported a later one, and the standing
+    /// of the run.
     ///
     /// # Errors
     /// This node does not lead, or a record is damaged.
     pub(super) async fn among(
         &self,
-        app: &App,
+        app: &Scope,
         run: &str,
         points: &[&Value],
-    ) -> Result<Vec<(String, String)>> {
+    ) -> Result<(Vec<(String, String)>, Standing)> {
         let cached = self.0.of(run);
         let mut reported = cached.lock().await;
         reported.catch_up(app, run).await?;
-        let newest = reported.newest(points);
+        let newest = (reported.newest(points), reported.standing.clone());
         if reported.places.len() > METRICS {
             *reported = Reported::default();
         }
@@ -55,19 +66,28 @@ impl NewestPoints {
 
 impl Reported {
     /// Reads what was recorded since the last time.
-    async fn catch_up(&mut self, app: &App, run: &str) -> Result<()> {
-        let first = self.last.map_or(0, |(number, _)| number);
-        let mut records = app.records().imported_from(&named(run), first).await?;
+    async fn catch_up(&mut self, app: &Scope, run: &str) -> Result<()> {
+        let (name, first) = (app.foreign_name(&named(run)), self.last.map_or(0, |(number, _)| number));
+        let mut records = app.records().imported_from(&name, first).await?;
         let mut known = usize::from(self.last.is_some());
         if records.first().copied() != self.last && known > 0 {
             // The text of a record was erased.
             (*self, known) = (Self::default(), 0);
-            records = app.records().imported_from(&named(run), 0).await?;
+            records = app.records().imported_from(&name, 0).await?;
         }
         let new: Vec<Hash> = records.iter().skip(known).map(|(_, record)| *record).collect();
         for request in past::of_records(app, new).await? {
             for metric in metrics(&request.call, &request.fields) {
                 self.add(metric);
+            }
+            match request.call.as_str() {
+                "runs/create" => {
+                    self.standing.experiment =
+                        Some(text(&request.fields, "experiment_id").unwrap_or("0").to_owned());
+                }
+                "runs/delete" => self.standing.is_deleted = true,
+                "runs/restore" => self.standing.is_deleted = false,
+                _ => {}
             }
         }
         self.last = records.last().copied();

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use lineate_ledger::Record;
-use lineate_node::api::{
-    ForeignMetadata, ForeignName, ImportRequest, Imported, RunEventRequest, SourceRequest,
-};
-use lineate_service::{App, Error, Result, blocking};
+use lineate_node::api::{ForeignMetadata, ImportRequest, Imported, RunEventRequest, SourceRequest};
+use lineate_service::{Error, Result, blocking};
 use lineate_types::{Hash, RunRef, TimestampUs};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{Request, read_fields, text, value_of};
+use super::{
+    Request, read_fields,
+    scope::{Key, Scope},
+    text, value_of,
+};
 
 /// A request that was recorded.
 pub(super) struct Past {
@@ -19,6 +21,8 @@ pub(super) struct Past {
     pub(super) call: String,
     pub(super) fields: Value,
     pub(super) time_ms: i64,
+    /// Its position in the ledger.
+    pub(super) seq: u64,
 }
 
 impl Past {
@@ -38,27 +42,27 @@ impl Past {
 }
 
 /// Reads the requests with each of some names, oldest first. Those that were erased are missing.
-pub(super) async fn read(app: &App, names: &[ForeignName]) -> Result<Vec<Vec<Past>>> {
+pub(super) async fn read(app: &Scope, names: &[Key]) -> Result<Vec<Vec<Past>>> {
     let mut records = Vec::with_capacity(names.len());
     for name in names {
-        records.push(app.records().imported(name).await?);
+        records.push(app.named(name).await?);
     }
     let app = app.clone();
     blocking(move || records.iter().map(|records| requests(&app, records)).collect()).await
 }
 
 /// Reads the requests with a name, oldest first.
-pub(super) async fn read_one(app: &App, name: ForeignName) -> Result<Vec<Past>> {
+pub(super) async fn read_one(app: &Scope, name: Key) -> Result<Vec<Past>> {
     Ok(read(app, &[name]).await?.pop().unwrap_or_default())
 }
 
 /// Reads the requests that some records keep.
-pub(super) async fn of_records(app: &App, records: Vec<Hash>) -> Result<Vec<Past>> {
+pub(super) async fn of_records(app: &Scope, records: Vec<Hash>) -> Result<Vec<Past>> {
     let app = app.clone();
     blocking(move || requests(&app, &records)).await
 }
 
-fn requests(app: &App, records: &[Hash]) -> Result<Vec<Past>> {
+fn requests(app: &Scope, records: &[Hash]) -> Result<Vec<Past>> {
     tracing::debug!(records = records.len(), "reading earlier reports");
     let mut found = Vec::with_capacity(records.len());
     for id in records {
@@ -66,23 +70,22 @@ fn requests(app: &App, records: &[Hash]) -> Result<Vec<Past>> {
         let record = app.records().record_of(&entry)?;
         let is_visible = record.project().is_some_and(|project| app.may_use(project));
         let foreign = record.foreign().filter(|_| is_visible);
-        found.extend(foreign.and_then(|foreign| Some((entry.commit_time, foreign.name?, foreign.event?))));
+        found.extend(
+            foreign.and_then(|foreign| Some((entry.commit_time, entry.seq, foreign.name?, foreign.event?))),
+        );
     }
-    let read = |(time, call, event): (TimestampUs, _, _)| {
+    let read = |(time, seq, call, event): (TimestampUs, _, _, _)| {
         let (call, event) = (app.records().text(call)?, app.records().text(event)?);
         let fields = read_fields(event.as_bytes()).ok()?;
-        Some(Past { call, fields, time_ms: app.time_us(time) / 1_000 })
+        Some(Past { call, fields, time_ms: app.time_us(time) / 1_000, seq })
     };
     Ok(found.into_iter().filter_map(read).collect())
 }
 
 /// Records something under names.
-pub(super) async fn import(
-    app: &App,
-    once: Option<ForeignName>,
-    names: Vec<ForeignName>,
-    what: Imported,
-) -> Result<Hash> {
+pub(super) async fn import(app: &Scope, once: Option<Key>, names: Vec<Key>, what: Imported) -> Result<Hash> {
+    let once = once.map(|once| app.foreign_name(&once));
+    let names = names.iter().map(|name| app.foreign_name(name)).collect();
     app.records().import(ImportRequest { once, names, what }).await
 }
 
@@ -90,13 +93,13 @@ pub(super) async fn import(
 pub(super) async fn note(
     request: &Request,
     run: Option<RunRef>,
-    names: Vec<ForeignName>,
+    names: Vec<Key>,
     foreign: ForeignMetadata,
 ) -> Result<Hash> {
     let what = match run {
         Some(run) => Imported::RunEvent(event(run, foreign)),
         None => Imported::Source(SourceRequest {
-            project: request.app.project(None)?,
+            project: request.app.project_to_write().await?,
             location: format!("mlflow:{}", request.call),
             run: None,
             foreign,
@@ -125,7 +128,7 @@ pub(super) fn event(run: RunRef, foreign: ForeignMetadata) -> RunEventRequest {
 ///
 /// # Errors
 /// There is no such run, or the caller may not.
-pub(super) fn run(app: &App, id: &str) -> Result<RunRef> {
+pub(super) fn run(app: &Scope, id: &str) -> Result<RunRef> {
     let Ok(run @ RunRef::Uuid(_)) = id.parse() else {
         return Err(Error::Invalid(format!("`{id}` is not an id of a run")));
     };
@@ -135,13 +138,13 @@ pub(super) fn run(app: &App, id: &str) -> Result<RunRef> {
 }
 
 /// Returns the ids that MLflow has for the runs of some records.
-pub(super) async fn run_ids(app: &App, records: Vec<Hash>) -> Result<Vec<String>> {
+pub(super) async fn run_ids(app: &Scope, records: Vec<Hash>) -> Result<Vec<String>> {
     let app = app.clone();
     blocking(move || records.iter().filter_map(|record| run_id(&app, record).transpose()).collect()).await
 }
 
 /// The id that MLflow has for the run of a record. Not for async tasks: it reads from disk.
-pub(super) fn run_id(app: &App, record: &Hash) -> Result<Option<String>> {
+pub(super) fn run_id(app: &Scope, record: &Hash) -> Result<Option<String>> {
     let ledger = app.records();
     let run = match ledger.record(record)? {
         Some(Record::RunEvent(event)) => ledger.record(&event.run)?,

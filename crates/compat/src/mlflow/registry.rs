@@ -6,10 +6,8 @@ use std::{
 };
 
 use lineate_ledger::{Record, record};
-use lineate_node::api::{
-    ForeignMetadata, ForeignName, Imported, ModelRequest, PromotionRequest, SourceRequest,
-};
-use lineate_service::{App, Error, Result, blocking, models};
+use lineate_node::api::{ForeignMetadata, Imported, ModelRequest, PromotionRequest, SourceRequest};
+use lineate_service::{Error, Result, blocking, catalog, models};
 use lineate_state::meta::ModelState;
 use lineate_types::{Name, RunRef, VersionedName};
 use serde_json::{Value, json};
@@ -19,7 +17,9 @@ use super::{
     filter::{Column, ColumnValue, Filter, Orders, Searched},
     list, listed, logged_models, name, number, page, pairs,
     past::{self, Past},
-    project, text, unknown,
+    scope::{Key, Scope},
+    stage::{Stage, Transition},
+    text, unknown,
 };
 use crate::foreign_name::{distinct_name, name_like};
 
@@ -37,12 +37,14 @@ const SEARCHED: Searched = Searched {
     ],
     tables: &["tags"],
 };
-/// The stage of all versions.
-const STAGE: &str = "None";
 /// The tag that tells prompts from models in MLflow. There are no prompts here.
 const IS_PROMPT: &str = "mlflow.prompt.is_prompt";
 /// The field that is added to the request that registers a version: where its source had its files.
 const LOCATION: &str = "lineate_storage_location";
+/// Likewise: how many versions the model has here from before it was deleted in MLflow, which then counts from 1 again.
+const EARLIER: &str = "lineate_earlier_versions";
+/// The tag with the name that a version has here, if its number is another one.
+const NAME_HERE: &str = "lineate.model";
 
 /// Where the files of a version are from.
 pub(super) struct Origin {
@@ -59,7 +61,13 @@ struct Version {
     model: String,
     /// The name of the model here.
     name: Name,
+    /// Its number here.
     number: u32,
+    /// Its number in MLflow.
+    shown: u32,
+    /// The position of its record in the ledger.
+    seq: u64,
+    stage: Stage,
     aliases: Vec<Alias>,
     run_id: Option<String>,
     created_ms: i64,
@@ -87,38 +95,50 @@ struct Registered {
     tags: BTreeMap<String, String>,
 }
 
-fn named(title: &str) -> ForeignName {
+fn named(title: &str) -> Key {
     name("registered model", &[title])
 }
 
-fn version_name(model: &str, number: u32) -> ForeignName {
+fn version_name(model: &str, number: u32) -> Key {
     name("model version", &[model, &number.to_string()])
 }
 
+fn transitions(project: &Name, title: &str) -> Key {
+    Key::global("stages", &[project.as_str(), title])
+}
+
 /// Reads the versions of a registered model, or of all, oldest first. Those that were deleted are missing.
-async fn versions(app: &App, title: Option<&str>) -> Result<Vec<Version>> {
+async fn versions(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
     let mut versions = recorded(app, title).await?;
     versions.retain(|version| title.is_none_or(|title| version.model == title));
-    let names: Vec<ForeignName> =
+    let names: Vec<Key> =
         versions.iter().map(|version| version_name(&version.model, version.number)).collect();
     let later = past::read(app, &names).await?;
     for (version, requests) in versions.iter_mut().zip(&later) {
         requests.iter().for_each(|past| version.change(past));
     }
     versions.retain(|version| !version.is_deleted);
+    let Some(project) = app.existing_project()? else { return Ok(versions) };
+    let titles: BTreeSet<String> = versions.iter().map(|version| version.model.clone()).collect();
+    let names: Vec<Key> = titles.iter().map(|title| transitions(&project, title)).collect();
+    let moves: BTreeMap<String, Vec<Past>> = titles.into_iter().zip(past::read(app, &names).await?).collect();
+    for version in &mut versions {
+        moves.get(&version.model).into_iter().flatten().for_each(|past| version.change_stage(past));
+    }
     Ok(versions)
 }
 
 /// Reads the versions of all models, or of those whose names here a registered model can have. Later requests are not applied yet.
-async fn recorded(app: &App, title: Option<&str>) -> Result<Vec<Version>> {
-    let (app, project) = (app.clone(), project(app)?);
+async fn recorded(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
+    let Some(project) = app.existing_project()? else { return Ok(Vec::new()) };
+    let app = app.clone();
     let names = title.map(|title| [name_like(title), distinct_name(title)]);
     let read = move || {
         let is_named = |name: &Name| names.as_ref().is_none_or(|names| names.contains(name));
         let states = models::versions(&app, &project, is_named)?;
         let mut versions = Vec::with_capacity(states.len());
         for state in &states {
-            versions.extend(version(&app, state)?);
+            versions.extend(version(&app, state, versions.last())?);
         }
         Ok(versions)
     };
@@ -126,7 +146,7 @@ async fn recorded(app: &App, title: Option<&str>) -> Result<Vec<Version>> {
 }
 
 /// The name of a registered model here: that of its versions, or else the closest one that no other model has.
-async fn name_here(app: &App, title: &str) -> Result<Name> {
+async fn name_here(app: &Scope, title: &str) -> Result<Name> {
     let (known, close) = (recorded(app, Some(title)).await?, name_like(title));
     if let Some(own) = known.iter().rev().find(|version| version.model == title) {
         return Ok(own.name.clone());
@@ -135,7 +155,8 @@ async fn name_here(app: &App, title: &str) -> Result<Name> {
     Ok(if is_taken { distinct_name(title) } else { close })
 }
 
-fn version(app: &App, state: &ModelState) -> Result<Option<Version>> {
+/// `previous` is the version that was read before it, perhaps of another model.
+fn version(app: &Scope, state: &ModelState, previous: Option<&Version>) -> Result<Option<Version>> {
     let record = app.records().record(&state.record)?;
     let Some(Record::Model(record::Model { run, foreign, .. })) = record else { return Ok(None) };
     let read = |text| app.records().text(text);
@@ -144,16 +165,26 @@ fn version(app: &App, state: &ModelState) -> Result<Option<Version>> {
     let fields: Value = event.and_then(|event| serde_json::from_str(&event).ok()).unwrap_or_default();
     let created_ms = app.time_us(state.created) / 1_000;
     let aliases = state.aliases.iter().map(|name| Alias::read(app, state, name));
+    let inherited = previous.filter(|previous| previous.name == state.draft.name).map(Version::earlier);
+    let earlier = number(&fields, EARLIER).and_then(|earlier| u32::try_from(earlier).ok()).or(inherited);
+    let earlier = earlier.filter(|earlier| *earlier < state.version).unwrap_or_default();
+    let mut tags = pairs(&fields, "tags");
+    if earlier > 0 {
+        tags.insert(NAME_HERE.to_owned(), format!("{}@v{}", state.draft.name, state.version));
+    }
     Ok(Some(Version {
         model: title.unwrap_or_else(|| state.draft.name.to_string()),
         name: state.draft.name.clone(),
         number: state.version,
+        shown: state.version - earlier,
+        seq: app.records().entry(&state.record).map_or(0, |entry| entry.seq),
+        stage: Stage::None,
         aliases: aliases.collect::<Result<_>>()?,
         run_id: past::run_id(app, &run)?,
         created_ms,
         changed_ms: created_ms,
         description: text(&fields, "description").map(str::to_owned),
-        tags: pairs(&fields, "tags"),
+        tags,
         fields,
         is_deleted: false,
         has_files: state.draft.artifact.is_some(),
@@ -161,7 +192,7 @@ fn version(app: &App, state: &ModelState) -> Result<Option<Version>> {
 }
 
 impl Alias {
-    fn read(app: &App, state: &ModelState, name: &Name) -> Result<Self> {
+    fn read(app: &Scope, state: &ModelState, name: &Name) -> Result<Self> {
         let promotion = models::last_promotion(app, state, name)?;
         let foreign = promotion.as_ref().and_then(Record::foreign);
         let title = foreign.and_then(|foreign| foreign.name).and_then(|title| app.records().text(title));
@@ -201,13 +232,26 @@ impl Version {
         }
     }
 
+    /// Applies a request that moved a version of its model to a stage.
+    fn change_stage(&mut self, request: &Past) {
+        let transition = Transition::of(&request.fields).ok().filter(|_| request.seq > self.seq);
+        if let Some(stage) = transition.and_then(|transition| transition.moves(self.shown, self.stage)) {
+            (self.stage, self.changed_ms) = (stage, self.changed_ms.max(request.time_ms));
+        }
+    }
+
+    /// The versions of its model here that MLflow does not count.
+    const fn earlier(&self) -> u32 {
+        self.number - self.shown
+    }
+
     fn json(&self) -> Value {
         json!({
             "name": self.model,
-            "version": self.number.to_string(),
+            "version": self.shown.to_string(),
             "creation_timestamp": self.created_ms,
             "last_updated_timestamp": self.changed_ms,
-            "current_stage": STAGE,
+            "current_stage": self.stage.as_str(),
             "status": "READY",
             "description": self.description,
             "source": self.source().map_or_else(|| self.uri(), str::to_owned),
@@ -230,13 +274,13 @@ impl Version {
         let source = text(&self.fields, LOCATION).or_else(|| self.source()).or(own.as_deref());
         let source = source.map(str::to_owned).ok_or_else(|| {
             let why = "was not registered with MLflow, and has no files; register a new version with them";
-            Error::Invalid(format!("`{}/{}` {why}", self.model, self.number))
+            Error::Invalid(format!("`{}/{}` {why}", self.model, self.shown))
         })?;
         Ok(Origin { source, registered_ms: self.created_ms, own })
     }
 
     fn uri(&self) -> String {
-        format!("models:/{}/{}", self.model, self.number)
+        format!("models:/{}/{}", self.model, self.shown)
     }
 }
 
@@ -267,8 +311,8 @@ async fn find_version(request: &Request) -> Result<Version, MlflowError> {
     version_of(&request.app, title, wanted.unwrap_or_default()).await
 }
 
-async fn version_of(app: &App, title: &str, wanted: i64) -> Result<Version, MlflowError> {
-    let is_wanted = |version: &Version| i64::from(version.number) == wanted;
+async fn version_of(app: &Scope, title: &str, wanted: i64) -> Result<Version, MlflowError> {
+    let is_wanted = |version: &Version| i64::from(version.shown) == wanted;
     let found = versions(app, Some(title)).await?.into_iter().find(is_wanted);
     found.ok_or_else(|| unknown("model version", &format!("{title}/{wanted}")))
 }
@@ -277,16 +321,17 @@ async fn version_of(app: &App, title: &str, wanted: i64) -> Result<Version, Mlfl
 ///
 /// # Errors
 /// It does not exist, or has neither a source nor files.
-pub(super) async fn origin_of(app: &App, title: &str, number: i64) -> Result<Origin, MlflowError> {
+pub(super) async fn origin_of(app: &Scope, title: &str, number: i64) -> Result<Origin, MlflowError> {
     Ok(version_of(app, title, number).await?.origin()?)
 }
 
-/// Like [`origin_of`], for a version that another one was copied from.
+/// Like [`origin_of`], for a version that another one was copied from. Only copies without a location need it, and their sources have the
+/// same number here.
 ///
 /// # Errors
 /// The store does not have it, or it has neither a source nor files.
 pub(super) async fn origin_even_if_deleted(
-    app: &App,
+    app: &Scope,
     title: &str,
     number: i64,
 ) -> Result<Origin, MlflowError> {
@@ -299,9 +344,15 @@ fn one(version: &Version) -> Value {
     json!({"model_version": version.json()})
 }
 
+/// The newest of these versions in each stage.
+fn latest<'v>(versions: impl Iterator<Item = &'v Version>) -> Vec<Value> {
+    let newest: BTreeMap<Stage, &Version> = versions.map(|version| (version.stage, version)).collect();
+    newest.into_values().map(Version::json).collect()
+}
+
 /// The registered models with these titles that exist.
-async fn models(app: &App, titles: BTreeSet<String>, versions: &[Version]) -> Result<Vec<Value>> {
-    let names: Vec<ForeignName> = titles.iter().map(|title| named(title)).collect();
+async fn models(app: &Scope, titles: BTreeSet<String>, versions: &[Version]) -> Result<Vec<Value>> {
+    let names: Vec<Key> = titles.iter().map(|title| named(title)).collect();
     let requests = past::read(app, &names).await?;
     let mut models = Vec::new();
     for (title, requests) in titles.iter().zip(&requests) {
@@ -312,14 +363,14 @@ async fn models(app: &App, titles: BTreeSet<String>, versions: &[Version]) -> Re
             version
                 .aliases
                 .iter()
-                .map(move |alias| json!({"alias": alias.shown(), "version": version.number.to_string()}))
+                .map(move |alias| json!({"alias": alias.shown(), "version": version.shown.to_string()}))
         });
         models.push(json!({
             "name": title,
             "creation_timestamp": since,
             "last_updated_timestamp": of_model.last().map_or(since, |last| last.created_ms),
             "description": description,
-            "latest_versions": of_model.last().map(|last| last.json()).into_iter().collect::<Vec<_>>(),
+            "latest_versions": latest(of_model.iter().copied()),
             "aliases": aliases.collect::<Vec<_>>(),
             "tags": listed(&tags),
         }));
@@ -327,7 +378,7 @@ async fn models(app: &App, titles: BTreeSet<String>, versions: &[Version]) -> Re
     Ok(models)
 }
 
-async fn find(app: &App, title: &str) -> MlflowReply {
+async fn find(app: &Scope, title: &str) -> MlflowReply {
     let found = models(app, [title.to_owned()].into(), &versions(app, Some(title)).await?).await?.pop();
     found.ok_or_else(|| unknown("registered model", title))
 }
@@ -338,7 +389,7 @@ pub(super) async fn create(request: &Request) -> MlflowReply {
         return Err(MlflowError::AlreadyExists(format!("the registered model `{title}`")));
     }
     let source = SourceRequest {
-        project: app.project(None)?,
+        project: app.project_to_write().await?,
         location: format!("mlflow:registered-models/{title}"),
         run: None,
         foreign: request.foreign(""),
@@ -365,15 +416,15 @@ pub(super) async fn change(request: &Request) -> MlflowReply {
     if is_deletion { Ok(json!({})) } else { get(request).await }
 }
 
-/// The newest version of a registered model, if its stage is wanted.
+/// The newest version of a registered model in each stage that is wanted.
 pub(super) async fn latest_versions(request: &Request) -> MlflowReply {
     let (app, title) = (&request.app, request.text("name")?);
     find(app, title).await?;
-    let stages: Vec<&str> = list(&request.fields, "stages").filter_map(Value::as_str).collect();
-    let is_wanted = stages.is_empty() || stages.iter().any(|stage| stage.eq_ignore_ascii_case(STAGE));
+    let stages = list(&request.fields, "stages").filter_map(Value::as_str).map(Stage::of);
+    let stages: Vec<Stage> = stages.collect::<Result<_>>()?;
     let versions = versions(app, Some(title)).await?;
-    let latest = versions.last().filter(|_| is_wanted).map(Version::json);
-    Ok(json!({"model_versions": latest.into_iter().collect::<Vec<_>>()}))
+    let wanted = versions.iter().filter(|version| stages.is_empty() || stages.contains(&version.stage));
+    Ok(json!({"model_versions": latest(wanted)}))
 }
 
 pub(super) async fn get(request: &Request) -> MlflowReply {
@@ -422,10 +473,12 @@ pub(super) async fn create_version(request: &Request) -> MlflowReply {
     let artifact = artifacts::upload(app, &location).await?;
     // A run can log the model after it has registered it.
     let is_open = artifact.is_empty() && source.starts_with(artifacts::RUNS);
-    let event = Some(with_location(request, if is_open { source } else { &location }));
+    let location = (!is_open && location != source).then(|| location.into());
+    let earlier = Some(earlier_versions(app, title).await?).filter(|earlier| *earlier > 0);
+    let event = Some(request.bytes_with([(LOCATION, location), (EARLIER, earlier.map(Value::from))]));
     let foreign = ForeignMetadata { name: Some(title.to_owned()), event, ..request.foreign("") };
     let model = ModelRequest {
-        project: app.project(None)?,
+        project: app.project_to_write().await?,
         name: name_here(app, title).await?,
         datasets: Vec::new(),
         artifact,
@@ -441,14 +494,15 @@ pub(super) async fn create_version(request: &Request) -> MlflowReply {
     Ok(one(&version.ok_or_else(|| unknown("model version", title))?))
 }
 
-/// The bytes of a request that registers a version, with the location of the files unless that is its source.
-fn with_location(request: &Request, location: &str) -> Vec<u8> {
-    let mut fields = request.fields.clone();
-    if text(&fields, LOCATION).or_else(|| text(&fields, "source")) == Some(location) {
-        return request.bytes.clone();
-    }
-    fields[LOCATION] = location.into();
-    fields.to_string().into_bytes()
+/// The versions that a registered model has here and that MLflow does not count: those from before it was last deleted.
+async fn earlier_versions(app: &Scope, title: &str) -> Result<u32> {
+    let recorded = recorded(app, Some(title)).await?;
+    let Some(last) = recorded.iter().rfind(|version| version.model == title) else { return Ok(0) };
+    let is_later_deletion = |past: &Past| past.call == "registered-models/delete" && past.seq > last.seq;
+    // The same name can have been deleted in another project.
+    let was_deleted = past::read_one(app, named(title)).await?.iter().any(is_later_deletion)
+        && versions(app, Some(title)).await?.is_empty();
+    Ok(if was_deleted { last.number } else { last.earlier() })
 }
 
 pub(super) async fn get_version(request: &Request) -> MlflowReply {
@@ -487,13 +541,41 @@ pub(super) async fn set_alias(request: &Request) -> MlflowReply {
     let version = find_version(request).await?;
     let foreign = ForeignMetadata { name: Some(alias.to_owned()), ..request.foreign("") };
     let promotion = PromotionRequest {
-        project: app.project(None)?,
+        project: app.project_to_write().await?,
         model: VersionedName { name: version.name, version: Some(version.number) },
         alias: Alias::name_here(&versions(app, Some(title)).await?, alias),
         foreign,
     };
     models::record_promotion(app, app.principal().into(), promotion).await?;
     Ok(json!({}))
+}
+
+/// Moves a version to a stage. If the alias with the name of the stage has a gate, the version is promoted to that alias first.
+pub(super) async fn transition(request: &Request) -> MlflowReply {
+    let (app, transition) = (&request.app, Transition::of(&request.fields)?);
+    let version = find_version(request).await?;
+    let (project, definitions) = catalog::snapshot(app, app.existing_project()?)?;
+    let has_gate = |alias: &Name| {
+        definitions.monitor(&project, &version.name, alias).is_some_and(|monitor| monitor.gate.is_some())
+    };
+    if let Some(alias) = transition.stage.alias().filter(has_gate) {
+        let promotion = PromotionRequest {
+            project: Some(project.clone()),
+            model: VersionedName { name: version.name, version: Some(version.number) },
+            alias,
+            foreign: ForeignMetadata::default(),
+        };
+        models::record_promotion(app, app.principal().into(), promotion).await?;
+    }
+    past::note(request, None, vec![transitions(&project, &version.model)], request.foreign("")).await?;
+    get_version(request).await
+}
+
+/// Why a registered model keeps its name.
+pub(super) fn no_rename() -> Error {
+    let why = "a registered model cannot be renamed, because its lineage, aliases and gates have its name; copy its versions to \
+               the new name with `copy_model_version`";
+    Error::Invalid(why.into())
 }
 
 pub(super) async fn get_alias(request: &Request) -> MlflowReply {

@@ -9,19 +9,24 @@ use lineate_ledger::{
     Record,
     record::{InputRole, MetricValue, RunState},
 };
-use lineate_node::api::{ForeignMetadata, ForeignName, Imported, RunEventRequest, RunRequest, SourceRequest};
-use lineate_service::{App, Error, Result, blocking};
+use lineate_node::api::{ForeignMetadata, Imported, RunEventRequest, RunRequest, SourceRequest};
+use lineate_service::{Error, Result, blocking};
 use lineate_types::{Hash, NodeKind, NodeRef, RunRef};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::{
     MlflowReply, Request,
     experiments::{self, Experiment},
     filter::{Column, ColumnValue, Filter, Orders, Searched},
-    is_wanted, lifecycle_stage, list, listed, logged_models, name, number, page, pairs,
+    is_wanted, lifecycle_stage, list, listed, logged_models,
+    made_up_name::made_up_name,
+    name,
+    newest_points::Standing,
+    number, page, pairs,
     past::{self, Past},
     place::{self, Place},
+    scope::{Key, Scope},
     text, unknown,
 };
 use crate::foreign_name::name_like;
@@ -29,7 +34,7 @@ use crate::foreign_name::name_like;
 /// Runs on one page of a search.
 const PAGE: i64 = 50_000;
 const SEARCHED: Searched = Searched {
-    attributes: &["run_id", "run_name", "user_id", "status", "start_time", "end_time"],
+    attributes: &["run_id", "run_name", "user_id", "status", "start_time", "end_time", "artifact_uri"],
     tables: &["metrics", "params", "tags", "datasets"],
 };
 /// The texts and the times of a run that its creation and its updates set.
@@ -37,6 +42,8 @@ const TEXTS: [&str; 3] = ["experiment_id", "user_id", "status"];
 const TIMES: [&str; 2] = ["start_time", "end_time"];
 /// The tag with the name of a run. Clients set either, and mean both.
 const RUN_NAME: &str = "mlflow.runName";
+/// The tag that lists the models that clients before MLflow 3 have logged.
+const LOGGED_MODELS: &str = "mlflow.log-model.history";
 /// The tag that says what a run used a dataset for.
 const CONTEXT: &str = "mlflow.data.context";
 /// The value of a field that is missing.
@@ -61,8 +68,8 @@ pub(super) struct Run {
     is_deleted: bool,
 }
 
-pub(super) fn named(id: &str) -> ForeignName {
-    name("run", &[id])
+pub(super) fn named(id: &str) -> Key {
+    Key::global("run", &[id])
 }
 
 /// The entries of one kind in a request: the request itself, or those in a list.
@@ -95,12 +102,35 @@ fn params(call: &str, fields: &Value) -> BTreeMap<String, String> {
     }
 }
 
+/// What the tag of a run says about the model of a request: its identity, and its flavors without their configurations.
+///
+/// # Errors
+/// The request describes no model.
+fn model_summary(fields: &Value) -> Result<Value> {
+    let model = text(fields, "model_json").and_then(|model| serde_json::from_str(model).ok());
+    let needed = ["run_id", "artifact_path", "utc_time_created", "flavors"];
+    let is_complete = |model: &Map<String, Value>| needed.iter().all(|field| model.contains_key(*field));
+    let mut model = model.filter(is_complete).ok_or_else(|| {
+        Error::Invalid(format!("`model_json` must be an object in JSON with {}", needed.join(", ")))
+    })?;
+    model.retain(|field, _| needed.contains(&field.as_str()) || field == "model_uuid");
+    let flavors =
+        model.get_mut("flavors").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut);
+    for flavor in flavors.filter_map(Value::as_object_mut) {
+        flavor.remove("config");
+    }
+    Ok(model.into())
+}
+
 impl Run {
     fn new(id: String, past: &[Past]) -> Self {
         let mut run = Self { id, ..Self::default() };
         for request in past {
             let Past { call, fields, .. } = request;
-            run.is_known |= call == "runs/create";
+            if call == "runs/create" {
+                run.is_known = true;
+                run.tags.insert(RUN_NAME.to_owned(), made_up_name(&run.id));
+            }
             if matches!(call.as_str(), "runs/create" | "runs/update") {
                 let text_of = |field| Some((field, Value::from(text(fields, field)?)));
                 let time_of = |field| Some((field, Value::from(number(fields, field)?)));
@@ -116,6 +146,12 @@ impl Run {
             run.tags.extend(pairs(fields, "tags"));
             request.change_tag(&mut run.tags);
             match call.as_str() {
+                "runs/log-model" => {
+                    let before = run.tags.get(LOGGED_MODELS).and_then(|all| serde_json::from_str(all).ok());
+                    let mut models: Vec<Value> = before.unwrap_or_default();
+                    models.extend(model_summary(fields).ok());
+                    run.tags.insert(LOGGED_MODELS.to_owned(), Value::from(models).to_string());
+                }
                 "runs/log-inputs" => {
                     run.datasets.extend(list(fields, "datasets").cloned());
                     run.models.extend(list(fields, "models").cloned());
@@ -146,6 +182,11 @@ impl Run {
         self.field("status").as_str().unwrap_or("RUNNING")
     }
 
+    /// Where its files are. `artifacts` is where those of its experiment are.
+    fn artifact_uri(&self, artifacts: &str) -> String {
+        format!("{artifacts}/{}/artifacts", self.id)
+    }
+
     fn info(&self, artifacts: &str) -> Value {
         json!({
             "run_id": self.id,
@@ -156,7 +197,7 @@ impl Run {
             "status": self.status(),
             "start_time": self.field("start_time"),
             "end_time": self.field("end_time"),
-            "artifact_uri": format!("{artifacts}/{}/artifacts", self.id),
+            "artifact_uri": self.artifact_uri(artifacts),
             "lifecycle_stage": lifecycle_stage(self.is_deleted),
         })
     }
@@ -204,7 +245,7 @@ impl Run {
 ///
 /// # Errors
 /// It does not exist, or the caller may not see it.
-pub(super) async fn find(app: &App, id: &str) -> std::result::Result<(Run, String), super::MlflowError> {
+pub(super) async fn find(app: &Scope, id: &str) -> std::result::Result<(Run, String), super::MlflowError> {
     past::run(app, id)?;
     let mut run = Run::new(id.to_owned(), &past::read_one(app, named(id)).await?);
     if !run.is_known {
@@ -218,16 +259,13 @@ pub(super) async fn find(app: &App, id: &str) -> std::result::Result<(Run, Strin
 pub(super) async fn create(request: &Request) -> MlflowReply {
     let (app, fields) = (&request.app, &request.fields);
     let experiment = experiments::find(app, text(fields, "experiment_id").unwrap_or("0")).await?;
-    if experiment.is_deleted {
-        let why = format!("the experiment `{}` was deleted; restore it first", experiment.name);
-        return Err(Error::Invalid(why).into());
-    }
+    experiment.check_active()?;
     let tags = pairs(fields, "tags");
     let parent = tags.get("mlflow.parentRunId").and_then(|id| past::run(app, id).ok());
     let uuid = Uuid::new_v4();
     let id = uuid.simple().to_string();
     let run = RunRequest {
-        project: app.project(None)?,
+        project: app.project_to_write().await?,
         job: name_like(&experiment.name),
         uuid: Some(*uuid.as_bytes()),
         parent,
@@ -247,7 +285,7 @@ pub(super) async fn get(request: &Request) -> MlflowReply {
     get_json(&request.app, run_id(request)?).await
 }
 
-async fn get_json(app: &App, id: &str) -> MlflowReply {
+async fn get_json(app: &Scope, id: &str) -> MlflowReply {
     let (run, artifacts) = find(app, id).await?;
     Ok(json!({"run": run.json(&artifacts)}))
 }
@@ -272,15 +310,18 @@ pub(super) async fn change(request: &Request) -> MlflowReply {
     }
     check_parameters(app, &run, &parameters).await?;
     check_points(&points)?;
-    let metrics = match points.is_empty() {
-        true => Vec::new(),
-        false => request.newest_points.among(app, id, &points).await?,
-    };
+    if call == "runs/log-model" {
+        model_summary(fields)?;
+    }
+    let (metrics, standing) = request.shared.newest_points.among(app, id, &points).await?;
+    if !matches!(call, "runs/delete" | "runs/restore") {
+        check_active(app, id, standing).await?;
+    }
     // Points, parameters and datasets are the same if they are sent again. Tags can have had another value in between.
     let has_values = !(points.is_empty() && parameters.is_empty());
-    let is_repeatable = matches!(call, "runs/log-inputs" | "runs/outputs")
+    let is_repeatable = matches!(call, "runs/log-inputs" | "runs/outputs" | "runs/log-model")
         || (has_values && pairs(fields, "tags").is_empty());
-    let once = is_repeatable.then(|| name("report", &[id, &Hash::of(&request.bytes).to_hex()]));
+    let once = is_repeatable.then(|| Key::global("report", &[id, &Hash::of(&request.bytes).to_hex()]));
     let status = text(fields, "status").filter(|_| call == "runs/update");
     let models: BTreeSet<&str> = points.iter().filter_map(|point| text(point, "model_id")).collect();
     let names = [named(id)].into_iter().chain(models.into_iter().map(logged_models::measured)).collect();
@@ -297,6 +338,16 @@ pub(super) async fn change(request: &Request) -> MlflowReply {
     }
     let (run, artifacts) = find(app, id).await?;
     Ok(json!({"run_info": run.info(&artifacts)}))
+}
+
+/// # Errors
+/// The run or its experiment was deleted.
+async fn check_active(app: &Scope, id: &str, standing: Standing) -> Result<()> {
+    if standing.is_deleted {
+        return Err(Error::Invalid(format!("the run `{id}` was deleted; restore it first")));
+    }
+    let Some(experiment) = standing.experiment else { return Ok(()) };
+    experiments::read(app, &experiment).await?.as_ref().map_or(Ok(()), Experiment::check_active)
 }
 
 /// The state that a status of MLflow means.
@@ -326,7 +377,7 @@ fn check_points(points: &[&Value]) -> Result<()> {
 
 /// # Errors
 /// A parameter has another value already. In MLflow, parameters never change.
-async fn check_parameters(app: &App, run: &RunRef, parameters: &BTreeMap<String, String>) -> Result<()> {
+async fn check_parameters(app: &Scope, run: &RunRef, parameters: &BTreeMap<String, String>) -> Result<()> {
     if parameters.is_empty() {
         return Ok(());
     }
@@ -381,8 +432,12 @@ async fn dataset(request: &Request, dataset: &Value) -> Result<NodeRef> {
     let app = &request.app;
     let (title, digest) =
         (text(dataset, "name").unwrap_or("dataset"), text(dataset, "digest").unwrap_or_default());
-    let node =
-        format!("{}:{title}", NodeKind::Dataset).parse::<NodeRef>().ok().filter(|_| title.contains("@v"));
+    let project = app.project_to_write().await?;
+    let prefix = project.as_ref().filter(|_| !title.contains('/')).map(|project| format!("{project}/"));
+    let node = format!("{}:{}{title}", NodeKind::Dataset, prefix.unwrap_or_default())
+        .parse::<NodeRef>()
+        .ok()
+        .filter(|_| title.contains("@v"));
     let reading = app.for_reading()?;
     if let Some(node) =
         node.filter(|node| reading.check_node(node).is_ok() && app.records().resolve(node).is_ok())
@@ -395,7 +450,7 @@ async fn dataset(request: &Request, dataset: &Value) -> Result<NodeRef> {
     let event = Some(dataset.to_string().into_bytes());
     let foreign = ForeignMetadata { time: None, name: Some(title.to_owned()), event };
     let once = name("dataset", &[title, digest, &location]);
-    let source = SourceRequest { project: app.project(None)?, location, run: None, foreign };
+    let source = SourceRequest { project, location, run: None, foreign };
     Ok(NodeRef::Id(past::import(app, Some(once), Vec::new(), Imported::Source(source)).await?))
 }
 
@@ -415,12 +470,16 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     let orders = Orders::of(fields, "start_time DESC", &SEARCHED)?;
     let mut found: Vec<(Run, Value)> = Vec::new();
     for experiment in experiments::searched(request).await? {
-        let created = app.records().imported(&name("runs", &[&experiment.id])).await?;
+        let created = app.named(&name("runs", &[&experiment.id])).await?;
         let ids = past::run_ids(app, created).await?;
-        let names: Vec<ForeignName> = ids.iter().map(|id| named(id)).collect();
+        let names: Vec<Key> = ids.iter().map(|id| named(id)).collect();
         let runs = ids.into_iter().zip(past::read(app, &names).await?);
         let runs = runs.map(|(id, past)| Run::new(id, &past)).filter(|run| run.is_known);
-        let runs = runs.map(|run| Run { is_deleted: run.is_deleted || experiment.is_deleted, ..run });
+        let runs = runs.map(|mut run| {
+            run.is_deleted |= experiment.is_deleted;
+            run.fields.insert("artifact_uri", run.artifact_uri(&experiment.artifacts).into());
+            run
+        });
         let runs = runs.filter(|run| is_wanted(fields, "run_view_type", run.is_deleted));
         let runs = runs.filter(|run| filter.matches(|column| run.values(column)));
         found.extend(runs.map(|run| {
@@ -439,7 +498,7 @@ mod tests {
     use super::*;
 
     fn past(call: &str, fields: Value) -> Past {
-        Past { call: call.to_owned(), fields, time_ms: 1 }
+        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1 }
     }
 
     #[test]

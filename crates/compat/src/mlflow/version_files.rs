@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use lineate_ledger::document::ArtifactFile;
-use lineate_service::{App, Result, blocking, model_files, streams::Events};
+use lineate_service::{Result, blocking, model_files, streams::Events};
 use lineate_types::Name;
 
-use super::project;
+use super::scope::Scope;
 
 /// The directory of all versions. Those of experiments are numbers.
 const ROOT: &str = "lineate-models";
@@ -38,7 +38,7 @@ impl VersionPath {
     ///
     /// # Errors
     /// There is no such version, or the store has no files of it.
-    pub(super) async fn files(&self, app: &App) -> Result<Vec<ArtifactFile>> {
+    pub(super) async fn files(&self, app: &Scope) -> Result<Vec<ArtifactFile>> {
         let (model, app) = (self.reference(app)?, app.clone());
         let files = blocking(move || model_files::list(&app, &model)).await?;
         let prefix = if self.inside.is_empty() { String::new() } else { format!("{}/", self.inside) };
@@ -59,11 +59,12 @@ impl VersionPath {
     ///
     /// # Errors
     /// There is no such file.
-    pub(super) async fn read(self, app: &App) -> Result<Events<Bytes>> {
+    pub(super) async fn read(self, app: &Scope) -> Result<Events<Bytes>> {
         model_files::read(app, self.reference(app)?, self.inside).await
     }
 
-    fn reference(&self, app: &App) -> Result<String> {
-        Ok(format!("{}/{}", project(app)?, self.model))
+    fn reference(&self, app: &Scope) -> Result<String> {
+        let project = app.existing_project()?.map(|project| format!("{project}/"));
+        Ok(format!("{}{}", project.unwrap_or_default(), self.model))
     }
 }
