@@ -108,7 +108,7 @@ async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Respons
     let is_grpc = is_grpc(request.headers());
     let is_json = !is_grpc && api::has_path(request.uri().path());
     let path = methods::known(request.uri().path(), is_grpc || is_method(request.uri().path()));
-    let head = Head::new(path, is_grpc, request.headers(), Instant::now());
+    let head = Head::new(path, is_grpc, request.headers(), Instant::now()).with_method(request.method());
     let activity = request.extensions().get::<Activity>().cloned();
     let response = gate.pass(head, activity.as_ref(), next.run(gate.receive(request))).await;
     if is_json { api::with_error_as_json(response).await } else { response }

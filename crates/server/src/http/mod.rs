@@ -7,8 +7,9 @@ mod sites;
 
 use axum::{
     Extension, Json, Router,
+    body::Body,
     extract::{Request, State},
-    http::{StatusCode, header::CONTENT_TYPE},
+    http::{Method, StatusCode, header::CONTENT_TYPE},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
@@ -17,7 +18,10 @@ use lineate_compat::feast;
 use lineate_console::api;
 use lineate_service::{App, health::Health, http::HttpError};
 
-use crate::{cluster::Forwarder, middleware::admit};
+use crate::{
+    cluster::Forwarder,
+    middleware::{Watched, admit},
+};
 
 /// The router for all of HTTP. In a cluster, `forwarder` passes changes on to the leader.
 pub(crate) fn router(app: App, forwarder: Option<Forwarder>) -> Router {
@@ -59,8 +63,17 @@ async fn admit_program(app: State<App>, request: Request, next: Next) -> Respons
 /// Checks that a page may be seen, and adds an app with the caller to its request.
 async fn admit_page(State(app): State<App>, mut request: Request, next: Next) -> Response {
     match admit(&app, &mut request, false).await {
-        Ok(()) => next.run(request).await,
+        Ok(()) => next.run(watched_if_upload(request)).await,
         Err(refusal) => HttpError(refusal).into_response(),
+    }
+}
+
+/// An upload can take hours. It ends when its caller loses access.
+fn watched_if_upload(request: Request) -> Request {
+    let caller = request.extensions().get::<App>().filter(|app| app.caller().can_lose_access());
+    match caller.filter(|_| request.method() == Method::PUT).cloned() {
+        Some(app) => request.map(|body| Body::new(Watched::request(body, &app))),
+        None => request,
     }
 }
 

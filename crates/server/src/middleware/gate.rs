@@ -9,7 +9,7 @@ use std::{
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderMap, StatusCode},
+    http::{HeaderMap, Method, StatusCode},
     response::{IntoResponse, Response},
 };
 use lineate_service::{App, Error, Result, http::refuse, methods, metrics::Metrics, trace};
@@ -27,6 +27,9 @@ use super::{activity::Activity, request_body::RequestBody, response_body::Respon
 const USUAL_REQUEST: Duration = Duration::from_secs(300);
 /// The maximum deadline of a caller, and the maximum duration of an upload.
 const LONGEST_REQUEST: Duration = Duration::from_secs(24 * 3600);
+/// The label of the files of MLflow's clients.
+const ARTIFACTS: &str = "/api/2.0/mlflow-artifacts/";
+
 /// Limits, times and counts requests. Clones share the limits.
 #[derive(Clone)]
 pub(crate) struct Gate(Arc<Shared>);
@@ -59,6 +62,14 @@ impl Head {
             }
         };
         Self { path, is_grpc, arrived, deadline, span: trace::request(path, headers) }
+    }
+
+    /// The same request, with the time of an upload if it sends a file over HTTP. Its route limits the pauses.
+    pub(crate) fn with_method(self, method: &Method) -> Self {
+        match self.path == ARTIFACTS && method == Method::PUT {
+            true => Self { deadline: Ok(self.arrived + LONGEST_REQUEST), ..self },
+            false => self,
+        }
     }
 
     /// When the caller gives up. None if its deadline cannot be read.
@@ -220,6 +231,19 @@ mod tests {
             }
             let head = Head::new("/lineate.v1.Lineage/Diff", true, &headers, arrived);
             assert_eq!(head.deadline(), Some(arrived + expected), "{asked:?}");
+        }
+    }
+
+    #[test]
+    fn an_artifact_may_take_as_long_as_any_upload() {
+        let arrived = Instant::now();
+        for (method, path, expected) in [
+            (Method::PUT, "/api/2.0/mlflow-artifacts/artifacts/0/r/artifacts/a", LONGEST_REQUEST),
+            (Method::GET, "/api/2.0/mlflow-artifacts/artifacts/0/r/artifacts/a", USUAL_REQUEST),
+            (Method::PUT, "/api/2.0/mlflow/runs/create", USUAL_REQUEST),
+        ] {
+            let head = Head::new(methods::known(path, false), false, &HeaderMap::new(), arrived);
+            assert_eq!(head.with_method(&method).deadline(), Some(arrived + expected), "{method} {path}");
         }
     }
 
