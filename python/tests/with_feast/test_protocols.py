@@ -144,6 +144,14 @@ def test_entities_come_from_a_period_or_a_query(remote):
     assert rows_of(remote.get_historical_features(query, ["Drivers:rate"]), "rate") == [(0.25,), (0.5,)]
 
 
+def test_an_entity_time_with_nanoseconds_sees_no_later_row(remote):
+    times = pd.Series([(NOW - HOUR).as_unit("ns") + pd.Timedelta(nanos, "ns") for nanos in (-1, 0, 999)])
+    asked = pd.DataFrame({"driverId": 1, "event_timestamp": times})
+    found = remote.get_historical_features(asked, ["Drivers:rate"]).to_df()
+    assert found["rate"].tolist() == [0.5, 0.25, 0.25]
+    assert found["event_timestamp"].tolist() == times.dt.floor("us").tolist()
+
+
 def test_feast_pulls_the_rows_of_a_source(remote):
     offline = remote._get_provider().offline_store
     asked = (remote.config, stats, ["driverId"], ["rate", "trips"], "event_timestamp", "created")
