@@ -28,14 +28,17 @@ PATIENT = {"OTEL_EXPORTER_OTLP_TIMEOUT": "3600000"}
 class Collector:
     """Takes what is exported and keeps it. With `answers` not set, it takes it and never says so."""
 
-    def __init__(self):
+    def __init__(self, credentials=None, **options):
         self.spans, self.metrics, self.services = [], {}, set()
         self.answers, self.asked = threading.Event(), threading.Event()
         self.answers.set()
-        self.server = grpc.server(futures.ThreadPoolExecutor(64))
+        self.server = grpc.server(futures.ThreadPoolExecutor(64), **options)
         trace_service_pb2_grpc.add_TraceServiceServicer_to_server(Traces(self), self.server)
         metrics_service_pb2_grpc.add_MetricsServiceServicer_to_server(Metrics(self), self.server)
-        self.port = self.server.add_insecure_port("127.0.0.1:0")
+        if credentials:
+            self.port = self.server.add_secure_port("127.0.0.1:0", credentials)
+        else:
+            self.port = self.server.add_insecure_port("127.0.0.1:0")
         self.server.start()
 
     def endpoint(self) -> dict[str, str]:
@@ -258,8 +261,96 @@ def test_a_collector_that_is_no_collector_costs_nothing(prepared):
             server.stop()
 
 
-def test_an_endpoint_that_is_no_address_is_refused(prepared):
-    from program import environment
-
-    run = Lineate(prepared).run("serve", env=environment(OTEL_EXPORTER_OTLP_ENDPOINT="not an address"))
+def test_an_endpoint_in_the_settings_that_is_no_address_is_refused(prepared):
+    store = Lineate(prepared)
+    run = store.run("serve", "--config", store.write("wrong.yaml", "telemetry: {endpoint: not an address}"))
     assert run.code == 2 and "telemetry" in run.stderr, run
+
+
+def exported(directory, collector: Collector, **variables: str) -> tuple[set[str], str]:
+    """The signals that arrive from a server that answers one request, and its warnings."""
+    (directory / "server.log").unlink(missing_ok=True)
+    collector.spans, collector.metrics = [], {}
+    with serving(directory, **LATE, **variables) as server:
+        urllib.request.urlopen(f"http://{server.address}/health").read()
+    signals = {name for name, found in (("traces", collector.spans), ("metrics", collector.metrics)) if found}
+    return signals, "".join(line for line in (directory / "server.log").read_text().splitlines() if "WARN" in line)
+
+
+BOTH = {"traces", "metrics"}
+
+
+@pytest.mark.parametrize(
+    "variable, value, signals",
+    [
+        ("OTEL_SDK_DISABLED", "TRUE", set()),
+        ("OTEL_SDK_DISABLED", "false", BOTH),
+        ("OTEL_TRACES_EXPORTER", "none", {"metrics"}),
+        ("OTEL_METRICS_EXPORTER", "none", {"traces"}),
+        ("OTEL_METRICS_EXPORTER", "", BOTH),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip", BOTH),
+    ],
+)
+def test_variables_say_what_is_exported(prepared, collector, variable, value, signals):
+    found, warnings = exported(prepared, collector, **collector.endpoint(), **{variable: value})
+    assert found == signals and "OTEL_" not in warnings
+
+
+def test_a_signal_can_have_an_endpoint_of_its_own(prepared, collector):
+    own = {"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"127.0.0.1:{collector.port}", "OTEL_EXPORTER_OTLP_INSECURE": "true"}
+    assert exported(prepared, collector, **own)[0] == {"traces"}
+
+
+def test_gzip_is_really_used(prepared):
+    without_gzip = Collector(options=[("grpc.compression_enabled_algorithms_bitset", 1)])
+    try:
+        packed = {"OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "gzip"}
+        assert exported(prepared, without_gzip, **without_gzip.endpoint(), **packed)[0] == {"metrics"}
+    finally:
+        without_gzip.stop()
+
+
+def test_a_value_that_is_not_supported_is_a_warning(prepared, collector):
+    others = {
+        "OTEL_SDK_DISABLED": "maybe",
+        "OTEL_TRACES_EXPORTER": "zipkin",
+        "OTEL_LOGS_EXPORTER": "otlp",
+        "OTEL_PROPAGATORS": "tracecontext,b3",
+        "OTEL_TRACES_SAMPLER": "xray",
+        "OTEL_BSP_MAX_QUEUE_SIZE": "many",
+        "OTEL_EXPORTER_OTLP_PROTOCOL": "http/protobuf",
+        "OTEL_EXPORTER_OTLP_COMPRESSION": "zstd",
+        "OTEL_EXPORTER_OTLP_TIMEOUT": "10s",
+    }
+    signals, warnings = exported(prepared, collector, **collector.endpoint(), **others)
+    assert signals == BOTH and {name: warnings.count(name) for name in others} == dict.fromkeys(others, 1)
+    signals, warnings = exported(prepared, collector, OTEL_EXPORTER_OTLP_ENDPOINT="not an address")
+    assert not signals and "OTEL_EXPORTER_OTLP_ENDPOINT: it is not an address" in warnings
+
+
+@pytest.mark.parametrize("asks_for_client", [False, True])
+def test_a_collector_is_reached_over_tls(prepared, tmp_path, asks_for_client):
+    for name in ("own", "other"):
+        words = ("cluster", "certificates", "--nodes", "1", "--name", "127.0.0.1", "--output", name)
+        Lineate(tmp_path, ()).json(*words)
+    own, other = tmp_path / "own", tmp_path / "other"
+    pair = ((own / "node-1.key").read_bytes(), (own / "node-1.pem").read_bytes())
+    clients = (own / "authority.pem").read_bytes() if asks_for_client else None
+    collector = Collector(grpc.ssl_server_credentials([pair], clients, asks_for_client))
+    given = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"https://127.0.0.1:{collector.port}"}
+    if asks_for_client:
+        given["OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"] = str(own / "client.pem")
+        given["OTEL_EXPORTER_OTLP_CLIENT_KEY"] = str(own / "client.key")
+
+    def trusting(variable: str, directory) -> tuple[set[str], str]:
+        return exported(prepared, collector, **given, **{variable: str(directory / "authority.pem")})
+
+    try:
+        assert trusting("OTEL_EXPORTER_OTLP_CERTIFICATE", own)[0] == BOTH
+        assert trusting("SSL_CERT_FILE", own)[0] == BOTH, "the authorities of the system"
+        signals, warnings = trusting("OTEL_EXPORTER_OTLP_CERTIFICATE", other)
+        assert not signals and "an authority that is not trusted" in warnings
+        signals, warnings = trusting("OTEL_EXPORTER_OTLP_CERTIFICATE", tmp_path / "missing")
+        assert not signals and "cannot read" in warnings
+    finally:
+        collector.stop()

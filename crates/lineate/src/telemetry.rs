@@ -4,21 +4,26 @@
 //! the rest is dropped, nor the end of the process for longer than [`FLUSH_TIMEOUT`]. Only spans of Lineate are
 //! exported, so that an export does not cause another one.
 //!
-//! The other `OTEL_*` variables mean what OpenTelemetry says.
+//! No `OTEL_*` variable keeps a server from starting: what is not supported gets a warning.
+
+mod collector;
+mod variables;
 
 use std::{env, io::IsTerminal, time::Duration};
 
 use opentelemetry::{global, trace::TracerProvider};
-use opentelemetry_otlp::{ExporterBuildError, MetricExporter, SpanExporter, WithExportConfig};
+use opentelemetry_otlp::{ExporterBuildError, MetricExporter, SpanExporter, WithTonicConfig};
 use opentelemetry_sdk::{
     Resource, metrics::SdkMeterProvider, propagation::TraceContextPropagator, trace::SdkTracerProvider,
 };
+use tonic::transport::Channel;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
     EnvFilter, Layer, filter::filter_fn, layer::SubscriberExt, registry, util::SubscriberInitExt,
 };
 
 use crate::error::Error;
+use variables::{Signal, Variable};
 
 /// The default log filter of a server.
 pub(crate) const DEFAULT_FILTER: &str = "info";
@@ -68,7 +73,8 @@ pub(crate) struct Settings {
 
 /// The exporters, which must be flushed during shutdown.
 pub(crate) struct Telemetry {
-    export: Option<(SdkTracerProvider, SdkMeterProvider)>,
+    tracers: Option<SdkTracerProvider>,
+    meters: Option<SdkMeterProvider>,
 }
 
 /// Logging of a short command: errors only by default.
@@ -103,7 +109,7 @@ pub(crate) fn check_levels(filter: &str) -> Result<(), Error> {
 /// Logging and telemetry of a server. Must be called in the runtime that the exporters run on.
 ///
 /// # Errors
-/// The filter or the endpoint is invalid.
+/// The filter is invalid, or the endpoint in the file of settings.
 pub(crate) fn start(settings: &Settings) -> Result<Telemetry, Error> {
     let filter = EnvFilter::try_new(with_lower_crates(&settings.log)).map_err(|cause| {
         Error::Usage(format!(
@@ -111,9 +117,9 @@ pub(crate) fn start(settings: &Settings) -> Result<Telemetry, Error> {
             settings.log
         ))
     })?;
-    let export = settings.endpoint.as_deref().map(exporters).transpose();
-    let export = export.map_err(|cause| Error::Usage(format!("cannot export telemetry: {cause}")))?;
-    let spans = export.as_ref().map(|(tracers, _)| {
+    let mut warnings = Vec::new();
+    let telemetry = exporters(settings.endpoint.as_deref(), &mut warnings)?;
+    let spans = telemetry.tracers.as_ref().map(|tracers| {
         let ours = filter_fn(|what| what.is_span() && what.target().starts_with("lineate"));
         tracing_opentelemetry::layer()
             .with_tracer(tracers.tracer("lineate"))
@@ -125,19 +131,23 @@ pub(crate) fn start(settings: &Settings) -> Result<Telemetry, Error> {
     let logs = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(ansi());
     let logs = if settings.json { logs.json().boxed() } else { logs.boxed() };
     let _ = registry().with(spans).with(logs.with_filter(filter)).try_init();
-    Ok(Telemetry { export })
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(telemetry)
 }
 
 impl Telemetry {
     /// Flushes buffered telemetry, with a timeout.
     pub(crate) async fn stop(self) {
-        let Some((tracers, meters)) = self.export else { return };
-        let ends = [
-            ("traces", tokio::task::spawn_blocking(move || tracers.shutdown_with_timeout(FLUSH_TIMEOUT))),
-            ("metrics", tokio::task::spawn_blocking(move || meters.shutdown_with_timeout(FLUSH_TIMEOUT))),
-        ];
+        let traces = self.tracers.map(|tracers| {
+            ("traces", tokio::task::spawn_blocking(move || tracers.shutdown_with_timeout(FLUSH_TIMEOUT)))
+        });
+        let metrics = self.meters.map(|meters| {
+            ("metrics", tokio::task::spawn_blocking(move || meters.shutdown_with_timeout(FLUSH_TIMEOUT)))
+        });
         let deadline = tokio::time::Instant::now() + FLUSH_TIMEOUT;
-        for (what, end) in ends {
+        for (what, end) in traces.into_iter().chain(metrics) {
             match tokio::time::timeout_at(deadline, end).await {
                 Ok(Ok(Ok(()))) => {}
                 Ok(Ok(Err(cause))) => tracing::warn!(what, %cause, "failed to flush telemetry"),
@@ -148,20 +158,57 @@ impl Telemetry {
     }
 }
 
-fn exporters(endpoint: &str) -> Result<(SdkTracerProvider, SdkMeterProvider), ExporterBuildError> {
+/// Starts to export the signals that have an endpoint and are not turned off. There is no log yet, so warnings are collected.
+fn exporters(endpoint: Option<&str>, warnings: &mut Vec<String>) -> Result<Telemetry, Error> {
     let resource = Resource::builder()
         .with_service_name(env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| "lineate".to_owned()))
         .with_attribute(opentelemetry::KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
         .build();
-    let spans = SpanExporter::builder().with_tonic().with_endpoint(endpoint).build()?;
-    let metrics = MetricExporter::builder().with_tonic().with_endpoint(endpoint).build()?;
-    let tracers =
-        SdkTracerProvider::builder().with_batch_exporter(spans).with_resource(resource.clone()).build();
-    let meters = SdkMeterProvider::builder().with_periodic_exporter(metrics).with_resource(resource).build();
-    global::set_text_map_propagator(TraceContextPropagator::new());
-    global::set_tracer_provider(tracers.clone());
-    global::set_meter_provider(meters.clone());
-    Ok((tracers, meters))
+    let spans = exporter(Signal::Traces, endpoint, warnings, |channel| {
+        SpanExporter::builder().with_tonic().with_channel(channel).build()
+    })?;
+    let metrics = exporter(Signal::Metrics, endpoint, warnings, |channel| {
+        MetricExporter::builder().with_tonic().with_channel(channel).build()
+    })?;
+    let tracers = spans.map(|spans| {
+        SdkTracerProvider::builder().with_batch_exporter(spans).with_resource(resource.clone()).build()
+    });
+    let meters = metrics.map(|metrics| {
+        SdkMeterProvider::builder().with_periodic_exporter(metrics).with_resource(resource).build()
+    });
+    if let Some(tracers) = &tracers {
+        global::set_text_map_propagator(TraceContextPropagator::new());
+        global::set_tracer_provider(tracers.clone());
+    }
+    if let Some(meters) = &meters {
+        global::set_meter_provider(meters.clone());
+    }
+    if tracers.is_some() || meters.is_some() {
+        warnings.extend(variables::unsupported());
+    }
+    Ok(Telemetry { tracers, meters })
+}
+
+/// The exporter of a signal, if it has one. `configured` is the endpoint, unless a variable names one.
+fn exporter<T>(
+    signal: Signal,
+    configured: Option<&str>,
+    warnings: &mut Vec<String>,
+    build: impl FnOnce(Channel) -> Result<T, ExporterBuildError>,
+) -> Result<Option<T>, Error> {
+    let variable = signal.option("ENDPOINT");
+    let address = variable.as_ref().map(|set| set.value.as_str()).or(configured);
+    let Some(address) = address.filter(|_| signal.is_on()) else { return Ok(None) };
+    let built = collector::channel(signal, address)
+        .and_then(|channel| build(channel).map_err(|cause| cause.to_string()));
+    match (built, variable) {
+        (Ok(exporter), _) => Ok(Some(exporter)),
+        (Err(cause), Some(Variable { name, .. })) => {
+            warnings.push(format!("no {} are exported to {name}: {cause}", signal.word()));
+            Ok(None)
+        }
+        (Err(cause), None) => Err(Error::Usage(format!("cannot export to telemetry.endpoint: {cause}"))),
+    }
 }
 
 fn ansi() -> bool {
