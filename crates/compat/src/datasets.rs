@@ -1,11 +1,27 @@
 //! Datasets by the names that they have in other systems. Those know no projects, so several projects can have versions of one dataset.
 
+pub(super) mod aliases;
+
 use lineate_node::api::ForeignName;
 use lineate_service::{App, Result, catalog};
 use lineate_types::{Hash, Name, NodeRef};
+use tokio::runtime::Handle;
 
 /// Colons of an id. Further ones belong to its name.
 const COLONS: usize = 64;
+
+/// The namespace and the name of a dataset.
+pub(super) type DatasetId = (String, String);
+
+/// Both as one text, which the records of its versions have.
+pub(super) fn location((namespace, name): &DatasetId) -> String {
+    format!("{namespace}/{name}")
+}
+
+/// The name of a version that the other system has named.
+pub(super) fn version(namespace: &str, name: &str, version: &str) -> ForeignName {
+    ForeignName::new("dataset version", [namespace, name, version])
+}
 
 /// The name that all versions of a dataset share, except those that only one project knows.
 pub(super) fn dataset(namespace: &str, name: &str) -> ForeignName {
@@ -28,18 +44,70 @@ pub(super) fn may_read(reading: &App, version: &Hash) -> bool {
     reading.check_node(&NodeRef::Id(*version)).is_ok()
 }
 
-/// Returns the versions of a dataset that the caller may read. The newest one is the last.
+/// The records with a name that the caller may read, oldest first. Not for async tasks: it blocks.
+///
+/// # Errors
+/// This node does not lead.
+pub(super) fn readable(reading: &App, name: &ForeignName) -> Result<Vec<Hash>> {
+    let mut records = Handle::current().block_on(reading.records().imported(name))?;
+    records.retain(|record| may_read(reading, record));
+    Ok(records)
+}
+
+/// Returns the versions that all projects share of a dataset with these names, or those that the other system calls `named`. The newest
+/// one is the last.
+///
+/// # Errors
+/// This node does not lead.
+pub(super) async fn imported(app: &App, names: &[DatasetId], named: Option<&str>) -> Result<Vec<Hash>> {
+    let records = app.records();
+    let mut all = Vec::new();
+    for (namespace, name) in names {
+        let name = named.map_or_else(|| dataset(namespace, name), |named| version(namespace, name, named));
+        let versions = records.imported(&name).await?;
+        if names.len() == 1 {
+            return Ok(versions);
+        }
+        // A first version that nobody wrote only stands in for those under the other names.
+        all.extend(versions.into_iter().enumerate().map(|(place, id)| {
+            let is_real = place > 0 || records.writer(id).is_some();
+            (is_real, records.entry(&id).map(|entry| entry.seq), id)
+        }));
+    }
+    all.sort_unstable();
+    Ok(all.into_iter().map(|(.., id)| id).collect())
+}
+
+/// Returns the versions of a dataset that the caller may read, under all its names. The newest one is the last.
 ///
 /// # Errors
 /// This node does not lead.
 pub(super) async fn versions(reading: &App, namespace: &str, name: &str) -> Result<Vec<Hash>> {
+    versions_of(reading, &aliases::names(reading, namespace, name).await?).await
+}
+
+/// The same, if its names are known.
+///
+/// # Errors
+/// This node does not lead.
+pub(super) async fn versions_of(reading: &App, names: &[DatasetId]) -> Result<Vec<Hash>> {
     let mut versions = Vec::new();
     for project in &catalog::projects(reading) {
-        versions.extend(reading.records().imported(&read_in(project, namespace, name, "")).await?);
+        for (namespace, name) in names {
+            versions.extend(reading.records().imported(&read_in(project, namespace, name, "")).await?);
+        }
     }
-    versions.extend(reading.records().imported(&dataset(namespace, name)).await?);
+    versions.extend(imported(reading, names, None).await?);
     versions.retain(|version| may_read(reading, version));
     Ok(versions)
+}
+
+/// The last of [`versions_of`]. Not for async tasks: it blocks.
+///
+/// # Errors
+/// This node does not lead.
+pub(super) fn newest(reading: &App, names: &[DatasetId]) -> Result<Option<Hash>> {
+    Ok(Handle::current().block_on(versions_of(reading, names))?.pop())
 }
 
 #[cfg(test)]

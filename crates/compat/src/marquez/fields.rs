@@ -1,6 +1,7 @@
 //! The fields and facets of a version of a dataset, read from the events that OpenLineage sent. Those of erased events are gone.
 //!
-//! A version is described by the run that wrote it, or else by the first run that read it, and by its own event if it has one.
+//! A version is described by the run that wrote it, or else by the first run that read it, and by its own event if it has one. A dataset
+//! is described by its newest version, and by the events without a run, in the order of their times.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,13 @@ use lineate_service::{App, Error, Result, lineage, records::Records};
 use lineate_types::Hash;
 use serde_json::{Map, Value, json};
 
-use super::{ANSWER_BYTES, events::of_openlineage, facets};
+use super::{
+    ANSWER_BYTES,
+    descriptions::{self, Reported},
+    events::of_openlineage,
+    facets,
+};
+use crate::datasets::{self, DatasetId, aliases::Aliases};
 
 /// Of a long run, only this many events at its start and at its end are read.
 const EVENTS_AT_EACH_END: usize = 32;
@@ -42,7 +49,49 @@ impl<'a> Describer<'a> {
     /// # Errors
     /// The answer becomes too large, or a record is lost or damaged.
     pub(super) fn describe(&mut self, version: Hash, dataset: &mut Value) -> Result<()> {
-        let facets = Value::Object(self.facets_of(version)?);
+        let facets = self.facets_of(version)?;
+        self.add(facets, dataset)
+    }
+
+    /// Adds what is known of a dataset now. `version` is the newest one under this name that the answer has.
+    ///
+    /// # Errors
+    /// Those of [`Self::describe`], or this node does not lead.
+    pub(super) fn describe_dataset(
+        &mut self,
+        id: DatasetId,
+        version: Option<Hash>,
+        dataset: &mut Value,
+    ) -> Result<()> {
+        let app = self.app;
+        let Aliases { names, mut records } = Aliases::of(app, id)?;
+        let version = match version {
+            Some(version) if names.len() == 1 => Some(version),
+            _ => datasets::newest(app, &names)?.or(version),
+        };
+        let events = descriptions::of_dataset(app, &names)?;
+        let written = version.map(|version| Reported::read(app, version)).transpose()?.flatten();
+        let is_earlier =
+            |event: &&Reported| written.as_ref().is_some_and(|written| event.order <= written.order);
+        let mut facets = Facets::new();
+        events.iter().filter(is_earlier).for_each(|event| event.apply(app, &names, &mut facets));
+        if let Some(version) = version {
+            facets.extend(self.facets_of(version)?);
+        }
+        events
+            .iter()
+            .filter(|event| !is_earlier(event))
+            .for_each(|event| event.apply(app, &names, &mut facets));
+        records.extend(events.iter().map(|event| event.id));
+        if !records.is_empty() {
+            dataset[descriptions::RECORDS] = records.iter().map(Hash::to_string).collect();
+        }
+        self.add(facets, dataset)
+    }
+
+    fn add(&mut self, mut facets: Facets, dataset: &mut Value) -> Result<()> {
+        facets.retain(|_, facet| !descriptions::is_deleted(facet));
+        let facets = Value::Object(facets);
         self.bytes += facets.to_string().len();
         if self.bytes > ANSWER_BYTES {
             return Err(Error::Invalid(format!(
@@ -106,7 +155,7 @@ fn describing_run(records: Records<'_>, version: Hash) -> Option<(Node, &'static
 }
 
 /// All facets of a dataset in an event. Marquez does not distinguish their kinds.
-fn facets_in(dataset: &Value) -> Facets {
+pub(super) fn facets_in(dataset: &Value) -> Facets {
     let kinds = ["facets", "inputFacets", "outputFacets"].into_iter();
     kinds.filter_map(|kind| dataset[kind].as_object().cloned()).flatten().collect()
 }
@@ -131,7 +180,7 @@ fn add_facets(dataset: &mut Value, facets: Value) {
 }
 
 /// The items of a list. Anything else has none.
-fn items(list: &Value) -> &[Value] {
+pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 

@@ -3,6 +3,8 @@
 //! A job is in the namespace of its project. Datasets of other systems keep their names, and everything else is in `lineate`.
 
 mod columns;
+mod declared;
+mod descriptions;
 mod events;
 mod facets;
 mod fields;
@@ -34,7 +36,11 @@ use lineate_types::{Hash, Name, RunRef, TimestampUs, limits};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{datasets, openlineage::progress::Progress};
+use crate::{
+    datasets::{self, aliases::Aliases},
+    openlineage::progress::Progress,
+};
+use declared::Declared;
 use fields::Describer;
 use timeline::Timeline;
 
@@ -91,6 +97,8 @@ struct Catalog {
     datasets: BTreeMap<(String, String), Value>,
     /// The newest version of each dataset, with its place in the ledger.
     versions: BTreeMap<(String, String), (u64, Hash)>,
+    /// The jobs whose inputs and outputs are those of an event without a run.
+    declared: BTreeSet<(String, String)>,
 }
 
 /// A run of a job, and the data that it read and wrote.
@@ -134,6 +142,7 @@ impl Catalog {
             let shown = job_json(&namespace, &name, &run, &inputs, &outputs);
             catalog.jobs.insert((namespace, name), shown);
         }
+        catalog.add_described(app)?;
         Ok(catalog)
     }
 
@@ -146,13 +155,21 @@ impl Catalog {
         Some(name)
     }
 
-    /// Returns a dataset with the fields and facets of its newest version. Not for async tasks: it reads from disk.
-    fn described(&self, id: &(String, String), describer: &mut Describer<'_>) -> Result<Option<Value>> {
-        let Some((shown, (_, version))) = self.datasets.get(id).zip(self.versions.get(id)) else {
-            return Ok(None);
+    /// Returns a dataset with its fields and facets. `id` can be any of its names. Not for async tasks: it reads from disk.
+    fn described(
+        &self,
+        app: &App,
+        id: &(String, String),
+        describer: &mut Describer<'_>,
+    ) -> Result<Option<Value>> {
+        let names = match self.datasets.contains_key(id) {
+            true => vec![id.clone()],
+            false => Aliases::of(app, id.clone())?.names,
         };
-        let mut described = shown.clone();
-        describer.describe(*version, &mut described)?;
+        let Some(listed) = names.iter().find_map(|name| self.datasets.get(name)) else { return Ok(None) };
+        let mut described = dataset_json(&id.0, &id.1, listed["updatedAt"].as_str().unwrap_or_default());
+        let version = self.versions.get(id).map(|(_, version)| *version);
+        describer.describe_dataset(id.clone(), version, &mut described)?;
         Ok(Some(described))
     }
 }
@@ -337,7 +354,7 @@ async fn datasets(
             catalog.datasets.keys().filter(|(of, _)| *of == namespace).collect();
         let mut shown = Vec::new();
         for id in all.iter().skip(wanted.offset).take(wanted.limit.unwrap_or(PAGE)) {
-            shown.extend(catalog.described(id, &mut describer)?);
+            shown.extend(catalog.described(&app, id, &mut describer)?);
         }
         Ok(json!({"totalCount": all.len(), "datasets": shown}))
     };
@@ -348,7 +365,7 @@ async fn dataset(Extension(app): Extension<App>, Path(id): Path<(String, String)
     let name = id.1.clone();
     let read = move || {
         let (catalog, mut describer) = (Catalog::of(&app)?, Describer::new(&app));
-        catalog.described(&id, &mut describer)
+        catalog.described(&app, &id, &mut describer)
     };
     blocking(read).await?.map(Json).ok_or_else(|| unknown("dataset", &name))
 }
@@ -392,27 +409,57 @@ async fn namespace(Extension(app): Extension<App>, Path(name): Path<String>) -> 
 
 /// The jobs and datasets around one of them.
 async fn graph(Extension(app): Extension<App>, Query(wanted): Query<PageQuery>) -> MarquezReply {
-    let (up, down) = ends(&app, &wanted.node_id).await?;
-    let depth = wanted.depth.map(|depth| depth.saturating_mul(EDGES));
+    let ends = ends(&app, &wanted.node_id).await;
+    let starts = ends
+        .iter()
+        .flat_map(|(up, down)| [(up.clone(), v1::Direction::Up), (down.clone(), v1::Direction::Down)]);
+    let starts = starts.collect();
     let trace = move || {
-        let mut events = Vec::new();
-        for (node, direction) in [(up, v1::Direction::Up), (down, v1::Direction::Down)] {
-            let request = TraceRequest {
-                node,
-                direction: direction.into(),
-                depth,
-                drawing: Drawing::Openlineage.into(),
-                ..TraceRequest::default()
-            };
-            events.extend(drawn_events(&lineage::trace(&app, &request)?)?);
-        }
+        let mut events = traced(&app, starts, wanted.depth)?;
+        let Declared { events: declared, mut jobs, traces } =
+            Declared::around(&app, &wanted.node_id, &events, wanted.depth)?;
+        events.extend(traced(&app, traces, wanted.depth)?.into_iter().chain(declared));
         // The newest run of a job is shown.
         events.sort_by(|one, other| one["eventTime"].as_str().cmp(&other["eventTime"].as_str()));
         let mut graph = nodes(&events);
         describe(&app, &events, &mut graph)?;
+        for node in &mut graph {
+            if let Some(job) = node["id"].as_str().and_then(|id| jobs.remove(id)) {
+                node["data"] = job;
+            }
+        }
         Ok(graph)
     };
-    Ok(Json(json!({"graph": blocking(trace).await?})))
+    let graph = blocking(trace).await?;
+    // What was only described has no node in the ledger.
+    if graph.is_empty() {
+        ends?;
+    }
+    Ok(Json(json!({"graph": graph})))
+}
+
+/// The events of some traces, each of which begins at a node.
+fn traced(app: &App, starts: Vec<(String, v1::Direction)>, depth: Option<u32>) -> Result<Vec<Value>> {
+    let mut events = Vec::new();
+    for (node, direction) in starts {
+        let request = TraceRequest {
+            node,
+            direction: direction.into(),
+            depth: depth.map(|depth| depth.saturating_mul(EDGES)),
+            drawing: Drawing::Openlineage.into(),
+            ..TraceRequest::default()
+        };
+        events.extend(drawn_events(&lineage::trace(app, &request)?)?);
+        if events.len() > 2 * limits::TRACE_NODES {
+            return Err(too_large());
+        }
+    }
+    Ok(events)
+}
+
+fn too_large() -> Error {
+    let most = limits::TRACE_NODES;
+    Error::Invalid(format!("this graph has more than {most} records; ask for a smaller `depth`"))
 }
 
 /// Adds fields and facets to the datasets of a graph: those of the last version that its events name.
@@ -428,9 +475,8 @@ fn describe(app: &App, events: &[Value], graph: &mut [Value]) -> Result<()> {
     }
     let mut describer = Describer::new(app);
     for node in graph.iter_mut().filter(|node| node["type"] == "DATASET") {
-        if let Some(version) = versions.get(&name(&node["data"])) {
-            describer.describe(*version, &mut node["data"])?;
-        }
+        let version = versions.get(&name(&node["data"])).copied();
+        describer.describe_dataset(descriptions::id_of(&node["data"]), version, &mut node["data"])?;
     }
     Ok(())
 }
@@ -441,9 +487,7 @@ fn describe(app: &App, events: &[Value], graph: &mut [Value]) -> Result<()> {
 /// The trace is not complete. Clients have no way to ask for the rest.
 fn drawn_events(trace: &TraceReply) -> Result<Vec<Value>> {
     if !trace.complete {
-        let most = limits::TRACE_NODES;
-        let much = format!("this graph has more than {most} records; ask for a smaller `depth`");
-        return Err(Error::Invalid(much));
+        return Err(too_large());
     }
     serde_json::from_str(&trace.drawing)
         .map_err(|cause| Error::Stopped(format!("a trace is not a list of events: {cause}")))

@@ -10,6 +10,8 @@ use lineate_types::{RunRef, TimestampUs, limits};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
+use crate::datasets::{DatasetId, aliases::Symlink};
+
 /// Facets by their names.
 type Facets<'e> = Option<BTreeMap<String, &'e RawValue>>;
 
@@ -136,6 +138,18 @@ struct JobType {
     processing_type: String,
 }
 
+#[derive(Deserialize)]
+struct Symlinks {
+    identifiers: Vec<Identifier>,
+}
+
+#[derive(Deserialize)]
+struct Identifier {
+    namespace: String,
+    name: String,
+    r#type: Option<String>,
+}
+
 /// What an event says of its run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -178,6 +192,11 @@ impl Event<'_> {
 
     pub(super) fn outputs(&self) -> &[Dataset<'_>] {
         self.outputs.as_deref().unwrap_or_default()
+    }
+
+    /// All datasets that it names.
+    pub(super) fn datasets(&self) -> impl Iterator<Item = &Dataset<'_>> {
+        self.inputs().iter().chain(self.outputs()).chain(&self.dataset)
     }
 
     pub(super) fn is_start(&self) -> bool {
@@ -271,6 +290,25 @@ impl Job<'_> {
 }
 
 impl Dataset<'_> {
+    pub(super) fn id(&self) -> DatasetId {
+        (self.namespace.clone(), self.name.clone())
+    }
+
+    pub(super) fn has_facets(&self) -> bool {
+        self.facets.as_ref().is_some_and(|facets| !facets.is_empty())
+    }
+
+    /// Its symlinks. Spark names a dataset by its path and gives the table, and Hive does the opposite.
+    pub(super) fn symlinks(&self) -> impl Iterator<Item = Symlink> {
+        let facet: Option<Symlinks> = facet(&self.facets, "symlinks");
+        facet.into_iter().flat_map(|facet| facet.identifiers).map(|Identifier { namespace, name, r#type }| {
+            match r#type.is_some_and(|kind| kind.eq_ignore_ascii_case("LOCATION")) {
+                true => [(namespace, name), self.id()],
+                false => [self.id(), (namespace, name)],
+            }
+        })
+    }
+
     /// The version that the other system gave it.
     pub(super) fn version(&self) -> Option<String> {
         facet(&self.facets, "version").map(|DatasetVersion { dataset_version }| dataset_version)

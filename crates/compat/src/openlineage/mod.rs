@@ -1,9 +1,12 @@
 //! `POST /api/v1/lineage`, where jobs of Airflow, Spark, dbt and others report what they read and wrote.
 
+pub(super) mod descriptions;
+mod early_readers;
 mod event;
 mod outputs;
 pub(super) mod progress;
 mod record;
+mod symlinks;
 
 use std::sync::Arc;
 
@@ -64,7 +67,8 @@ async fn report_all(
     }
     let (received, lost) = (events.len(), failed.len());
     let answer = json!({
-        "status": if lost == received { "error" } else { "partial_success" },
+        // The specification has no other word for a batch of which all events failed.
+        "status": "partial_success",
         "summary": {
             "received": received,
             "successful": received - lost,

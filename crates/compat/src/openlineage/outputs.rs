@@ -11,9 +11,7 @@ use lineate_ledger::record::{ColumnLink, RunState};
 use lineate_types::{Hash, Hasher};
 
 use super::event::{Event, Stage};
-
-/// The namespace and the name of a dataset.
-pub(super) type DatasetId = (String, String);
+use crate::datasets::DatasetId;
 
 /// The outputs that the events of a run have named.
 #[derive(Default)]

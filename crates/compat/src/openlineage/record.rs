@@ -5,6 +5,7 @@
 //!   `outputs` says when a run has written.
 //! - Some tools report everything at the end, first all starts. If another run may be writing what a run reads, the next event of the run
 //!   tells which version that is.
+//! - A dataset can have several names: see `aliases`. Events without a run are `descriptions`.
 //! - Columns that were made from others are links between two versions.
 //!
 //! Invariant: an event takes effect once, also if only a part of it was recorded before. Everything that follows from it has a name in the
@@ -23,13 +24,17 @@ use lineate_types::{Hash, Name, NodeRef, RunRef, TimestampUs};
 
 use super::{
     event::{Dataset, Event, Job, Run, Stage},
-    outputs::{self, Before, DatasetId, Output, Outputs},
+    outputs::{self, Before, Output, Outputs},
     progress::{Progress, Runs, failed_writer, is_any_written_again, written_after},
 };
-use crate::{datasets, events_of, foreign_name::name_like};
+use crate::{
+    datasets::{self, DatasetId, aliases},
+    events_of,
+    foreign_name::name_like,
+};
 
 /// Datasets of an event that are recorded at the same time. Their commands share the writes to the disk.
-const AT_ONCE: usize = 64;
+pub(super) const AT_ONCE: usize = 64;
 /// Earlier events of a run that are in memory at the same time.
 const EVENTS_AT_ONCE: usize = 16;
 
@@ -40,15 +45,43 @@ const EVENTS_AT_ONCE: usize = 16;
 pub(super) async fn record(app: &App, runs: &Arc<Runs>, bytes: &[u8]) -> Result<()> {
     let event: Event<'_> = serde_json::from_slice(bytes)
         .map_err(|cause| Error::Invalid(format!("this is not an event of OpenLineage: {cause}")))?;
+    let subject = match (&event.run, &event.job, &event.dataset) {
+        (Some(run), Some(job), _) => {
+            run_uuid(&run.run_id)?;
+            Subject::Run(run, job)
+        }
+        (None, _, Some(dataset)) => Subject::Dataset(dataset),
+        (None, Some(job), None) => Subject::Job(job),
+        _ => return Err(Error::Invalid("an event needs a run and its job, or a dataset, or a job".into())),
+    };
+    catalog::ensure_project(app).await?;
     let namespace = event.job.as_ref().map(|job| job.namespace.as_str());
     let (project, reading) = (project(app, namespace)?, app.for_reading()?);
     let recorder = Recorder { app, reading, runs, project, time: event.time() };
-    match (&event.run, &event.job, &event.dataset) {
-        (Some(run), Some(job), _) => recorder.record_run_event(bytes, &event, run, job).await,
-        (None, _, Some(dataset)) => recorder.record_dataset(bytes, dataset).await,
-        // It describes a job, which is recorded when it runs.
-        (None, Some(_), None) => Ok(()),
-        _ => Err(Error::Invalid("an event needs a run and its job, or a dataset, or a job".into())),
+    match subject {
+        Subject::Run(run, job) => recorder.record_run_event(bytes, &event, run, job).await,
+        Subject::Dataset(dataset) => {
+            recorder.record_symlinks(bytes, &event).await?;
+            recorder.record_dataset_event(bytes, dataset).await
+        }
+        Subject::Job(job) => {
+            recorder.record_symlinks(bytes, &event).await?;
+            recorder.record_job_event(bytes, &event, job).await
+        }
+    }
+}
+
+/// What an event is about.
+enum Subject<'a, 'e> {
+    Run(&'a Run<'e>, &'a Job<'e>),
+    Dataset(&'a Dataset<'e>),
+    Job(&'a Job<'e>),
+}
+
+fn run_uuid(id: &str) -> Result<[u8; 16]> {
+    match id.parse() {
+        Ok(RunRef::Uuid(uuid)) => Ok(uuid),
+        _ => Err(Error::Invalid(format!("`{id}` is not an id of a run: it must be a UUID"))),
     }
 }
 
@@ -60,22 +93,22 @@ fn project(app: &App, namespace: Option<&str>) -> Result<Option<Name>> {
 }
 
 /// The names that a dataset has in the other system.
-struct DatasetNames {
+pub(super) struct DatasetNames {
     version: Option<ForeignName>,
     /// All versions of it share this one.
     dataset: ForeignName,
 }
 
 impl DatasetNames {
-    fn new(namespace: &str, name: &str, version: Option<&str>) -> Self {
+    pub(super) fn new(namespace: &str, name: &str, version: Option<&str>) -> Self {
         Self {
-            version: version.map(|version| ForeignName::new("dataset version", [namespace, name, version])),
+            version: version.map(|version| datasets::version(namespace, name, version)),
             dataset: datasets::dataset(namespace, name),
         }
     }
 
     /// Splits the names into the one that is unique to a record, and the shared ones.
-    fn divided(self) -> (ForeignName, Vec<ForeignName>) {
+    pub(super) fn divided(self) -> (ForeignName, Vec<ForeignName>) {
         match self.version {
             Some(version) => (version, vec![self.dataset]),
             None => (self.dataset, Vec::new()),
@@ -92,13 +125,13 @@ struct DerivedColumns {
 }
 
 /// Records everything that follows from one event.
-struct Recorder<'a> {
-    app: &'a App,
+pub(super) struct Recorder<'a> {
+    pub(super) app: &'a App,
     /// The same, for what the event refers to. A trace of the run shows it.
-    reading: App,
+    pub(super) reading: App,
     runs: &'a Arc<Runs>,
     project: Option<Name>,
-    time: Option<TimestampUs>,
+    pub(super) time: Option<TimestampUs>,
 }
 
 impl Recorder<'_> {
@@ -111,6 +144,7 @@ impl Recorder<'_> {
     ) -> Result<()> {
         let this = self.run(&run.run_id, &job.name).await?;
         self.app.check_run(&this)?;
+        self.record_symlinks(bytes, event).await?;
         let parent = match run.parent() {
             Some(parent) => Some(self.run(&parent.run.run_id, &parent.job.name).await?),
             None => None,
@@ -245,6 +279,9 @@ impl Recorder<'_> {
             let linking: Vec<_> = some.iter().map(|derived| self.link(derived, &progress)).collect();
             try_join_all(linking).await?;
         }
+        for (dataset, _) in &outputs {
+            self.link_early_readers(dataset, self.time).await?;
+        }
         Ok(())
     }
 
@@ -294,12 +331,9 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Records a dataset that was reported without a run, unless it is known.
-    async fn record_dataset(&self, bytes: &[u8], dataset: &Dataset<'_>) -> Result<()> {
-        let Dataset { namespace, name, .. } = dataset;
-        let (once, names) = DatasetNames::new(namespace, name, dataset.version().as_deref()).divided();
-        self.import(once, names, Imported::Source(self.source(namespace, name, None, Some(bytes)))).await?;
-        Ok(())
+    /// The versions of a dataset under all its names, also those that the caller may not read.
+    async fn versions(&self, namespace: &str, name: &str) -> Result<Vec<Hash>> {
+        datasets::imported(self.app, &aliases::names(&self.reading, namespace, name).await?, None).await
     }
 
     /// Whether another run may be writing one of the datasets that a run reads.
@@ -307,7 +341,7 @@ impl Recorder<'_> {
         let mut newest = Vec::with_capacity(inputs.len());
         // If the other system names a version, it is that one.
         for Dataset { namespace, name, .. } in inputs.iter().filter(|dataset| dataset.version().is_none()) {
-            let versions = self.app.records().imported(&datasets::dataset(namespace, name)).await?;
+            let versions = self.versions(namespace, name).await?;
             let version = versions.into_iter().rfind(|version| datasets::may_read(&self.reading, version));
             let Some(version) = version else { return Ok(true) };
             newest.push(version);
@@ -328,7 +362,7 @@ impl Recorder<'_> {
             let Some(event) = event else { continue };
             let mut versions = Vec::new();
             for Dataset { namespace, name, .. } in event.inputs() {
-                versions.extend(self.app.records().imported(&datasets::dataset(namespace, name)).await?);
+                versions.extend(self.versions(namespace, name).await?);
             }
             let (app, began) = (self.app.clone(), event.time());
             let later = blocking(move || written_after(&app, start, began, versions)).await?;
@@ -359,10 +393,17 @@ impl Recorder<'_> {
         version: Option<&str>,
         progress: &Progress,
     ) -> Result<Hash> {
-        let once = datasets::read_in(&self.project_name()?, namespace, name, version.unwrap_or_default());
+        let (project, aliases) =
+            (self.project_name()?, aliases::names(&self.reading, namespace, name).await?);
+        let read_in =
+            |namespace, name| datasets::read_in(&project, namespace, name, version.unwrap_or_default());
+        let once = read_in(namespace, name);
         let (exact, others) = DatasetNames::new(namespace, name, version).divided();
-        let mut versions = self.app.records().imported(&once).await?;
-        versions.extend(self.app.records().imported(&exact).await?);
+        let mut versions = Vec::new();
+        for (namespace, name) in &aliases {
+            versions.extend(self.app.records().imported(&read_in(namespace, name)).await?);
+        }
+        versions.extend(datasets::imported(self.app, &aliases, version).await?);
         let is_unknown = versions.is_empty();
         while let Some(known) = self.version_to_read(&versions, version.is_some(), progress) {
             if progress.read.contains(&known) || !self.is_abandoned(known).await? {
@@ -376,7 +417,7 @@ impl Recorder<'_> {
     }
 
     /// Whether a version was recorded while its run was under way, and the run failed without showing that it wrote it.
-    async fn is_abandoned(&self, version: Hash) -> Result<bool> {
+    pub(super) async fn is_abandoned(&self, version: Hash) -> Result<bool> {
         let (app, runs) = (self.app.clone(), self.runs.clone());
         let Some(run) = blocking(move || failed_writer(&app, &runs, version)).await? else {
             return Ok(false);
@@ -404,15 +445,13 @@ impl Recorder<'_> {
     }
 
     /// The name of the project, also if it is the default one.
-    fn project_name(&self) -> Result<Name> {
+    pub(super) fn project_name(&self) -> Result<Name> {
         catalog::project(self.app, self.project.clone())
     }
 
     /// Returns a run. If it is unknown, it is recorded with its job alone.
     async fn run(&self, id: &str, job: &str) -> Result<RunRef> {
-        let Ok(RunRef::Uuid(uuid)) = id.parse() else {
-            return Err(Error::Invalid(format!("`{id}` is not an id of a run: it must be a UUID")));
-        };
+        let uuid = run_uuid(id)?;
         let run = RunRef::Uuid(uuid);
         if self.app.records().run(&run).is_err() {
             let stub = RunRequest {
@@ -447,7 +486,7 @@ impl Recorder<'_> {
     }
 
     /// Passes some recorded events to `visit`, except those that were erased.
-    async fn visit(&self, events: &[Hash], mut visit: impl FnMut(&Event<'_>)) -> Result<()> {
+    pub(super) async fn visit(&self, events: &[Hash], mut visit: impl FnMut(&Event<'_>)) -> Result<()> {
         for some in events.chunks(EVENTS_AT_ONCE) {
             for bytes in self.sent(some.to_vec()).await? {
                 if let Ok(event) = serde_json::from_slice(&bytes) {
@@ -458,12 +497,17 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    async fn import(&self, once: ForeignName, names: Vec<ForeignName>, what: Imported) -> Result<Hash> {
+    pub(super) async fn import(
+        &self,
+        once: ForeignName,
+        names: Vec<ForeignName>,
+        what: Imported,
+    ) -> Result<Hash> {
         let request = ImportRequest { once: Some(once), names, what };
         self.app.records().import(request).await
     }
 
-    fn source(
+    pub(super) fn source(
         &self,
         namespace: &str,
         name: &str,
@@ -484,11 +528,11 @@ impl Recorder<'_> {
 }
 
 /// Events have no id. Those that are sent again are equal.
-fn event_name(bytes: &[u8]) -> ForeignName {
+pub(super) fn event_name(bytes: &[u8]) -> ForeignName {
     ForeignName::new("openlineage event", [Hash::of(bytes).to_hex().as_str()])
 }
 
-fn start_name(run: &RunRef) -> ForeignName {
+pub(super) fn start_name(run: &RunRef) -> ForeignName {
     ForeignName::new("start of run", [run.to_string().as_str()])
 }
 

@@ -4,6 +4,7 @@ pub mod diff;
 pub mod files;
 pub mod flow;
 pub mod links;
+pub mod readers;
 pub mod recall;
 pub mod show;
 pub(crate) mod withdrawn;
