@@ -58,6 +58,9 @@ pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> R
         *detail += "; it has had the alias, so it may always get it again";
     }
     findings.sort_by_key(|finding| (!finding.column.starts_with('('), std::cmp::Reverse(finding.state)));
+    if let Some(detail) = summary.detail.as_mut().filter(|_| findings.len() > FINDINGS) {
+        *detail += &format!("; {FINDINGS} of {} findings are listed", findings.len());
+    }
     findings.truncate(FINDINGS);
     let result = CheckResult::new(project, format!("gate:{name}@{alias}"), node.time().now(), summary);
     Ok(Trial { result: CheckResult { findings, models: vec![models::title(model)], ..result }, current })
