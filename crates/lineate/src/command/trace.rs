@@ -12,7 +12,7 @@ use lineate_client::{
     Client, check_input,
     v1::{Direction, Drawing, Progress, TraceReply, TraceRequest, progress::Unit},
 };
-use lineate_types::{Hash, Hasher, TimestampUs};
+use lineate_types::{ErrorKind, HasKind, Hash, Hasher, TimestampUs};
 
 use super::{Outcome, trace_column};
 use crate::{
@@ -27,6 +27,7 @@ Examples:
   lineate trace view:weather --down            everything that was made from the view
   lineate trace view:profile --column largest  the columns that a computed feature depends on
   lineate trace --file weather.csv             loads, training sets and models that used it
+  lineate trace --file model.joblib            the model that has this file, and what it was made from
   lineate trace agent:local:ada                what a person made, and what came of it
   lineate trace dataset:delays --depth 1       its direct inputs
   lineate trace model:late --at 2024-05-01T00:00:00Z   the graph as of that time
@@ -48,7 +49,7 @@ pub(crate) struct Arguments {
     /// KIND:[PROJECT/]NAME[@vN], model:NAME@ALIAS, source:b3:HEX, agent:NAME or b3:HEX
     #[arg(value_name = "NODE", required_unless_present = "file")]
     node: Option<String>,
-    /// Start at this file, found by its content, instead of a node; implies --down
+    /// Start at this file, found by its content, instead of a node. A loaded one implies --down
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     file: Option<PathBuf>,
     /// Follow this column of a computed view to those of its inputs, as text or json
@@ -125,7 +126,14 @@ pub(crate) async fn run(
         drawing: drawing.into(),
         fold: !arguments.all,
     };
-    let reply = progress::patiently("tracing", client.trace(request)).await?;
+    let reply = match progress::patiently("tracing", client.trace(request.clone())).await {
+        // It was not loaded, but it may have been made here.
+        Err(error) if from_file && !arguments.down && down && error.kind() == ErrorKind::NotFound => {
+            let upwards = TraceRequest { direction: Direction::Up.into(), ..request };
+            progress::patiently("tracing", client.trace(upwards)).await?
+        }
+        reply => reply?,
+    };
     match drawing {
         Drawing::Tree => {
             output.text(&reply.drawing.lines().map(|line| quiet_tail(line) + "\n").collect::<String>())?;
