@@ -1,4 +1,4 @@
-//! Compares statistics, metrics and alerts with the packages of others, and replays real data through monitors. These tests need large
+//! Runs the examples for other tools, compares statistics and alerts with their packages, and replays real data. These tests need large
 //! packages and some minutes, so the gate leaves them out. `cargo xtask heavy` runs them.
 
 use std::{env, path::Path};

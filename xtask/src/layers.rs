@@ -176,7 +176,7 @@ const HOMES: &[(&str, &[&str])] = &[
     ("datafusion-distributed", &["query"]),
     ("datafusion-proto", &["query"]),
     ("object_store", &["replica", "lineate"]),
-    ("tonic", &["proto", "service", "server", "client", "query"]),
+    ("tonic", &["proto", "service", "server", "client", "query", "lineate"]),
     ("reqwest", &["watch", "lineate"]),
     ("rustls", &["tls"]),
     ("ring", &["evidence"]),

@@ -178,7 +178,7 @@ The tasks of this repository.
   cargo xtask ci [--keep-going] [--nextest]     the whole gate: every step below, in order
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
   cargo xtask long                              the tests that take too long for the gate, chiefly of clusters
-  cargo xtask heavy [-k WORD]                   compare drift, metrics and alerts with other packages; replay real data
+  cargo xtask heavy [-k WORD]                   run the examples for other tools; compare figures with theirs; replay real data
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
   cargo xtask fuzz [TARGET] [--minutes N]       fuzz each parser for N minutes of processor time
