@@ -98,6 +98,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk left"
           runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatedisklow
+      - alert: LineateCertificateExpires
+        # Lower the limit for certificates that are valid for less than three months.
+        expr: lineate_certificate_expiry_seconds < 21 * 24 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.of }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatecertificateexpires
       - alert: LineateRequestsFail
         expr: sum by (instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown"}[5m])) > 0
         for: 5m

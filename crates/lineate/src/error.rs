@@ -168,6 +168,15 @@ impl Error {
                  --data-dir DIR without a server"
                     .to_owned(),
             ),
+            Self::Client(lineate_client::Error::Tls { why, .. }) if why.to_lowercase().contains("expired") => Some(
+                "renew the certificates with `lineate cluster certificates --renew`, and replace the files; servers need no restart"
+                    .to_owned(),
+            ),
+            Self::Client(lineate_client::Error::Refused(detail))
+                if detail.details.contains_key(lineate_proto::MISSING_NODES) =>
+            {
+                Some("`lineate cluster status` says what is wrong with each node, and what to do".to_owned())
+            }
             Self::Client(lineate_client::Error::Tls { .. }) => Some(
                 "--tls-ca FILE turns TLS on, and names the authority that signed the server's certificate; without it, \
                  lineate connects in plain text"

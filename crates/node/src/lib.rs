@@ -35,7 +35,7 @@ pub use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, PredictionLog, Recovery, Result,
     SecondKey, Shared, StoreCopy, SystemClock,
     blobs::{DiskSpace, KeptOutputs, NewBlobs, OpenedText, OutputCounts, SystemDisk},
-    notice_of_erased,
+    grow_into_cluster, notice_of_erased,
     read::{
         HistoryReads, HistoryRuns, OnDemandColumn, OnDemandInput, OnDemandPlan, RowRange, RowStatistics,
         ServicePlan, Snapshot, ViewPlan, ViewRows, WantedRows, WantedVersions, history_schema,

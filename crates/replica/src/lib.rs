@@ -33,7 +33,7 @@ pub use foreign_keys::{ForeignKey, PredictionLog, SecondKey};
 pub use replica::{
     CommandTexts, CurrentCallers, ErasedEntities, ErasedKeys, HostClock, LogSpace, LongReads, Membership,
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,
-    SystemClock, keeps_up, notice_of_erased, system,
+    SystemClock, grow_into_cluster, keeps_up, notice_of_erased, system,
 };
 
 /// The stored state of a replica, for the simulation and for restoring a backup, which open it as a node does.

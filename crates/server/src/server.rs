@@ -322,6 +322,9 @@ async fn serve(
     let threads = ServingThreads::start();
     let threads =
         Arc::new(threads.map_err(|cause| Error::Invalid(format!("cannot start threads: {cause}")))?);
+    if let Some(tls) = listeners.main.tls() {
+        upkeep::watch_certificates(&app, tls.clone());
+    }
     let hosts = hosts.map(|hosts| hosts.until_grant(node.clone()));
     let connections =
         Connections::new(&app, services(&app, forwarder), Some(threads.clone())).checking_hosts(hosts);

@@ -59,6 +59,8 @@ impl Health {
             let (state, mut reasons) = judge(node);
             reasons.extend(node.health().file_status().damage);
             reasons.extend(node.health().object_status().problem);
+            reasons
+                .extend(node.health().has_lost_entries().then(|| lost_entries(node.cluster().peer().node())));
             (state, reasons)
         };
         Self { state, reasons, available_bytes, hot: node.lookups().is_hot() }
@@ -101,6 +103,14 @@ impl Health {
 pub fn removed(node: u16) -> String {
     format!(
         "node {node} was taken out of its cluster; stop it, or let it in again with `lineate cluster replace {node}`"
+    )
+}
+
+/// What a node says whose log had fewer entries than it had acknowledged.
+fn lost_entries(node: u16) -> String {
+    format!(
+        "its disk has lost changes that it had stored, as after a snapshot was put back; stop it, move its data directory aside, \
+         start it, and run `lineate cluster replace {node}`"
     )
 }
 

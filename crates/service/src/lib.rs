@@ -23,6 +23,7 @@ pub mod admin;
 mod app;
 mod blocking;
 pub mod catalog;
+pub mod certificates;
 pub mod checks;
 pub mod datasets;
 pub mod erasure;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use lineate_node::Node;
 use lineate_proto::{peer::ReportReply, v1::FoundClusterReply};
-use lineate_types::Principal;
+use lineate_types::{PeerId, Principal};
 use uuid::Uuid;
 
 use crate::Result;
@@ -34,6 +34,11 @@ pub trait ClusterNetwork: Send + Sync {
 
     /// Asks every node in the settings for its progress.
     fn report(&self) -> BoxFuture<'_, Vec<NodeReport>>;
+
+    /// Those of some peers whose node answers with an empty disk, or with another one.
+    fn with_other_disks(&self, _peers: Vec<PeerId>) -> BoxFuture<'_, Vec<PeerId>> {
+        Box::pin(async { Vec::new() })
+    }
 
     /// Cancels a query of a caller on the other nodes. Returns false if none of those that can be reached answers it.
     fn cancel_query<'a>(&'a self, id: Uuid, caller: &'a Principal) -> BoxFuture<'a, bool>;

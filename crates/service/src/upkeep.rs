@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use lineate_node::Error as NodeError;
+use lineate_tls::Acceptor;
 use lineate_training::{Error as TrainingError, finish_row_erasures};
 use lineate_watch::alerts::{Sender, Webhook};
 use tokio::time::sleep;
@@ -31,6 +32,9 @@ const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 /// How often the leader looks whether a check or an alert is due, and the pause after a result could not be recorded.
 const CHECKS_PAUSE: Duration = Duration::from_millis(500);
 const FAILED_CHECKS_PAUSE: Duration = Duration::from_secs(10);
+/// How often to look at the certificates, and how often the same warning is logged.
+const CERTIFICATES_PAUSE: Duration = Duration::from_secs(60);
+const WARNING_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 /// Starts all tasks.
 pub fn start(app: &App) {
@@ -62,6 +66,27 @@ pub fn send_alerts(app: &App, addresses: &[Webhook]) {
                 stop.run_until_cancelled(sender.send_due(app.node())).await;
             }
         });
+    }
+}
+
+/// Lets status, probes, metrics and the log watch the certificates of the server. Only the first call counts.
+pub fn watch_certificates(app: &App, tls: Acceptor) {
+    if app.set_tls(tls) {
+        tokio::spawn(warn_of_expiry(app.downgrade(), app.stop().clone()));
+    }
+}
+
+/// Logs the certificates that are due for renewal.
+async fn warn_of_expiry(app: WeakApp, stop: CancellationToken) {
+    let (mut pause, mut logged, mut since) = (Duration::ZERO, Vec::new(), Instant::now());
+    while stop.run_until_cancelled(sleep(pause)).await.is_some() {
+        pause = CERTIFICATES_PAUSE;
+        let Some(app) = app.upgrade() else { return };
+        let Ok(warnings) = app.certificate_warnings().await else { continue };
+        if warnings != logged || since.elapsed() >= WARNING_PAUSE {
+            warnings.iter().for_each(|warning| tracing::warn!(warning, "a certificate needs renewal"));
+            (logged, since) = (warnings, Instant::now());
+        }
     }
 }
 

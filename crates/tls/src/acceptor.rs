@@ -10,7 +10,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{
-    Error, HANDSHAKE, Identity, Names, Result, VERSIONS, files, protocols, provider, reloaded::Reloaded,
+    Error, Expiry, HANDSHAKE, Identity, Names, Result, VERSIONS, expiry::expiries, files, protocols,
+    provider, reloaded::Reloaded,
 };
 
 /// The answer to a client that does not use TLS. Programs that speak HTTP show it.
@@ -41,6 +42,7 @@ struct Settings {
     acceptor: TlsAcceptor,
     /// Those in the certificate of the server.
     names: Arc<Names>,
+    expiries: Vec<Expiry>,
 }
 
 /// A connection that was accepted.
@@ -58,12 +60,15 @@ impl Acceptor {
     /// One of them cannot be read or used.
     pub fn new(identity: Identity, clients: ClientCertificates) -> Result<Self> {
         let mut files = identity.files().to_vec();
-        if let ClientCertificates::Optional(authority) | ClientCertificates::Required(authority) = &clients {
-            files.push(authority.clone());
-        }
+        let authority = match &clients {
+            ClientCertificates::Optional(file) | ClientCertificates::Required(file) => Some(file.clone()),
+            ClientCertificates::None => None,
+        };
+        files.extend(authority.clone());
         let make = move || {
             let acceptor = TlsAcceptor::from(Arc::new(config(&identity, &clients)?));
-            Ok(Settings { acceptor, names: Arc::new(identity.names()?) })
+            let expiries = expiries(&identity, authority.as_deref())?;
+            Ok(Settings { acceptor, names: Arc::new(identity.names()?), expiries })
         };
         Ok(Self { settings: Reloaded::new(files, make)? })
     }
@@ -71,6 +76,11 @@ impl Acceptor {
     /// The names in the certificate that the server presents now.
     pub async fn names(&self) -> Arc<Names> {
         self.settings.current().await.names.clone()
+    }
+
+    /// When the certificate that the server presents now expires, and that of its authority. May read the files, so it blocks.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.settings.current_blocking().expiries.clone()
     }
 
     /// Does the handshake. Has no timeout of its own.

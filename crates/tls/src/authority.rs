@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, SerialNumber,
 };
 use rustls::{
     RootCertStore,
@@ -13,7 +13,7 @@ use rustls::{
 };
 use time::{Duration, OffsetDateTime};
 
-use crate::{Error, Result, provider};
+use crate::{Error, Result, fields::Fields, provider};
 
 /// The name of every authority that is made here. Certificates name it, so it must stay the same.
 const NAME: &str = "lineate authority";
@@ -52,9 +52,13 @@ impl Authority {
     /// # Errors
     /// The operating system returns no random bytes.
     pub fn new(now: SystemTime) -> Result<(Self, Issued)> {
-        let key = KeyPair::generate().map_err(failed)?;
+        Self::with_key(KeyPair::generate().map_err(failed)?, now)
+    }
+
+    fn with_key(key: KeyPair, now: SystemTime) -> Result<(Self, Issued)> {
         let mut params = params();
         (params.not_before, params.not_after) = validity(now, AUTHORITY_LIFETIME);
+        params.serial_number = Some(serial_number()?);
         let certificate = params.self_signed(&key).map_err(failed)?;
         let issued = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
         let authority = Self { issuer: Issuer::new(params, key), certificate: certificate.into() };
@@ -77,15 +81,45 @@ impl Authority {
     /// # Errors
     /// A name is invalid, or the authority was made by another program.
     pub fn issue(&self, names: &[String], now: SystemTime) -> Result<Issued> {
-        let key = KeyPair::generate().map_err(failed)?;
+        self.sign(names, &KeyPair::generate().map_err(failed)?, now)
+    }
+
+    /// The same authority for another ten years, and its certificate in PEM. It keeps its name and its key, so each of its certificates
+    /// verifies all that it has ever signed.
+    ///
+    /// # Errors
+    /// The authority was made by another program, or the key is not its own.
+    pub fn renewed(&self, now: SystemTime) -> Result<(Self, String)> {
+        self.issue(&[NAME.replace(' ', "-")], SystemTime::now())?;
+        let key = KeyPair::from_pem(&self.issuer.key().serialize_pem()).map_err(failed)?;
+        Self::with_key(key, now).map(|(authority, issued)| (authority, issued.certificate))
+    }
+
+    /// A certificate for another five years, in PEM, with the same names and the same key. `None` if it names another authority.
+    ///
+    /// # Errors
+    /// The files are not in PEM.
+    pub fn renew(&self, Issued { certificate, key }: &Issued, now: SystemTime) -> Result<Option<String>> {
+        let certificate = CertificateDer::from_pem_slice(certificate.as_bytes());
+        let certificate = certificate.map_err(|cause| Error::Issue(cause.to_string()))?;
+        let both = Fields::of(&certificate).zip(Fields::of(&self.certificate));
+        let is_signed =
+            |(old, own): &(Fields<'_>, Fields<'_>)| old.issuer == own.subject && old.subject != own.subject;
+        let Some((old, _)) = both.filter(is_signed) else { return Ok(None) };
+        let key = KeyPair::from_pem(key).map_err(failed)?;
+        Ok(Some(self.sign(&old.alternative_names(), &key, now)?.certificate))
+    }
+
+    fn sign(&self, names: &[String], key: &KeyPair, now: SystemTime) -> Result<Issued> {
         let mut params = CertificateParams::new(names).map_err(failed)?;
+        params.serial_number = Some(serial_number()?);
         (params.not_before, params.not_after) = validity(now, CERTIFICATE_LIFETIME);
         params.distinguished_name.push(DnType::CommonName, names.first().map_or(NAME, String::as_str));
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
+        let certificate = params.signed_by(key, &self.issuer).map_err(failed)?;
         self.check(certificate.der())?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
@@ -112,6 +146,16 @@ fn params() -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
+}
+
+/// By default it follows from the key. Browsers refuse two certificates of an authority with the same one.
+fn serial_number() -> Result<SerialNumber> {
+    let mut bytes = [0; 16];
+    provider()
+        .secure_random
+        .fill(&mut bytes)
+        .map_err(|_| Error::Issue("there are no random bytes".to_owned()))?;
+    Ok(SerialNumber::from_slice(&bytes))
 }
 
 fn validity(now: SystemTime, lifetime: Duration) -> (OffsetDateTime, OffsetDateTime) {

@@ -51,7 +51,7 @@ fn common_name(subject: &[u8]) -> Option<String> {
 }
 
 /// The tags and contents of DER values that follow each other, up to the first that is malformed.
-fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+pub(crate) fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let (tag, rest) = der.split_first()?;
         let (length, rest) = rest.split_first()?;

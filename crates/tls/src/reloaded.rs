@@ -53,6 +53,14 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         self.lock().made.clone()
     }
 
+    /// Like [`Self::current`], but blocks.
+    pub(crate) fn current_blocking(&self) -> Arc<T> {
+        if self.is_due() {
+            self.reload();
+        }
+        self.lock().made.clone()
+    }
+
     /// Whether it is time to check the files. Returns true for only one caller.
     fn is_due(&self) -> bool {
         let mut state = self.lock();

@@ -35,8 +35,11 @@ impl DatasetRows {
             .files
             .first()
             .ok_or_else(|| Error::Output(format!("{} has no stored rows", dataset.draft.name)))?;
-        let TableReader { schema, .. } =
-            read_table(node.files().blobs().as_ref(), &first.physical, None, None)?;
+        let read = || read_table(node.files().blobs().as_ref(), &first.physical, None, None);
+        let TableReader { schema, .. } = read().or_else(|_| {
+            node.files().repair_if_damaged(&first.physical)?;
+            read()
+        })?;
         let files = dataset.draft.files.clone().into_iter();
         Ok(Self { node: node.clone(), files, open: None, schema, columns: None, part: None })
     }
@@ -86,6 +89,9 @@ impl Iterator for DatasetRows {
                 return Some(batch.map_err(unreadable).and_then(|batch| self.ordered(batch)));
             }
             let file = self.files.next()?;
+            if let Err(error) = self.node.files().ensure_intact(&file.physical) {
+                return Some(Err(error.into()));
+            }
             let (blobs, columns) = (self.node.files().blobs().as_ref(), self.columns.as_deref());
             match read_table(blobs, &file.physical, columns, self.part.clone()) {
                 Ok(table) => self.open = Some(table.batches),

@@ -71,6 +71,11 @@ impl LogBeginning {
         self.record.checkpoint
     }
 
+    /// The voters at the cut.
+    pub fn voters(&self) -> &[u64] {
+        self.record.members.voters()
+    }
+
     /// The last commit time at or before the cut.
     pub fn commit_time(&self) -> TimestampUs {
         self.record.times.commit

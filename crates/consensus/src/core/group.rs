@@ -86,6 +86,8 @@ pub struct Group {
     pub(super) ticks: usize,
     /// Ticks until this peer takes part in elections again. See [`Group::refuse_commit`].
     abstains: usize,
+    /// Whether a leader knew of entries here that the log did not have, since it was opened.
+    has_lost_entries: bool,
     elections_won: u64,
     heard: Heard,
     pub(super) contacts: Contacts,
@@ -186,6 +188,7 @@ impl Group {
             written: (hard_state.term, hard_state.vote),
             ticks: 0,
             abstains: 0,
+            has_lost_entries: false,
             elections_won: 0,
             heard: Heard::default(),
             contacts: Contacts::default(),
@@ -343,7 +346,13 @@ impl Group {
             tracing::error!(%reason, "one of the two peers is wrong; if this log has lost entries, replace this node");
         }
         self.abstains = LOSS_TIMEOUTS * self.node.raft.election_timeout();
+        self.has_lost_entries = true;
         Err(Error::Refused { reason })
+    }
+
+    /// See [`Self::refuse_commit`].
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        self.has_lost_entries
     }
 
     /// Returns the next effects to carry out, if there are any.

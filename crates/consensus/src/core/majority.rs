@@ -91,7 +91,7 @@ impl fmt::Display for NoMajority {
             all if all == *voters => write!(f, "node {here} has heard of no leader for {seconds} s")?,
             count => {
                 let noun = if count == 1 { "node" } else { "nodes" };
-                write!(f, "node {here} has not reached {count} of {voters} nodes for {seconds} s")?;
+                write!(f, "node {here} has not heard from {count} of {voters} nodes for {seconds} s")?;
                 write!(f, " ({noun} {})", nodes.join(", "))?;
             }
         }
@@ -116,7 +116,7 @@ mod tests {
         let left = "nothing can be written, and only lookups that may be old are answered";
         assert_eq!(
             text(1, &[2, 3]),
-            format!("node 1 has not reached 2 of 3 nodes for 4 s (nodes 2, 3): {left}")
+            format!("node 1 has not heard from 2 of 3 nodes for 4 s (nodes 2, 3): {left}")
         );
         assert_eq!(text(4, &[1, 2, 3]), format!("node 4 has heard of no leader for 4 s: {left}"));
     }

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -31,6 +31,7 @@ pub(crate) struct Gate {
     applied_index: AtomicU64,
     follower_reads: AtomicU64,
     refused_messages: AtomicU64,
+    has_lost_entries: AtomicBool,
     inside: Mutex<Inside>,
 }
 
@@ -76,6 +77,7 @@ impl Gate {
             applied_index: AtomicU64::new(status.applied),
             follower_reads: AtomicU64::new(0),
             refused_messages: AtomicU64::new(0),
+            has_lost_entries: AtomicBool::new(false),
             inside: Mutex::new(Inside {
                 status,
                 members: members.clone(),
@@ -200,6 +202,14 @@ impl Gate {
 
     pub(crate) fn count_refused_message(&self) {
         self.refused_messages.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_lost_entries(&self, has_lost: bool) {
+        self.has_lost_entries.store(has_lost, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        self.has_lost_entries.load(Ordering::Relaxed)
     }
 
     pub(crate) fn counts(&self) -> Counts {

@@ -317,6 +317,11 @@ impl Handle {
         self.shared.gate.no_majority()
     }
 
+    /// Whether a leader knew of entries on this peer that its log did not have, since the driver was started. Never waits.
+    pub fn has_lost_entries(&self) -> bool {
+        self.shared.gate.has_lost_entries()
+    }
+
     /// Counts events since the driver was started. Never waits.
     pub fn counts(&self) -> Counts {
         self.shared.gate.counts()

@@ -85,7 +85,10 @@ impl Health {
             if known.is_some() {
                 return false;
             }
-            tracing::error!(reason = %failure.reason, kind = %failure.kind, "consensus failed");
+            // A node that catches up from a checkpoint has not failed.
+            if !failure.is_replaced {
+                tracing::error!(reason = %failure.reason, kind = %failure.kind, "consensus failed");
+            }
             *known = Some(failure);
             true
         });

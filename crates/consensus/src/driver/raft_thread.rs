@@ -212,6 +212,7 @@ impl RaftThread {
         match self.replica.step(message) {
             Err(error @ Error::Refused { .. }) => {
                 self.shared.gate.count_refused_message();
+                self.shared.gate.set_lost_entries(self.replica.core().has_lost_entries());
                 tracing::debug!(%error, "dropped a message from a peer");
                 Ok(())
             }

@@ -58,6 +58,10 @@ fn nodes(status: &StatusReply) -> Section {
         let state = match (&member.problem, member.faults.is_empty()) {
             (Some(problem), _) => Cell::badge("unreachable", Tone::Bad).below(problem),
             (None, false) => Cell::badge("has faults", Tone::Bad).below(&member.faults.join("; ")),
+            (None, true) if !member.certificate_warnings.is_empty() => {
+                Cell::badge("needs a certificate", Tone::Warning)
+                    .below(&member.certificate_warnings.join("; "))
+            }
             (None, true) if member.missing_files > 0 => {
                 Cell::badge(&format!("lacks {}", words::counted(member.missing_files, "file")), Tone::Warning)
             }

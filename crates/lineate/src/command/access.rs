@@ -14,7 +14,7 @@ use super::Outcome;
 use crate::{
     error::Error,
     output::{
-        Output, Page, Report, number,
+        Output, Page, Report, failure, number,
         table::{Side, Table},
     },
 };
@@ -80,11 +80,19 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
                 (false, false) => GrantToken::IfMissing,
             };
             let expires_us = expires.map(from_now).transpose()?;
+            let has_role = role.is_some();
             let (client, role) = match role {
                 Some(role) => (client.clone(), role),
                 None => present_role(client, &caller).await?,
             };
-            output.report(&client.grant_access(&caller, role, token, expires_us).await?)?;
+            let granted = client.grant_access(&caller, role, token, expires_us).await?;
+            output.report(&granted)?;
+            if let Some(kept) = greater_role(&granted.caller, &client, role).filter(|_| has_role) {
+                let text = format!(
+                    "{caller} keeps the role {kept}, which includes {role}; to lower it, run `lineate access revoke {caller}` and grant again"
+                );
+                failure::warn(&text, output.format());
+            }
         }
         Command::List => output.report(&client.list_callers().await?)?,
         Command::Revoke(Revoke { caller }) => {
@@ -112,6 +120,14 @@ async fn present_role(client: &Client, caller: &str) -> Result<(Client, AccessRo
     };
     let role = if role.is_empty() { AccessRole::Read } else { role.parse().map_err(wrong_answer)? };
     Ok((client.clone().in_project(project), role))
+}
+
+/// The greatest role of a caller where a client grants, if that is greater than the granted one.
+fn greater_role(caller: &Caller, client: &Client, granted: AccessRole) -> Option<AccessRole> {
+    let is_meant = |project: &str| client.project().is_none_or(|meant| meant.as_str() == project);
+    let in_projects = caller.projects.iter().filter(|(project, _)| is_meant(project)).map(|(_, role)| role);
+    let roles = in_projects.chain([&caller.role]).filter_map(|role| role.parse().ok());
+    roles.max().filter(|greatest| *greatest > granted)
 }
 
 fn wrong_answer(cause: impl std::fmt::Display) -> Error {

@@ -83,6 +83,9 @@ impl Unfinished {
                 outcome: UNCHANGED,
                 if_recording: "the recovery may be incomplete; run it again before you start the node",
             },
+            Command::Cluster(cluster::Command::Grow(_)) => {
+                always("it may be a node of a cluster now; it is safe to run it again")
+            }
             Command::Demo(_) => always("the store keeps what was done; it is safe to run the demo again"),
             Command::Init(_) => always(
                 "the store may be incomplete; run it again, which completes it and keeps existing data",

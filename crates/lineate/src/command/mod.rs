@@ -218,6 +218,9 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
         Command::Ledger(ledger::Command::NewKey(arguments)) => ledger::run_new_key(arguments, output),
         Command::Demo(arguments) => demo::run(arguments, &global, output, interrupts).await,
         Command::Init(arguments) => interrupts.run(init::run(arguments, &global, output)).await,
+        Command::Cluster(cluster::Command::Grow(arguments)) => {
+            interrupts.run(cluster::run_grow(arguments, &global, output)).await
+        }
         Command::Cluster(cluster::Command::Recover(arguments)) => {
             interrupts.run(cluster::run_recover(arguments, &global, output)).await
         }

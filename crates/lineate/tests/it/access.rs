@@ -78,6 +78,17 @@ fn certificates(place: &Place, directory: &str) {
 }
 
 #[test]
+fn a_grant_of_a_lesser_role_says_that_the_greater_one_stays() {
+    let place = Place::new();
+    place.prepare();
+    place.json("access grant operator --role operate");
+    let warning = |role: &str| place.embedded(&["access", "grant", "ann", "--role", role]).stderr;
+    assert_eq!(warning("write"), "");
+    assert!(warning("read").contains("ann keeps the role write"), "{}", warning("read"));
+    assert_eq!(warning("operate"), "");
+}
+
+#[test]
 fn certificates_are_made_once_and_keys_are_private() {
     let place = Place::new();
     let make = |more: &str| {
@@ -256,6 +267,24 @@ fn a_file_leads_each_caller_to_its_own_projects() {
     for file in ["rows.csv", "labels.csv"] {
         let message = refused(&guarded.run(&stranger, &format!("trace --file {file}")), "not_found");
         assert!(message.contains("no file with this content was loaded"), "{message}");
+    }
+}
+
+#[test]
+fn the_file_of_a_model_leads_to_it_for_those_who_may_see_it() {
+    let guarded = Guarded::new();
+    guarded.load_in_lab_and_den();
+    guarded.place.write("labels.csv", "k,event_timestamp\na,2024-01-02T00:00:00Z\n");
+    guarded.place.write("m.bin", "weights");
+    let run = |line: &str| guarded.run(&guarded.operator, line);
+    run("dataset create d --project lab --spine labels.csv --service s --output d.parquet").json();
+    for _ in 0..2 {
+        run("model register m --project lab --dataset d --artifact m.bin").json();
+    }
+    let stranger = guarded.grant("stranger --project den");
+    for (file, node) in [("m.bin", "model:lab/m@v1"), ("d.parquet", "dataset:lab/d@v1")] {
+        assert_eq!(run(&format!("trace --file {file}")).json(), run(&format!("trace {node}")).json());
+        refused(&guarded.run(&stranger, &format!("trace --file {file}")), "not_found");
     }
 }
 

@@ -5,6 +5,7 @@ mod backups;
 mod disks;
 mod hostile;
 mod joins;
+mod operation;
 
 use std::{
     collections::BTreeMap,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 74] = [
+const COMMANDS: [&str; 75] = [
     "demo",
     "tutorial",
     "init",
@@ -71,6 +71,7 @@ const COMMANDS: [&str; 74] = [
     "cluster replace",
     "cluster remove",
     "cluster lead",
+    "cluster grow",
     "cluster recover",
     "cluster compare",
     "cluster status",

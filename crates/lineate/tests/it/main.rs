@@ -7,6 +7,7 @@ mod auditing;
 mod backup;
 mod backup_times;
 mod cancelled_queries;
+mod certificates;
 mod changes;
 mod clock;
 mod cluster;

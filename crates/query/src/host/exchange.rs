@@ -155,6 +155,10 @@ impl Exchange<'_> {
                 reads.begin(number, required(self.scans.get(part.scan))?.clone(), part, batch)?;
                 return Ok(None);
             }
+            Call::Repair(blob) => {
+                self.session.served.run(move |node| node.files().repair_if_damaged(&blob))??;
+                (Reply::Repaired, None)
+            }
             Call::Memory(bytes) => (Reply::Memory(self.executors.grant(self.process, bytes)), None),
         }))
     }

@@ -145,6 +145,9 @@ pub(crate) enum Call {
     /// The bytes that the operators of the query want to keep from now on.
     #[n(6)]
     Memory(#[n(0)] usize),
+    /// Replaces a damaged file by the copy of another node.
+    #[n(7)]
+    Repair(#[n(0)] lineate_types::Hash),
 }
 
 /// What a call returns.
@@ -171,6 +174,9 @@ pub(crate) enum Reply {
     Memory(#[n(0)] usize),
     #[n(7)]
     Failed(#[n(0)] Failure),
+    /// The file is intact now, or the store is not a cluster.
+    #[n(8)]
+    Repaired,
 }
 
 /// A name with its schema, as a statement has them.

@@ -5,9 +5,11 @@
 //! - What a node lacks, it reads on another one ([`remote_file`]), or that one matches labels with it ([`remote_join`]). A background task
 //!   copies what it is to hold. If a connection breaks, the copy is continued from there, from any node that has the blob.
 //! - A node that matched labels for another one keeps the result for a while ([`kept_outputs`]).
+//! - What is damaged here is read on another node, too, and replaced ([`damage`]).
 //! - Before a command names it, a node only keeps it because of a promise ([`promises`]).
 //! - Before a node removes a blob, it asks the others ([`uses`]).
 
+mod damage;
 mod kept_outputs;
 mod promises;
 mod remote_file;
@@ -42,6 +44,7 @@ use crate::{
     Error, Result,
     peers::{BlobPart, Members, Peers},
 };
+use damage::Damage;
 pub use kept_outputs::{KeptOutputs, OutputCounts};
 pub(crate) use promises::Review;
 use promises::{CopiedCheckpoint, Promised};
@@ -75,6 +78,7 @@ pub(crate) struct Copies {
     /// See [`uses`].
     held: Mutex<BTreeSet<Hash>>,
     remote: RemoteReads,
+    pub(super) damage: Damage,
     /// The nodes that failed to match labels.
     failed_joins: Failures,
     /// Counts the ranges whose labels other nodes matched.
@@ -110,6 +114,7 @@ impl Copies {
             fetched: Condvar::new(),
             held: Mutex::default(),
             remote: RemoteReads::new(),
+            damage: Damage::default(),
             failed_joins: Failures::default(),
             remote_joins: AtomicU64::new(0),
             failed_tasks: AtomicU64::new(0),

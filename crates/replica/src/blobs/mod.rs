@@ -142,7 +142,12 @@ impl Blobs {
     /// # Errors
     /// Returns an error if the segment is missing or damaged.
     pub fn open_segment(&self, info: &SegmentInfo) -> Result<Arc<Segment>> {
-        let opened = self.segments.open(info);
+        let mut opened = self.segments.open(info);
+        if self.copies.is_some() && opened.as_ref().is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
+            self.repair_if_damaged(&info.key_index)?;
+            self.repair_if_damaged(&info.segment)?;
+            opened = self.segments.open(info);
+        }
         if let Some(copies) = &self.copies
             && opened.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
@@ -343,6 +348,7 @@ impl Blobs {
         let lease = self.lease();
         lease.hold(*blob)?;
         copies.replace(blob)?;
+        copies.damage.repaired.fetch_add(1, Ordering::Relaxed);
         // Segments that are open still read the damaged file.
         self.segments.close_all();
         Ok(())
@@ -371,6 +377,11 @@ impl Blobs {
     /// No node that can be reached has it, or the disk fails.
     pub fn fetch(&self, blob: &Hash) -> Result<()> {
         Ok(self.copies()?.fetch(blob)?)
+    }
+
+    /// Whether most nodes do not name a file any more, so that this one only misses it because it is behind. Not for async tasks.
+    pub fn is_dropped_by_others(&self, blob: &Hash) -> bool {
+        self.copies.as_ref().is_some_and(|copies| copies.check_lost(blob).is_err())
     }
 
     /// Copies a checkpoint that another node offers, and keeps it until the log names it, or until [`Self::release_checkpoint`]. `index` is

@@ -324,6 +324,7 @@ pub(crate) struct AllBlobs {
     shared: Arc<dyn BlobStore>,
     /// Whether the other nodes read the object store for this one, because it has no settings.
     asks_others: bool,
+    copies: Option<Arc<Copies>>,
     reserve: DiskReserve,
 }
 
@@ -344,7 +345,8 @@ impl AllBlobs {
             Some(copies) => Arc::new(SharedBlobs(copies.clone())),
             None => local.clone(),
         };
-        Self { local, objects, shared, asks_others: copies.is_some() && options.is_none(), reserve }
+        let asks_others = copies.is_some() && options.is_none();
+        Self { local, objects, shared, asks_others, copies: copies.cloned(), reserve }
     }
 
     /// The files that are in the object store.
@@ -369,7 +371,13 @@ impl BlobStore for AllBlobs {
     fn open(&self, hash: &Hash) -> StorageResult<Arc<dyn BlobFile>> {
         match self.local.open(hash) {
             Err(StorageError::NotFound { .. }) => {}
-            opened => return opened,
+            opened => {
+                let file = opened?;
+                return Ok(self
+                    .copies
+                    .as_ref()
+                    .map_or(file.clone(), |copies| copies.local_file(*hash, file)));
+            }
         }
         let object = if self.asks_others { None } else { self.objects.open(hash) };
         object.map_or_else(|| self.shared.open(hash), Ok)

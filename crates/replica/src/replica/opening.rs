@@ -19,7 +19,7 @@ use super::{
     Commands, CurrentCallers, HostClock, LedgerFiles, LogSpace, LongReads, Machine, Membership, Observers,
     Removal, Replica, Rewriting, Shared, State, StateWriter, StoreClock, StoredFiles, WrittenSegments,
     checkpoint::{TREE, rebuild_if_needed, survey_if_usable},
-    cluster::inbox::inbox,
+    cluster::{growth::adopt_lone_log, inbox::inbox},
     fetch_ledger_files,
 };
 use crate::{
@@ -115,6 +115,12 @@ impl Replica {
         let log_bytes = options.log_bytes.max(LOG_FILE_SHARE * LOG_FILE_BYTES_MIN);
         // Opened first: nothing may be changed before the log is known to belong to this store.
         let log = Arc::new(open_log(&dir, log_bytes)?);
+        if membership
+            .founding()
+            .is_some_and(|founding| founding.is_done && founding.voters == [membership.peer])
+        {
+            adopt_lone_log(log.as_ref(), membership.peer)?;
+        }
         dir.empty_tmp()?;
         let on_disk = DirBlobs::open(&dir.blobs_dir(), &dir.tmp_dir())?;
         let local: Arc<dyn BlobStore> = Arc::new(on_disk.clone());

@@ -214,8 +214,7 @@ impl KeyIndex {
             let mut rest: &[u8] = &read;
             for entry in now {
                 let (block, tail) = rest.split_at(entry.bytes as usize);
-                self.check_block(entry, block)?;
-                visit(entry, block)?;
+                visit(entry, self.other_if_damaged(entry, block)?.as_deref().unwrap_or(block))?;
                 rest = tail;
             }
             entries = later;
@@ -225,15 +224,17 @@ impl KeyIndex {
 
     fn read_block(&self, entry: &BlockEntry) -> Result<Bytes> {
         let block = self.file.read_at(entry.offset, entry.bytes as usize)?;
-        self.check_block(entry, &block)?;
-        Ok(block)
+        Ok(self.other_if_damaged(entry, &block)?.unwrap_or(block))
     }
 
-    fn check_block(&self, entry: &BlockEntry, block: &[u8]) -> Result<()> {
-        if crc32c::crc32c(block) != entry.checksum {
-            return Err(self.corrupt(&format!("the block at {} does not match its checksum", entry.offset)));
+    /// Verifies a block. If it is damaged, returns it from another copy of the file.
+    fn other_if_damaged(&self, entry: &BlockEntry, block: &[u8]) -> Result<Option<Bytes>> {
+        let is_intact = |block: &[u8]| crc32c::crc32c(block) == entry.checksum;
+        if is_intact(block) {
+            return Ok(None);
         }
-        Ok(())
+        let damaged = || self.corrupt(&format!("the block at {} does not match its checksum", entry.offset));
+        self.file.read_other_copy(entry.offset, block.len(), &is_intact).map(Some).ok_or_else(damaged)
     }
 
     fn take_entry<'b>(&self, block: &mut &'b [u8]) -> Result<(&'b [u8], u32)> {

@@ -85,13 +85,18 @@ impl CheckedFile {
         let start = first_block * block_bytes;
         let end = range.end.div_ceil(block_bytes).saturating_mul(block_bytes).min(self.file.len());
         self.counts.iter().for_each(|counts| counts.add_bytes(end - start));
-        let bytes = self.file.read_scratch(start, (end - start) as usize)?;
+        let mut bytes = self.file.read_scratch(start, (end - start) as usize)?;
         let checksums = self.checksums.get(first_block as usize..).unwrap_or_default();
-        for (number, block) in bytes.chunks(CHECKSUM_BLOCK_BYTES).enumerate() {
-            if checksums.get(number) != Some(&crc32c::crc32c(block)) {
-                let offset = start + number as u64 * block_bytes;
-                return Err(self.corrupt(format!("the bytes at {offset} do not match their checksum")));
-            }
+        let first_damaged = |bytes: &[u8]| {
+            let mut blocks = bytes.chunks(CHECKSUM_BLOCK_BYTES).enumerate();
+            blocks.position(|(number, block)| checksums.get(number) != Some(&crc32c::crc32c(block)))
+        };
+        if let Some(number) = first_damaged(&bytes) {
+            let other =
+                self.file.read_other_copy(start, bytes.len(), &|bytes| first_damaged(bytes).is_none());
+            let offset = start + number as u64 * block_bytes;
+            bytes = other
+                .ok_or_else(|| self.corrupt(format!("the bytes at {offset} do not match their checksum")))?;
         }
         Ok(bytes.slice((range.start - start) as usize..(range.end - start) as usize))
     }

@@ -215,6 +215,18 @@ impl Network {
         cancelled.into_iter().any(|is_cancelled| is_cancelled.unwrap_or(false))
     }
 
+    /// Those of some peers whose node answers with an empty disk, or with another one.
+    pub(crate) async fn with_other_disks(&self, peers: Vec<PeerId>) -> Vec<PeerId> {
+        let store = self.founding().map(|founding| founding.store_id);
+        let ask = async |peer: PeerId| {
+            let found = timeout(REPORT_TIMEOUT, self.identify(peer.node())).await.ok()?.ok()?;
+            let is_of_other_cluster = found.cluster.is_some_and(|cluster| Some(cluster.store_id) != store);
+            // The disk of a node that was recovered is the same one, but it never comes back.
+            (found.peer != peer || is_of_other_cluster).then_some(peer)
+        };
+        futures::future::join_all(peers.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
     async fn report_of(&self, node: u16) -> std::result::Result<ReportReply, Status> {
         let peer = self.shared.members().into_iter().find(|peer| peer.node() == node).ok_or_else(|| {
             Status::not_found(format!("is not in the cluster; `lineate cluster replace {node}` lets it in"))
@@ -274,7 +286,8 @@ fn identify(options: &ClusterOptions, data_dir: &std::path::Path) -> Result<Memb
     if lineate_storage::DataDir::exists(data_dir) {
         let path = data_dir.display();
         return Err(Error::Invalid(format!(
-            "{path} holds a store that is not a cluster; name an empty or a new directory"
+            "{path} holds a store that is not a cluster; to keep its data, make a backup and run `lineate cluster grow \
+             --data-dir {path} --node {node}`, or else name an empty or a new directory"
         )));
     }
     let disk = Uuid::new_v4().as_u64_pair().0;

@@ -9,7 +9,7 @@ use lineate_service::{
     Result,
     network::{ClusterNetwork, NodeReport, Vote},
 };
-use lineate_types::Principal;
+use lineate_types::{PeerId, Principal};
 use uuid::Uuid;
 
 use super::{Network, members::waiting::found};
@@ -25,6 +25,10 @@ impl ClusterNetwork for Network {
 
     fn report(&self) -> BoxFuture<'_, Vec<NodeReport>> {
         Self::report(self).boxed()
+    }
+
+    fn with_other_disks(&self, peers: Vec<PeerId>) -> BoxFuture<'_, Vec<PeerId>> {
+        Self::with_other_disks(self, peers).boxed()
     }
 
     fn cancel_query<'a>(&'a self, id: Uuid, caller: &'a Principal) -> BoxFuture<'a, bool> {

@@ -442,7 +442,11 @@ impl Served {
     async fn report(&self, request: Request<ReportRequest>) -> Result<ReportReply, Status> {
         self.check(request.metadata())?;
         let open = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
-        Ok(members::report(&open.node).await?)
+        let tls = self.network.shared.tls.as_ref().map(|tls| tls.acceptor.clone());
+        let warnings =
+            tokio::task::spawn_blocking(move || lineate_service::certificates::warnings(tls.as_ref()));
+        let certificate_warnings = warnings.await.map_err(|ended| Status::internal(ended.to_string()))?;
+        Ok(ReportReply { certificate_warnings, ..members::report(&open.node).await? })
     }
 }
 

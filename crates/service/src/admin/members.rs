@@ -11,6 +11,11 @@ use crate::{
     health::{Health, State},
 };
 
+/// The fault of a node that reaches the leader, but is not reached by it.
+const UNHEARD: &str = "the others answer it, but do not reach it; check its address in their settings (`nodes`), and the firewall";
+/// The problem of a node without its disk, while no node leads.
+const OTHER_DISK: &str = "its disk is empty, or not that of this cluster";
+
 /// A node and its progress.
 pub(crate) struct Reported {
     /// Its number; 0 if the store is not a cluster.
@@ -53,6 +58,7 @@ pub async fn report(node: &Node) -> Result<ReportReply> {
             cached_keys: cache.entries,
             cached_bytes: cache.bytes,
             refuses_writes,
+            certificate_warnings: Vec::new(),
         })
     })
     .await
@@ -78,7 +84,8 @@ fn quarantined(node: &Node) -> Vec<String> {
 /// # Errors
 /// The process cannot start a thread.
 pub(crate) async fn reports(app: &App) -> Result<Vec<Reported>> {
-    let here = report(app.node()).await?;
+    let certificate_warnings = app.certificate_warnings().await?;
+    let here = ReportReply { certificate_warnings, ..report(app.node()).await? };
     let Some(network) = app.network() else {
         return Ok(vec![Reported { node: 0, address: String::new(), is_here: true, report: Ok(here) }]);
     };
@@ -112,9 +119,7 @@ fn with_unlisted(mut reports: Vec<Reported>, members: &[PeerId]) -> Vec<Reported
 /// # Errors
 /// The process cannot start a thread.
 pub(crate) async fn members(app: &App) -> Result<Vec<Member>> {
-    if app.network().is_none() {
-        return Ok(Vec::new());
-    }
+    let Some(network) = app.network() else { return Ok(Vec::new()) };
     // First, so that a node that keeps up has applied it when it is asked.
     let committed = app.node().health().log().commit;
     app.commit_times().note(committed, Instant::now());
@@ -164,12 +169,30 @@ pub(crate) async fn members(app: &App) -> Result<Vec<Member>> {
                     copied_index: report.copied_index,
                     cached_keys: report.cached_keys,
                     cached_bytes: report.cached_bytes,
+                    certificate_warnings: report.certificate_warnings,
                     ..member
                 }
             }
         }
     };
-    Ok(reports.into_iter().map(member).collect())
+    let mut members: Vec<Member> = reports.into_iter().map(member).collect();
+    if members.iter().any(|member| member.leads) {
+        if app.node().cluster().check_majority().is_err() {
+            let unheard = members.iter_mut().filter(|member| member.is_here && member.is_member);
+            unheard.for_each(|member| member.faults.push(UNHEARD.to_owned()));
+        }
+        return Ok(members);
+    }
+    let is_of = |member: &Member, peer: &PeerId| member.node == u32::from(peer.node());
+    let mut unreached = current.all();
+    unreached.retain(|peer| members.iter().any(|member| is_of(member, peer) && member.problem.is_some()));
+    for peer in network.with_other_disks(unreached).await {
+        for member in members.iter_mut().filter(|member| is_of(member, &peer)) {
+            // Without a leader, it cannot be replaced, as the node itself advises.
+            (member.has_other_disk, member.problem) = (true, Some(OTHER_DISK.to_owned()));
+        }
+    }
+    Ok(members)
 }
 
 #[cfg(test)]

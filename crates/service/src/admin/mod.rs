@@ -58,6 +58,7 @@ pub async fn status(app: &App) -> Result<StatusReply> {
         level,
         moved_files: objects.files,
         moved_bytes: objects.bytes,
+        certificate_warnings: app.certificate_warnings().await?,
     })
 }
 

@@ -10,7 +10,7 @@ mod watch;
 
 use std::{
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -19,6 +19,7 @@ use std::{
 use lineate_evidence::Signer;
 use lineate_node::{Node, api::NodeStatus, sql::SqlPlugin};
 use lineate_state::catalog::Catalog;
+use lineate_tls::Acceptor;
 use lineate_types::{AccessRole, Principal, TimestampUs, limits};
 use lineate_watch::Watcher;
 use tokio::{
@@ -30,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Bounds, Error, Result,
     access::{Admission, Caller, CatchUp, KnownCallers, principal},
-    blocking,
+    blocking, certificates,
     health::{Health, State},
     metrics::{CommitTimes, Metrics, MetricsSnapshot},
     network::ClusterNetwork,
@@ -87,6 +88,8 @@ struct Shared {
     differing_nodes: AtomicU64,
     /// Whether this node of a cluster was ready since the store was opened.
     was_ready: AtomicBool,
+    /// Not set if clients connect in plain text.
+    tls: OnceLock<Acceptor>,
 }
 
 impl Shared {
@@ -100,6 +103,7 @@ impl Shared {
             self.metrics.lookup_counts(),
             differing_nodes,
             self.watcher.failing(),
+            self.tls.get(),
         )
     }
 }
@@ -150,12 +154,27 @@ impl App {
             commit_times: CommitTimes::default(),
             differing_nodes: AtomicU64::new(0),
             was_ready: AtomicBool::new(false),
+            tls: OnceLock::new(),
         });
         let app =
             Self { shared, caller: Arc::new(Caller::without_roles(anonymous)), role: AccessRole::Operate };
         let exported = app.downgrade();
         app.metrics().export(move || exported.upgrade().map(|app| app.shared.metrics_snapshot()));
         app
+    }
+
+    /// Sets the certificates of the server. Returns false if they were set before.
+    pub(crate) fn set_tls(&self, tls: Acceptor) -> bool {
+        self.shared.tls.set(tls).is_ok()
+    }
+
+    /// A line for each certificate of the server that is due for renewal.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    pub(crate) async fn certificate_warnings(&self) -> Result<Vec<String>> {
+        let tls = self.shared.tls.get().cloned();
+        blocking(move || Ok(certificates::warnings(tls.as_ref()))).await
     }
 
     /// The same, without keeping the node open.
@@ -254,8 +273,16 @@ impl App {
     /// # Errors
     /// The process cannot start a thread.
     pub async fn health(&self) -> Result<Health> {
-        let (node, stopping) = (self.node().clone(), self.stop().is_cancelled());
-        blocking(move || Ok(Health::of(&node, stopping))).await
+        let (app, stopping) = (self.clone(), self.stop().is_cancelled());
+        blocking(move || {
+            let (mut health, tls) = (Health::of(app.node(), stopping), app.shared.tls.get());
+            health.reasons.extend(certificates::warnings(tls));
+            if health.reads() && certificates::has_expired(tls) {
+                health.state = State::NotReady;
+            }
+            Ok(health)
+        })
+        .await
     }
 
     /// Like [`Self::health`], but a node of a cluster is not ready before it includes everything that was acknowledged. So

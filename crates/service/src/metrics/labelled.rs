@@ -71,6 +71,13 @@ pub(super) const LABELLED_FIGURES: &[LabelledFigure] = &[
         }),
     },
     LabelledFigure {
+        name: "certificate_expiry",
+        help: "Time until the certificate of the server, or that of its authority, expires",
+        of: Values::Seconds(|reading| {
+            reading.certificates.iter().map(|(of, left)| (vec![("of", (*of).to_owned())], *left)).collect()
+        }),
+    },
+    LabelledFigure {
         name: "values_looked_up",
         help: "Feature values that lookups returned",
         of: Values::Count(|reading| {

@@ -7,9 +7,11 @@ use lineate_node::{
     api::{CacheStats, FileStatus, Follower, LogCounts, NodeStatus, ObjectStatus, Status},
 };
 use lineate_state::rows::History;
+use lineate_tls::Acceptor;
 use lineate_types::{HistoryId, Name, PeerId, TimestampUs};
 
 use super::{CommitTimes, lookups::LookupCounts};
+use crate::certificates;
 
 /// Views whose age is measured: the first ones by project and name.
 const VIEWS: usize = 200;
@@ -41,6 +43,8 @@ pub(crate) struct MetricsSnapshot {
     pub(super) ages: Vec<(String, f64)>,
     /// Values that lookups returned.
     pub(super) lookups: Vec<(String, Status, u64)>,
+    /// The seconds until the certificates of the server expire.
+    pub(super) certificates: Vec<(&'static str, f64)>,
 }
 
 /// How far another node is behind this leader.
@@ -61,6 +65,7 @@ impl MetricsSnapshot {
         lookups: &LookupCounts,
         differing_nodes: u64,
         failing_checks: u64,
+        tls: Option<&Acceptor>,
     ) -> Self {
         Self {
             status: node.health().status(),
@@ -78,6 +83,7 @@ impl MetricsSnapshot {
             followers: followers(node, commit_times),
             ages: ages(node),
             lookups: lookups.all(),
+            certificates: certificates::seconds_left(tls),
         }
     }
 }

@@ -91,6 +91,17 @@ pub trait BlobFile: Send + Sync {
         self.read_at(offset, length)
     }
 
+    /// Reads bytes again that turned out to be damaged, from other copies of the blob in turn, until `is_intact` accepts them. `None`
+    /// if there is no such copy.
+    fn read_other_copy(
+        &self,
+        _offset: u64,
+        _length: usize,
+        _is_intact: &dyn Fn(&[u8]) -> bool,
+    ) -> Option<Bytes> {
+        None
+    }
+
     /// Whether the blob is empty.
     fn is_empty(&self) -> bool {
         self.len() == 0

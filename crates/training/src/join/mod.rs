@@ -104,6 +104,7 @@ impl<'a> Join<'a> {
     /// # Errors
     /// It is missing or damaged.
     pub(crate) fn open(worker: &'a Worker, draft: &SpineDraft) -> Result<Self> {
+        worker.node.files().ensure_intact(&draft.physical)?;
         let spine = StoredSpine::open(worker.node.files().blobs().as_ref(), &draft.physical)?;
         let fields = spine.schema().fields().iter().chain(worker.plan.output.fields()).cloned();
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));

@@ -1,5 +1,7 @@
 //! `lineate cluster certificates`.
 
+mod renew;
+
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -22,10 +24,11 @@ Examples:
   lineate cluster certificates --output certs
   lineate cluster certificates --output certs --name 10.0.0.1 --name 10.0.0.2 --name 10.0.0.3
   lineate cluster certificates --output certs --nodes 4 --client trainer       adds what is missing
+  lineate cluster certificates --output certs --renew                          before they expire
 
 Each certificate is a file NAME.pem with its private key in NAME.key. Give every node its own pair and authority.pem, and keep \
-authority.key off the servers: it can sign further certificates. Files that exist are never replaced; to renew a certificate, \
-delete its two files first. Servers read changed files without a restart.";
+authority.key off the servers: it can sign further certificates. Only --renew replaces files. For another key or other names, \
+delete the two files of a certificate first. Servers read changed files without a restart.";
 
 /// The name of the authority's files.
 const AUTHORITY: &str = "authority";
@@ -48,6 +51,9 @@ pub(crate) struct Arguments {
     /// Name of a client; can be repeated
     #[arg(long = "client", value_name = "NAME", default_value = "client", value_parser = parse_client)]
     clients: Vec<String>,
+    /// Extend all certificates in the directory, and the authority; names and keys stay
+    #[arg(long, conflicts_with_all = ["nodes", "names", "clients"])]
+    renew: bool,
 }
 
 /// The name of a client, which also names its files. That of a node would let the client send requests as that node.
@@ -65,7 +71,11 @@ fn parse_client(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn run(arguments: &Arguments, output: &mut Output) -> Result<Outcome, Error> {
-    let Arguments { nodes, output: directory, names, clients } = arguments;
+    let Arguments { nodes, output: directory, names, clients, renew } = arguments;
+    if *renew {
+        output.report(&renew::renew(directory)?)?;
+        return Ok(Outcome::Done);
+    }
     fs::create_dir_all(directory).map_err(unwritten(directory))?;
     let mut made =
         Made { directory: directory.clone(), written: Vec::new(), kept: Vec::new(), lacking: Vec::new() };

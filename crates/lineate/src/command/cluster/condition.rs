@@ -52,6 +52,9 @@ impl Condition {
         let (reached, lost): (Vec<&Member>, Vec<&Member>) =
             voters.iter().copied().partition(|member| member.problem.is_none());
         let Some(leader) = members.iter().find(|member| member.leads) else {
+            if let Some(condition) = without_disks(&members, &voters, needed) {
+                return Some(condition);
+            }
             let (reason, outlook) = match reached.len() < needed {
                 true => (
                     format!(
@@ -59,7 +62,8 @@ impl Condition {
                         names(&lost),
                         voters.len()
                     ),
-                    "nothing is lost, and it goes on when enough nodes are back",
+                    "it goes on without a loss when enough nodes are back with their disks; \
+                     if those are gone for good, see `lineate cluster recover --help`",
                 ),
                 false => {
                     ("no node leads; an election takes one to two seconds".to_owned(), "nothing is lost")
@@ -71,6 +75,13 @@ impl Condition {
             complaint(member).map(|complaint| format!("node {} {complaint}", member.node))
         });
         let reason = complaints.collect::<Vec<_>>().join("; ");
+        let expiring: Vec<&Member> =
+            members.iter().copied().filter(|member| !member.certificate_warnings.is_empty()).collect();
+        if reason.is_empty() && !expiring.is_empty() {
+            let reason = format!("certificates of {} need renewal", names(&expiring));
+            let outlook = "neither clients nor nodes accept an expired one".to_owned();
+            return Some(Self { state: State::Degraded, reason, outlook });
+        }
         if reason.is_empty() {
             let reason =
                 format!("node {} leads {}", leader.node, number::counted(members.len() as u64, "node"));
@@ -84,6 +95,25 @@ impl Condition {
         let well: Vec<&Member> = voters.into_iter().filter(|member| complaint(member).is_none()).collect();
         Some(Self { state: State::Degraded, reason, outlook: outlook(needed, &well, &reached) })
     }
+}
+
+/// The condition of a cluster in which so many voters have lost their disks that the others are no majority.
+fn without_disks(members: &[&Member], voters: &[&Member], needed: usize) -> Option<Condition> {
+    let emptied: Vec<&Member> = voters.iter().copied().filter(|member| member.has_other_disk).collect();
+    if voters.len() - emptied.len() >= needed {
+        return None;
+    }
+    let reached = members.iter().filter(|member| member.problem.is_none());
+    let newest = reached.max_by_key(|member| (member.applied_index, member.is_here))?.node;
+    let verb = if emptied.len() == 1 { "lacks its disk" } else { "lack their disks" };
+    Some(Condition {
+        state: State::Stopped,
+        reason: format!("{} {verb}, and {needed} of {} are needed", names(&emptied), voters.len()),
+        outlook: format!(
+            "it cannot go on by itself. Put the disks back or, if they are gone for good, stop node {newest} and run \
+             `lineate cluster recover` on it"
+        ),
+    })
 }
 
 /// What another failure would do. `needed` nodes are a majority.
@@ -172,11 +202,26 @@ mod tests {
         assert_eq!(
             told(&three),
             "stopped | nodes 1 and 3 cannot be reached, and 2 of 3 are needed | \
-             nothing is lost, and it goes on when enough nodes are back"
+             it goes on without a loss when enough nodes are back with their disks; \
+             if those are gone for good, see `lineate cluster recover --help`"
         );
         let mut five = cluster(5);
         lose(&mut five, &[4]);
         assert_eq!(told(&five), "degraded | node 4 cannot be reached | it bears 1 failure more");
+    }
+
+    #[test]
+    fn only_a_lost_majority_of_disks_needs_a_recovery() {
+        let mut five = cluster(5);
+        lose(&mut five, &[1, 2, 3]);
+        (five[0].has_other_disk, five[1].has_other_disk, five[3].applied_index) = (true, true, 9);
+        assert!(told(&five).contains("| it goes on without a loss when"), "{}", told(&five));
+        five[2].has_other_disk = true;
+        assert_eq!(
+            told(&five),
+            "stopped | nodes 1, 2 and 3 lack their disks, and 3 of 5 are needed | it cannot go on by itself. Put the disks \
+             back or, if they are gone for good, stop node 4 and run `lineate cluster recover` on it"
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod certificates;
 mod compare;
 mod complete;
 mod condition;
+mod grow;
 mod recover;
 mod status;
 mod up;
@@ -27,6 +28,8 @@ pub(crate) enum Command {
     Certificates(certificates::Arguments),
     /// Form a cluster from new servers that are running and know each other's addresses
     Found,
+    /// Make the store of a single server the first node of a cluster
+    Grow(grow::Arguments),
     /// Add a node to a running cluster: one that lost its disk, or a new one
     Replace(Replaced),
     /// Remove a node from a running cluster
@@ -86,13 +89,14 @@ pub(crate) struct Removed {
 }
 
 pub(crate) use certificates::run as run_certificates;
+pub(crate) use grow::run as run_grow;
 pub(crate) use recover::run as run_recover;
 pub(crate) use up::run as run_up;
 
 pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
     match command {
         // They need no store.
-        Command::Up(_) | Command::Certificates(_) | Command::Recover(_) => {}
+        Command::Up(_) | Command::Certificates(_) | Command::Grow(_) | Command::Recover(_) => {}
         Command::Found => output.report(&patiently("founding the cluster", client.found_cluster()).await?)?,
         Command::Replace(Replaced { node, without_vote, vote_of }) => {
             let changed = match vote_of {

@@ -24,6 +24,10 @@ impl Report for StatusReply {
                 page.styled(&format!("  {} {}", style("!").yellow(), plain(&warning)));
             }
             page.gap();
+        } else {
+            for warning in &self.certificate_warnings {
+                page.styled(&format!("{} this server: {}", style("!").yellow(), plain(warning)));
+            }
         }
         page.title(&format!("lineate {}", self.version), &self.data_dir);
         page.facts([
@@ -61,6 +65,7 @@ impl Report for StatusReply {
             "moved_bytes": self.moved_bytes,
             "ledger_entries": self.ledger_entries,
             "level": self.level,
+            "certificate_warnings": self.certificate_warnings,
             // For scripts of format 2, as in `init`.
             "shards": 1,
             "groups": self.log.iter().map(group_json).collect::<Vec<_>>(),
@@ -122,6 +127,8 @@ fn node_json(member: &Member) -> Value {
         "cached_keys": member.cached_keys,
         "cached_bytes": member.cached_bytes,
         "faults": member.faults,
+        "certificate_warnings": member.certificate_warnings,
+        "has_other_disk": member.has_other_disk,
         "hashed_index": member.hashed_index,
         "state_hash": number::text_or_null(&member.state_hash),
         "version": member.version,
@@ -156,6 +163,7 @@ fn nodes(members: &[Member]) -> Table {
     for member in members {
         let Member { node, address, is_here, .. } = member;
         let does = match member {
+            Member { has_other_disk: true, .. } => "lacks its disk",
             Member { problem: Some(_), .. } => "not reached",
             Member { leads: true, .. } => "leads",
             Member { votes: true, .. } => "follows",
@@ -199,7 +207,7 @@ fn behind(Member { entries_behind, behind_us, .. }: &Member) -> String {
 /// What is wrong with single nodes, and how they differ.
 fn warnings(level: u32, members: &[Member]) -> Vec<String> {
     let problems = members.iter().flat_map(|member| {
-        let said = member.problem.iter().chain(&member.faults);
+        let said = member.problem.iter().chain(&member.faults).chain(&member.certificate_warnings);
         said.map(move |problem| format!("node {}: {problem}", member.node))
     });
     let mut warnings: Vec<String> = problems.collect();

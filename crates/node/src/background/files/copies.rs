@@ -299,6 +299,11 @@ impl Files {
                     holdings.missing -= u64::from(!self.lost.remove(&blob));
                     self.blobs.set_holdings(holdings);
                 }
+                Err(error)
+                    if error.kind() == ErrorKind::NotFound && self.blobs.is_dropped_by_others(&blob) =>
+                {
+                    tracing::debug!(%blob, "a later command has dropped a file that this node lacks");
+                }
                 Err(error) => {
                     tracing::warn!(%blob, %error, "a file is missing on this node");
                     match error.kind() {

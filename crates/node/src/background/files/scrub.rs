@@ -1,7 +1,7 @@
 //! Scrubbing: rereads all files slowly, so that damage is found before the files are needed.
 //!
 //! A damaged or lost blob is copied again from another node of the cluster. Other damage is reported until it is gone.
-//! Blobs that a verification found damaged do not wait for the next pass.
+//! Blobs that a verification or a reader found damaged do not wait for the next pass.
 //!
 //! Each pass begins at a random blob. So every blob is read eventually, even if the node never runs long enough for a
 //! whole pass.
@@ -49,7 +49,6 @@ struct ScrubFindings {
     damage: BTreeMap<Option<Hash>, String>,
     /// Blobs that were reported as damaged, and wait for their repair. Each named blob is here at most once.
     reported: BTreeSet<Hash>,
-    repaired: u64,
     read_bytes: u64,
 }
 
@@ -82,6 +81,7 @@ impl Scrubber {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.has_reports.notified() => {}
+                found = self.replica.blobs.found_damaged() => self.found().reported.extend(found),
             }
             match self.check_reported(stop.clone()).await {
                 Ok(()) | Err(Error::Cancelled) => {}
@@ -150,7 +150,7 @@ impl Scrubber {
                 .chain(damaged.into_iter().map(describe))
                 .take(LISTED)
                 .collect(),
-            repaired: found.repaired,
+            repaired: self.replica.blobs.repaired(),
             read_bytes: found.read_bytes,
         }
     }
@@ -204,7 +204,6 @@ impl Scrubber {
         match self.replica.blobs.repair(blob) {
             Ok(()) => {
                 tracing::warn!(%blob, problem, "replaced a damaged or lost file by the copy of another node");
-                self.found().repaired += 1;
                 Ok(None)
             }
             Err(error) => {

@@ -70,6 +70,11 @@ impl HealthHandle<'_> {
         self.node.inner.replica.commands.counts()
     }
 
+    /// Whether the log lacked entries that it had acknowledged, since this node was opened.
+    pub fn has_lost_entries(self) -> bool {
+        self.node.inner.replica.commands.has_lost_entries()
+    }
+
     /// The files that are missing or damaged on this node, or missing in the object store.
     pub fn file_status(self) -> FileStatus {
         let mut status = self.node.inner.background.scrubber.status();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use lineate_replica::blobs::NewBlobs;
 use lineate_storage::blob::{BlobStore, Lease};
+use lineate_types::Hash;
 
 use crate::{Result, node::Node};
 
@@ -18,6 +19,22 @@ impl<'a> FilesHandle<'a> {
     /// progress.
     pub fn blobs(self) -> &'a Arc<dyn BlobStore> {
         self.node.inner.replica.blobs.store()
+    }
+
+    /// In a cluster, hashes a blob and replaces it if it is damaged here. Not for async tasks.
+    ///
+    /// # Errors
+    /// It is damaged, and no other node that can be reached has an intact copy.
+    pub fn repair_if_damaged(self, blob: &Hash) -> Result<()> {
+        self.node.inner.replica.blobs.repair_if_damaged(blob)
+    }
+
+    /// Like [`Self::repair_if_damaged`], unless the blob was intact within the last minute. For files without checksums of their own.
+    ///
+    /// # Errors
+    /// Those of [`Self::repair_if_damaged`].
+    pub fn ensure_intact(self, blob: &Hash) -> Result<()> {
+        self.node.inner.replica.blobs.ensure_intact(blob)
     }
 
     /// Returns a lease for writing blobs that a command will reference ([`RecordsHandle::make_version`](crate::RecordsHandle::make_version)).

@@ -2,7 +2,7 @@
 //!
 //! Most rows of a large history are in segments that are read as they are. The executor reads these from their files, which saves
 //! copying them between the processes. The host reads all other rows, and all segments that cannot be opened here: those on other nodes,
-//! in an object store, or removed meanwhile.
+//! in an object store, or removed meanwhile. If one turns out to be damaged, the host repairs it, and the executor reads on.
 
 use std::{
     fmt,
@@ -18,10 +18,11 @@ use arrow::{
 };
 use datafusion::common::scalar::copy_array_data;
 use lineate_segment::segment::{ReadCounts, Segment, SegmentInfo};
+use lineate_types::{ErrorKind, HasKind};
 
 use super::labels::Labels;
 use crate::{
-    BATCH_ROWS, Result,
+    BATCH_ROWS, Error, Result,
     executor::{host::unexpected, session::Session},
     once::Once,
     protocol::{Call, Part, Reads, Reply, ScanInfo, ToHost},
@@ -136,18 +137,31 @@ impl Source {
         let (buckets, mut unreported) = (part.buckets(self.info.size.parts), 0);
         let report = |rows: usize| self.session.host.send(&ToHost::Scanned(rows), None);
         for (_, segment) in &segments.open {
-            segment.read_rows(segment.info().share_of(&buckets), &segments.stored, BATCH_ROWS, |stored| {
-                unreported += stored.num_rows();
-                if unreported >= REPORTED_ROWS {
-                    report(std::mem::take(&mut unreported))?;
+            let mut left = segment.info().share_of(&buckets);
+            let mut read = |segment: &Segment| {
+                segment.read_rows(left.clone(), &segments.stored, BATCH_ROWS, |stored| {
+                    left.start += stored.num_rows() as u32;
+                    unreported += stored.num_rows();
+                    if unreported >= REPORTED_ROWS {
+                        report(std::mem::take(&mut unreported))?;
+                    }
+                    let options = RecordBatchOptions::new().with_row_count(Some(stored.num_rows()));
+                    take(RecordBatch::try_new_with_options(
+                        self.schema.clone(),
+                        stored.columns().to_vec(),
+                        &options,
+                    )?)
+                })
+            };
+            match read(segment) {
+                Err(Error::Segment(damage)) if damage.kind() == ErrorKind::Corrupt => {
+                    let info = segment.info();
+                    self.session.host.call(Call::Repair(info.key_index), None)?;
+                    self.session.host.call(Call::Repair(info.segment), None)?;
+                    read(&Segment::open(&self.session.blobs, info)?.counting(&self.own_reads))?;
                 }
-                let options = RecordBatchOptions::new().with_row_count(Some(stored.num_rows()));
-                take(RecordBatch::try_new_with_options(
-                    self.schema.clone(),
-                    stored.columns().to_vec(),
-                    &options,
-                )?)
-            })?;
+                outcome => outcome?,
+            }
         }
         report(unreported)
     }

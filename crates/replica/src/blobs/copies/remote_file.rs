@@ -155,6 +155,16 @@ impl BlobFile for RemoteFile {
         }
         read_blocks(self.bytes, offset, length, |number, _| self.block(number))
     }
+
+    fn read_other_copy(
+        &self,
+        offset: u64,
+        length: usize,
+        is_intact: &dyn Fn(&[u8]) -> bool,
+    ) -> Option<Bytes> {
+        self.copies.remote.forget(self.open.blob());
+        self.copies.read_intact(self.open.blob(), offset, length, is_intact)
+    }
 }
 
 impl Copies {

@@ -1,5 +1,6 @@
 //! The replica as a member of a cluster.
 
+pub(super) mod growth;
 pub(super) mod inbox;
 pub(super) mod level;
 pub(super) mod membership;

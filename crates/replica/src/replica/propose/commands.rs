@@ -447,6 +447,11 @@ impl Commands {
         self.consensus.no_majority().map_or(Ok(()), |missing| Err(consensus::Error::from(missing).into()))
     }
 
+    /// Whether the log lacked entries that it had acknowledged, since this node was opened. Never waits.
+    pub fn has_lost_entries(&self) -> bool {
+        self.consensus.has_lost_entries()
+    }
+
     /// Counts events of the log since this node was opened. Never waits.
     pub fn counts(&self) -> LogCounts {
         self.consensus.counts()

@@ -54,7 +54,7 @@ impl Network {
             let (store_id, node) = (founding.store_id, stranger.node());
             return Err(Error::Invalid(format!(
                 "the cluster {store_id} exists, and the disk of node {node} is not a part of it; \
-                 `lineate cluster replace {node}` lets it in"
+                 `lineate cluster replace {node}` lets it in. If most nodes have lost their disks, see `lineate cluster recover --help`"
             )));
         }
         let existed = peers.values().all(|is_member| *is_member);
