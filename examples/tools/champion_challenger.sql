@@ -1,5 +1,7 @@
 -- Compares the versions of the model `churn` by their logged predictions. A lower Brier score is better.
 -- `outcomes` is a view of your own, with the key `prediction_id` and what happened later.
+--
+--   lineate sql --file champion_challenger.sql
 SELECT
     model,
     count(*) AS predictions,

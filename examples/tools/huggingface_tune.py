@@ -2,7 +2,7 @@
 
     pip install torch transformers
     LINEATE_ADDR=localhost:7401 python huggingface_tune.py
-    lineate trace model:base_sentence_transformers_all_minilm_l6_v2 --down
+    lineate trace model:base_sentence_transformers_all_minilm_l6_v2@v1 --down
 
 The training set `complaints` has the text `notes__text` and the label `churned`. For the other hubs, give `base_model`
 the result of `tensorflow_hub.resolve(URL)`, or a directory or checkpoint in `torch.hub.get_dir()`.

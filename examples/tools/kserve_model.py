@@ -30,13 +30,17 @@ class FromKeys(kserve.Model):  # type: ignore[misc]
         self.ready = True
 
     async def predict(self, payload: kserve.InferRequest, headers: object = None) -> kserve.InferResponse:
-        keys = {tensor.name: tensor.as_numpy().ravel().tolist() for tensor in payload.inputs}
+        # gRPC has texts as bytes.
+        keys = {
+            tensor.name: [key.decode() if isinstance(key, bytes) else key for key in tensor.as_numpy().ravel().tolist()]
+            for tensor in payload.inputs
+        }
         try:
             # A model stands for the service that it was trained with.
             features = await lineate.aio.AsyncStore(self.store).get(self.model, keys)
-        except lineate.InvalidError as error:
+            chances = self.classifier.predict_proba(features.to_pandas())[:, 1].tolist()
+        except (lineate.InvalidError, ValueError) as error:
             raise kserve.errors.InvalidInput(str(error)) from error
-        chances = self.classifier.predict_proba(features.to_pandas())[:, 1].tolist()
         ids = [one or "" for one in self.log.add(features, chances)]
         outputs = [
             kserve.InferOutput("chance", [len(chances)], "FP64", chances),

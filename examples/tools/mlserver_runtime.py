@@ -40,9 +40,9 @@ class FromKeys(mlserver.MLModel):  # type: ignore[misc]
         try:
             # A model stands for the service that it was trained with.
             features = await self.store.get(self.model.node, keys)
-        except lineate.InvalidError as error:
+            chances = self.classifier.predict_proba(features.to_pandas())[:, 1]
+        except (lineate.InvalidError, ValueError) as error:
             raise mlserver.errors.InferenceError(str(error)) from error
-        chances = self.classifier.predict_proba(features.to_pandas())[:, 1]
         ids = [one or "" for one in self.log.add(features, chances)]
         outputs = [NumpyCodec.encode_output("chance", chances), StringCodec.encode_output("prediction_id", ids)]
         return mlserver.types.InferenceResponse(model_name=self.name, outputs=outputs)

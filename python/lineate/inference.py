@@ -70,13 +70,15 @@ class Transformer:
         matrix: str | None = "input-0",
         missing: float | None = None,
         log: PredictionLog | None = None,
+        ids_as_output: bool = False,
     ) -> None:
         """`predictor` is the `HOST:PORT` of the model, which has the same `name` there. Without one, the answer has the
         features.
 
         All features go as one tensor that is called `matrix`, or each as its own if that is None. The protocol has no
         nulls: `missing` takes their place. Without it, they are refused. `log` keeps the first output of each answer, of
-        any type if it was made with `output=None`.
+        any type if it was made with `output=None`. The answer has their ids as a list in the parameter `prediction_ids`.
+        The protocol allows no lists there, so strict clients need `ids_as_output`: then they are the output `prediction_id`.
         """
         self._store = store
         self._service = service
@@ -85,6 +87,7 @@ class Transformer:
         self._matrix = matrix
         self._missing = missing
         self._log = log
+        self._ids_as_output = ids_as_output
 
     def infer(self, request: Mapping[str, Any]) -> Message:
         """Answers an inference request."""
@@ -97,7 +100,11 @@ class Transformer:
         if self._log and answer.get("outputs"):
             try:
                 ids = self._log.add(features, _by_row(answer["outputs"][0], len(features)))
-                answer["parameters"] = {**(answer.get("parameters") or {}), "prediction_ids": ids}
+                if self._ids_as_output:
+                    tensor = {"name": "prediction_id", "shape": [len(ids)], "datatype": "BYTES"}
+                    answer["outputs"] = [*answer["outputs"], {**tensor, "data": [one or "" for one in ids]}]
+                else:
+                    answer["parameters"] = {**(answer.get("parameters") or {}), "prediction_ids": ids}
             except (LineateError, KeyError, TypeError, ValueError) as error:
                 # The caller has to get its answer.
                 _log.warning("the predictions of a request are not logged: %s", error)
@@ -241,6 +248,9 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m lineate.inference", description=__doc__)
     parser.add_argument("--service", required=True, help="the features that the model takes")
     parser.add_argument("--log", metavar="MODEL", help="log the predictions of this model, such as churn@production")
+    parser.add_argument(
+        "--ids-as-output", action="store_true", help="return the ids of logged predictions as a tensor, for strict clients"
+    )
     parser.add_argument("--missing", type=float, help="what the model takes for a feature without a value")
     parser.add_argument(
         "--matrix", default="input-0", help="the name of the tensor with all features; if it is empty, each has its own"
@@ -266,6 +276,7 @@ def main() -> None:
         matrix=chosen.matrix or None,
         missing=chosen.missing,
         log=log,
+        ids_as_output=chosen.ids_as_output,
     )
     uvicorn.run(transformer, host="0.0.0.0", port=chosen.http_port)
 

@@ -19,6 +19,7 @@ import duckdb
 import pandas as pd
 import polars as pl
 import pyarrow as pa
+import pyarrow.flight as flight
 import pytest
 import sqlalchemy
 import stock
@@ -395,3 +396,29 @@ def test_random_subqueries_have_the_answers_of_duckdb(cursor):
         statement = f"SELECT i FROM {PAIRS} WHERE {with_subqueries(random.Random(number), number % 3)}"
         cursor.execute(statement)
         assert answer(cursor.fetch_arrow_table()) == answer(duckdb.sql(statement).to_arrow_table()), statement
+
+
+@pytest.mark.parametrize(
+    ("call", "columns"),
+    [
+        ("GetPrimaryKeys", "catalog_name db_schema_name table_name column_name key_name key_sequence"),
+        *[
+            (
+                call,
+                "pk_catalog_name pk_db_schema_name pk_table_name pk_column_name fk_catalog_name fk_db_schema_name "
+                "fk_table_name fk_column_name key_sequence fk_key_name pk_key_name update_rule delete_rule",
+            )
+            for call in ("GetImportedKeys", "GetExportedKeys")
+        ],
+    ],
+)
+def test_the_keys_that_jdbc_asks_for_are_empty_tables_with_the_columns_of_the_protocol(served, call, columns):
+    def field(number, data):
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    kind = f"type.googleapis.com/arrow.flight.protocol.sql.Command{call}".encode()
+    command = flight.FlightDescriptor.for_command(field(1, kind) + field(2, field(3, b"sales")))
+    with flight.connect(f"grpc://{served.address}") as client:
+        (endpoint,) = client.get_flight_info(command).endpoints
+        table = client.do_get(endpoint.ticket).read_all()
+    assert (table.column_names, table.num_rows) == (columns.split(), 0)

@@ -221,9 +221,13 @@ def test_an_inference_request_with_keys_reaches_the_model_with_features(store, p
 
     status, answer = infer(app)
     assert (status, answer["outputs"][0]["data"]) == (200, [4.5, 2.5])
-    log.close()
+    assert log.flush(60)
     logged = store.sql("SELECT prediction_id, output FROM churn_predictions ORDER BY output DESC").to_pandas()
     assert logged["prediction_id"].tolist() == answer["parameters"]["prediction_ids"]
+    _, strict = infer(Transformer(store, "s", predictor=predictor, missing=0, log=log, ids_as_output=True))
+    log.close()
+    outputs = store.sql("SELECT prediction_id, output FROM churn_predictions").to_pandas().set_index("prediction_id")
+    assert outputs["output"][strict["outputs"][1]["data"]].tolist() == [4.5, 2.5] and "parameters" not in strict
     (tensor,) = infer(Transformer(store, "s", missing=-1))[1]["outputs"]
     assert (tensor["shape"], tensor["data"]) == ([2, 2], [1.5, 3, 2.5, -1])
     _, visits = infer(Transformer(store, "s", matrix=None, missing=0.0))[1]["outputs"]

@@ -45,6 +45,7 @@ def test_the_file_of_a_stage_leads_to_the_models_that_came_of_it(shop, repro):
     repro(first)
     assert came_of(shop, "purchases.parquet") == ["dataset:main/loyalty@v1", "load:main/l1", "model:main/loyalty@v1"]
     assert came_of(shop, "labels.parquet") == ["dataset:main/loyalty@v1", "model:main/loyalty@v1"]
+    assert came_of(shop, "model.joblib") == came_of(shop, "purchases.parquet"), "it leads to what the model came of"
     assert "<td>✅ passed</td><td>main</td><td>enough_customers</td>" in report(shop)
 
     assert "Stage 'train' didn't change" in repro(first)

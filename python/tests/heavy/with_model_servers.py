@@ -137,6 +137,11 @@ def check_refusal(port):
     with pytest.raises(urllib.error.HTTPError) as refusal:
         urllib.request.urlopen(urllib.request.Request(url, body, {"content-type": "application/json"}))
     assert refusal.value.code == 400 and "customer_id" in json.load(refusal.value)["error"]
+    # The classifier takes no missing values, which an unknown customer has.
+    body = json.dumps({"inputs": [{"name": "customer_id", "datatype": "INT64", "shape": [1], "data": [-1]}]}).encode()
+    with pytest.raises(urllib.error.HTTPError) as refusal:
+        urllib.request.urlopen(urllib.request.Request(url, body, {"content-type": "application/json"}))
+    assert refusal.value.code == 400 and "NaN" in json.load(refusal.value)["error"]
 
 
 def check_comparison(store, answers):
@@ -162,7 +167,7 @@ def check_comparison(store, answers):
     assert [champion, challenger] == expected and challenger["brier"] < champion["brier"]
 
 
-def through_transformers(store, directory, predictor):
+def through_transformers(store, directory, predictor, *options):
     """The answers of a transformer for each alias, started with the options that KServe adds."""
     with contextlib.ExitStack() as started:
         places = {}
@@ -179,7 +184,7 @@ def through_transformers(store, directory, predictor):
                 f"churn@{alias}",
             ]
             command += ["--model_name", alias, "--predictor_host", f"127.0.0.1:{predictor}", "--http_port", port]
-            started.enter_context(running(store, directory, "kserve", command, port, [alias]))
+            started.enter_context(running(store, directory, "kserve", [*command, *options], port, [alias]))
             places[alias] = ("rest", port)
         return ask(places)
 
@@ -204,7 +209,7 @@ def test_kserve_behind_the_transformer(store, tmp_path):
     port = free_port()
     (tmp_path / "predictor.py").write_text(PREDICTOR)
     with kserve(store, tmp_path, "predictor.py", port):
-        answers = through_transformers(store, tmp_path, port)
+        answers = through_transformers(store, tmp_path, port, "--ids-as-output")
     check_comparison(store, answers)
 
 
