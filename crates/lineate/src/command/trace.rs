@@ -12,7 +12,7 @@ use lineate_client::{
     Client, check_input,
     v1::{Direction, Drawing, Progress, TraceReply, TraceRequest, progress::Unit},
 };
-use lineate_types::{ErrorKind, HasKind, Hash, Hasher, TimestampUs};
+use lineate_types::{Hash, Hasher, TimestampUs};
 
 use super::{Outcome, trace_column};
 use crate::{
@@ -126,14 +126,13 @@ pub(crate) async fn run(
         drawing: drawing.into(),
         fold: !arguments.all,
     };
-    let reply = match progress::patiently("tracing", client.trace(request.clone())).await {
-        // It was not loaded, but it may have been made here.
-        Err(error) if from_file && !arguments.down && down && error.kind() == ErrorKind::NotFound => {
-            let upwards = TraceRequest { direction: Direction::Up.into(), ..request };
-            progress::patiently("tracing", client.trace(upwards)).await?
-        }
-        reply => reply?,
-    };
+    let mut reply = progress::patiently("tracing", client.trace(request.clone())).await?;
+    let was_loaded = request.node.strip_prefix("source:") == Some(&reply.start);
+    if from_file && !was_loaded && !arguments.down && !arguments.up {
+        // It stands for a model or a training set.
+        let upwards = TraceRequest { direction: Direction::Up.into(), ..request };
+        reply = progress::patiently("tracing", client.trace(upwards)).await?;
+    }
     match drawing {
         Drawing::Tree => {
             output.text(&reply.drawing.lines().map(|line| quiet_tail(line) + "\n").collect::<String>())?;

@@ -278,14 +278,18 @@ fn the_file_of_a_model_leads_to_it_for_those_who_may_see_it() {
     guarded.place.write("m.bin", "weights");
     let run = |line: &str| guarded.run(&guarded.operator, line);
     run("dataset create d --project lab --spine labels.csv --service s --output d.parquet").json();
-    for _ in 0..2 {
-        run("model register m --project lab --dataset d --artifact m.bin").json();
-    }
+    let register = || run("model register m --project lab --dataset d --artifact m.bin").json();
+    register();
     let stranger = guarded.grant("stranger --project den");
     for (file, node) in [("m.bin", "model:lab/m@v1"), ("d.parquet", "dataset:lab/d@v1")] {
         assert_eq!(run(&format!("trace --file {file}")).json(), run(&format!("trace {node}")).json());
+        let down = |start: &str| run(&format!("trace {start} --down")).json();
+        assert_eq!(down(&format!("--file {file}")), down(node));
         refused(&guarded.run(&stranger, &format!("trace --file {file}")), "not_found");
     }
+    register();
+    let message = refused(&run("trace --file m.bin"), "invalid");
+    assert!(message.ends_with("such as model:lab/m@v2, model:lab/m@v1"), "{message}");
 }
 
 #[test]

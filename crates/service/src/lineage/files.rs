@@ -1,5 +1,7 @@
 //! Finds loaded files by their names, and the files of models and training sets by their content.
 
+use std::cmp::Reverse;
+
 use lineate_ledger::{
     graph::{self, At, Direction},
     record::Kind,
@@ -7,26 +9,42 @@ use lineate_ledger::{
 use lineate_state::command::FileDraft;
 use lineate_types::{Hash, NodeRef};
 
-use crate::App;
+use crate::{App, Error, Result};
 
 /// The newest files that are searched. Each path is read from disk.
 const SEARCHED: usize = 10_000;
+/// How many of the models and training sets with the same file an error names.
+const LISTED: usize = 10;
 
-/// The first model that has a file, or else the training set that is this file, in the projects of the caller. `None` for all other
-/// nodes, and for a file that was loaded there.
-pub(super) fn owner(app: &App, node: &NodeRef) -> Option<NodeRef> {
-    let NodeRef::File(prefix) = node else { return None };
-    let (hash, meta) = (prefix.whole()?, app.node().meta().read());
+/// The model or training set that has a file, in the projects of the caller. `None` for all other nodes, and for a file that was loaded there.
+///
+/// # Errors
+/// Several have it.
+pub(super) fn owner(app: &App, node: &NodeRef) -> Result<Option<NodeRef>> {
+    let NodeRef::File(prefix) = node else { return Ok(None) };
+    let Some(hash) = prefix.whole() else { return Ok(None) };
+    let meta = app.node().meta().read();
     let graph = meta.ledger().graph();
     if graph.sources_of_file(node).iter().any(|source| app.may_see(source)) {
-        return None;
+        return Ok(None);
     }
     let has_it = |files: &[FileDraft]| files.iter().any(|file| file.physical == hash);
     let models =
-        meta.models().filter(|model| model.draft.artifact.as_ref().is_some_and(|all| has_it(&all.files)));
-    let model = models.filter(|model| app.may_use(&model.draft.project)).min_by_key(|model| model.created);
-    let dataset = || meta.datasets().find(|one| has_it(&one.draft.files) && app.may_use(&one.draft.project));
-    model.map(|model| model.record).or_else(|| dataset().map(|one| one.record)).map(NodeRef::Id)
+        meta.models().filter(|one| one.draft.artifact.as_ref().is_some_and(|all| has_it(&all.files)));
+    let datasets = meta.datasets().filter(|one| has_it(&one.draft.files));
+    let records = models.map(|one| one.record).chain(datasets.map(|one| one.record));
+    let mut owners: Vec<graph::Node> =
+        records.filter_map(|id| graph.node(id)).filter(|one| app.may_see(one)).collect();
+    if owners.len() <= 1 {
+        return Ok(owners.pop().map(|one| NodeRef::Id(one.id)));
+    }
+    owners.sort_by_key(|one| Reverse(one.seq));
+    let titles: Vec<String> = owners.iter().take(LISTED).map(graph::Node::title).collect();
+    Err(Error::Invalid(format!(
+        "{} models or training sets have this file; trace one of them, such as {}",
+        owners.len(),
+        titles.join(", ")
+    )))
 }
 
 /// The loaded files whose paths contain a text in any case, newest first, each with its path. Reads from disk, so it must run on a

@@ -64,7 +64,7 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
 }
 
 /// Walks the graph from a node. What it leads to is shown also in other projects, or the answer would not be complete. A file leads to what
-/// was made of it in the projects of the caller. Upwards, a file of a model or a training set stands for that.
+/// was made of it in the projects of the caller. A file of a model or a training set stands for that.
 ///
 /// # Errors
 /// The node does not exist, or the caller lacks the role in its project.
@@ -73,8 +73,10 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     let cursor = cursor.map_err(|_| Error::Invalid("the cursor is not from an earlier trace".into()))?;
     let node = match &cursor {
         Some(cursor) => NodeRef::Id(cursor.start()),
-        None if request.direction() == Direction::Down => named(app, &request.node)?,
-        None => named(app, &request.node).map(|node| files::owner(app, &node).unwrap_or(node))?,
+        None => {
+            let node = named(app, &request.node)?;
+            files::owner(app, &node)?.unwrap_or(node)
+        }
     };
     // Also for a cursor: it can be made up, or come from another caller.
     app.own_node(&node)?;
