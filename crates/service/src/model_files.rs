@@ -49,7 +49,7 @@ pub async fn read(app: &App, model: String, path: String) -> Result<Events<Bytes
         let listed = list(&opener, &model)?.into_iter().find(|file| file.path == path);
         let listed =
             listed.ok_or_else(|| NodeError::NotFound(format!("model {model} has no file `{path}`")))?;
-        opener.node().files().ensure_intact(&listed.blake3)?;
+        opener.node().files().prefer_intact(&listed.blake3);
         let file = opener.node().files().blobs().open(&listed.blake3).map_err(NodeError::from)?;
         Ok((listed, file))
     })

@@ -95,19 +95,24 @@ impl Authority {
         Self::with_key(key, now).map(|(authority, issued)| (authority, issued.certificate))
     }
 
-    /// A certificate for another five years, in PEM, with the same names and the same key. `None` if it names another authority.
+    /// A certificate for another five years, in PEM, with the same names and the same key. `None` unless [`Self::issue`] of this
+    /// authority made it, or could have.
     ///
     /// # Errors
     /// The files are not in PEM.
     pub fn renew(&self, Issued { certificate, key }: &Issued, now: SystemTime) -> Result<Option<String>> {
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes());
         let certificate = certificate.map_err(|cause| Error::Issue(cause.to_string()))?;
-        let both = Fields::of(&certificate).zip(Fields::of(&self.certificate));
-        let is_signed =
-            |(old, own): &(Fields<'_>, Fields<'_>)| old.issuer == own.subject && old.subject != own.subject;
-        let Some((old, _)) = both.filter(is_signed) else { return Ok(None) };
+        let Some(old) = Fields::of(&certificate) else { return Ok(None) };
+        // It may have expired by now.
+        if self.check(&certificate, old.not_before).is_err() {
+            return Ok(None);
+        }
         let key = KeyPair::from_pem(key).map_err(failed)?;
-        Ok(Some(self.sign(&old.alternative_names(), &key, now)?.certificate))
+        let renewed = self.sign(&old.alternative_names(), &key, now)?.certificate;
+        let der = CertificateDer::from_pem_slice(renewed.as_bytes());
+        let is_same = der.is_ok_and(|der| Fields::of(&der).is_some_and(|new| new.subject == old.subject));
+        Ok(is_same.then_some(renewed))
     }
 
     fn sign(&self, names: &[String], key: &KeyPair, now: SystemTime) -> Result<Issued> {
@@ -120,12 +125,12 @@ impl Authority {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(key, &self.issuer).map_err(failed)?;
-        self.check(certificate.der())?;
+        self.check(certificate.der(), SystemTime::now())?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
     /// Checks that a certificate can be verified with that of the authority.
-    fn check(&self, issued: &CertificateDer<'_>) -> Result<()> {
+    fn check(&self, issued: &CertificateDer<'_>, at: SystemTime) -> Result<()> {
         let mut authorities = RootCertStore::empty();
         authorities.add(self.certificate.clone()).map_err(|cause| Error::Issue(cause.to_string()))?;
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider());
@@ -135,7 +140,8 @@ impl Authority {
                 "this authority has expired, or was made by another program; sign the certificates with that ({cause})"
             ))
         };
-        verifier.verify_client_cert(issued, &[], UnixTime::now()).map(drop).map_err(foreign)
+        let at = UnixTime::since_unix_epoch(at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+        verifier.verify_client_cert(issued, &[], at).map(drop).map_err(foreign)
     }
 }
 

@@ -28,6 +28,7 @@ pub fn compare_labels(
     mut on_read: impl FnMut(usize),
 ) -> Result<Option<LabelChanges>> {
     let blobs = node.files().blobs().as_ref();
+    [left, right].into_iter().try_for_each(|spine| node.files().ensure_intact(spine))?;
     let (left, right) = (StoredSpine::open(blobs, left)?, StoredSpine::open(blobs, right)?);
     let columns = |spine: &StoredSpine| -> Vec<_> {
         let fields = spine.schema().fields().iter();

@@ -20,7 +20,6 @@ use lineate_node::{
 };
 use lineate_segment::matcher::Visibility;
 use lineate_state::{command::CreateDataset, meta::DatasetState};
-use lineate_storage::blob::BlobStore;
 use lineate_types::{EntityKey, Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{
@@ -109,8 +108,8 @@ impl LabelSearch {
             joined,
             copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
         };
-        let (blobs, draft) = (self.node.files().blobs().clone(), dataset.draft.clone());
-        spawn_low_priority(move || criteria.others(blobs.as_ref(), &draft)).await?
+        let (node, draft) = (self.node.clone(), dataset.draft.clone());
+        spawn_low_priority(move || criteria.others(&node, &draft)).await?
     }
 
     /// Opens the rows that a training set was joined with.
@@ -216,15 +215,20 @@ impl LabelSearch {
 }
 
 impl Criteria {
-    fn others(&self, blobs: &dyn BlobStore, draft: &CreateDataset) -> Result<Option<BooleanBuffer>> {
+    fn others(&self, node: &Node, draft: &CreateDataset) -> Result<Option<BooleanBuffer>> {
+        let open = |file| {
+            // A damaged key would not be found.
+            node.files().repair_if_damaged(file)?;
+            StoredSpine::open(node.files().blobs().as_ref(), file)
+        };
         let mut marks = Marks::all(draft.rows);
         if !self.labels.is_empty() || !self.joined.is_empty() || self.join.is_some() {
-            self.mark_labels(&StoredSpine::open(blobs, &draft.spine.physical)?, draft, &mut marks)?;
+            self.mark_labels(&open(&draft.spine.physical)?, draft, &mut marks)?;
         }
         if !self.copies.is_empty() {
             let mut first = 0;
             for file in &draft.files {
-                first = self.mark_copies(&StoredSpine::open(blobs, &file.physical)?, first, &mut marks)?;
+                first = self.mark_copies(&open(&file.physical)?, first, &mut marks)?;
             }
         }
         Ok(Some(marks.0.finish()).filter(BooleanBuffer::has_false))

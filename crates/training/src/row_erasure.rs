@@ -291,6 +291,8 @@ fn copy(
     blobs: &NewBlobs,
 ) -> Result<(SpineDraft, Vec<FileDraft>)> {
     let stored = node.files().blobs().as_ref();
+    // Damage would become a part of the new files, which no verification finds.
+    node.files().repair_if_damaged(&dataset.draft.spine.physical)?;
     let spine = StoredSpine::open(stored, &dataset.draft.spine.physical)?;
     let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks)?;
     let spine = SpineDraft { physical, bytes, rows, ..dataset.draft.spine.clone() };
@@ -306,6 +308,7 @@ fn copy(
             files.push(*file);
         } else if marks.has_true() || (number == last && files.is_empty()) {
             // An empty training set still needs a file for its schema.
+            node.files().repair_if_damaged(&file.physical)?;
             let table = StoredSpine::open(stored, &file.physical)?;
             let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &table, &marks)?;
             files.push(FileDraft { physical, bytes, rows });

@@ -47,7 +47,7 @@ impl DatasetFile {
     pub fn open(node: &Node, dataset: &DatasetState) -> Result<Self> {
         let open = |file: &FileDraft| {
             let name = file.physical;
-            node.files().ensure_intact(&name)?;
+            node.files().prefer_intact(&name);
             let file = node.files().blobs().open(&name)?;
             let wanted = 0..file.len();
             Ok(Stored { file, name, hasher: Hasher::new(), offset: 0, wanted })

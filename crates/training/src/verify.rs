@@ -254,6 +254,7 @@ impl Worker {
     fn recompute(&self, dataset: &DatasetState) -> Result<Vec<(String, Hash)>> {
         let spine = &dataset.draft.spine;
         let blobs = self.node.files().blobs().as_ref();
+        self.node.files().prefer_intact(&spine.physical);
         blobs
             .verify(&spine.physical)
             .map_err(|error| Error::Spine(format!("{}: {error}", blob_name(&spine.physical))))?;

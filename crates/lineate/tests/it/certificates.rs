@@ -67,11 +67,14 @@ fn certificates_warn_before_they_expire_and_are_renewed_while_the_cluster_runs()
     assert!(!place.read("node-1.log").contains("needs renewal"));
 
     run(&place, "cluster certificates --output other --nodes 1").json();
-    place.write("c/keyless.pem", &place.read("other/client.pem"));
+    place.write("c/keyless.pem", &place.read("c/client.pem"));
+    for extension in ["pem", "key"] {
+        place.write(&format!("c/stranger.{extension}"), &place.read(&format!("other/client.{extension}")));
+    }
     let (key, before) = (place.read("c/node-2.key"), place.read("c/authority.pem"));
     let renewed = run(&place, "cluster certificates --output c --renew").json();
     assert_eq!(renewed["written"], json!(["authority", "client", "node-1", "node-2"]));
-    assert_eq!(renewed["kept"], json!(["keyless"]));
+    assert_eq!(renewed["kept"], json!(["keyless", "stranger"]));
     let issued = Issued { certificate: place.read("c/node-2.pem"), key: place.read("c/node-2.key") };
     assert!(["node-2", "127.0.0.1", "::1", "db.example.com"].iter().all(|name| issued.is_for(name)));
     assert!(issued.key == key && place.read("c/authority.pem") != before);

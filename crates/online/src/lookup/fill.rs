@@ -58,6 +58,12 @@ impl Online {
         }
     }
 
+    /// Whether commands that are not applied yet may have replaced the files that the state names.
+    fn is_catching_up(&self) -> bool {
+        let log = self.replica.commands.status();
+        log.leader.is_none() || log.applied < log.commit
+    }
+
     async fn fill_until(&self, stop: CancellationToken) {
         let mut placement = self.replica.blobs.watch_placement();
         loop {
@@ -70,7 +76,15 @@ impl Online {
                     return;
                 }
                 if let Err(error) = outcome {
-                    tracing::warn!(history = %table.read_history(), %error, "lookups read the rows of a history from segments");
+                    let history = table.read_history();
+                    match self.is_catching_up() {
+                        true => {
+                            tracing::debug!(%history, %error, "failed to read a history while catching up")
+                        }
+                        false => {
+                            tracing::warn!(%history, %error, "lookups read the rows of a history from segments")
+                        }
+                    }
                     table.fail();
                 }
             }
@@ -225,7 +239,9 @@ impl Online {
             return Ok(());
         }
         let Some(segment) = self.replica.blobs.open_unless_lost(&info)? else {
-            tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
+            if !self.is_catching_up() {
+                tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
+            }
             let ranges = info.first_bucket.range()..=info.last_bucket.range();
             filling.table.lose(BucketRange::all().filter(|range| ranges.contains(range)).collect());
             return Ok(());

@@ -174,7 +174,7 @@ pub(crate) enum Reply {
     Memory(#[n(0)] usize),
     #[n(7)]
     Failed(#[n(0)] Failure),
-    /// The file is intact now, or the store is not a cluster.
+    /// The file is intact now.
     #[n(8)]
     Repaired,
 }

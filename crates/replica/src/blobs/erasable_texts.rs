@@ -157,6 +157,7 @@ impl ErasableTexts {
         let texts = match known {
             Some(texts) => texts,
             None => {
+                self.inner.blobs.prefer_intact(blob);
                 let texts = Arc::new(self.read_blob(blob)?.into_iter().map(named).collect());
                 self.read().get_or_insert(*blob, || texts).clone()
             }
@@ -186,7 +187,7 @@ impl ErasableTexts {
     ///
     /// # Errors
     /// Returns an error if the new blob cannot be written. Also if the old one is missing and contains a text to erase,
-    /// because it may reappear.
+    /// because it may reappear, or if it is damaged and a node that may have an intact copy cannot be reached.
     pub fn rewrite(
         &self,
         lease: &Lease,
@@ -194,6 +195,15 @@ impl ErasableTexts {
         keep: &BTreeSet<Hash>,
         is_erasure: bool,
     ) -> Result<RewriteOutcome> {
+        if self.inner.blobs.has_other_nodes() {
+            match self.inner.blobs.repair_if_damaged(blob) {
+                // Another node may have the texts that would be dropped.
+                Err(error) if is_erasure && !self.inner.blobs.is_damaged_everywhere(blob) => {
+                    return Err(error);
+                }
+                _ => {}
+            }
+        }
         let texts = match self.read_blob(blob) {
             Ok(texts) => texts,
             Err(Error::Corrupt(_)) if is_erasure => Vec::new(),

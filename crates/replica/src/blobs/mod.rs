@@ -10,6 +10,7 @@ mod copies;
 mod disk_reserve;
 mod disk_use;
 mod erasable_texts;
+mod intact;
 mod kept_files;
 mod objects;
 mod open_files;
@@ -65,6 +66,7 @@ pub struct Blobs {
     copies: Option<Arc<Copies>>,
     holdings: Arc<Mutex<Holdings>>,
     lost: Arc<Mutex<BTreeSet<Hash>>>,
+    trusted: Arc<intact::Trusted>,
 }
 
 /// The files that a node of a cluster is to hold.
@@ -103,6 +105,7 @@ impl Blobs {
             copies,
             holdings: Arc::default(),
             lost: Arc::default(),
+            trusted: Arc::default(),
         }
     }
 

@@ -197,6 +197,14 @@ impl Served {
     fn check(&self, metadata: &tonic::metadata::MetadataMap) -> Result<PeerId, Status> {
         let Envelope { store, from, to } = Envelope::read(metadata)?;
         let member = self.network.shared.member.borrow();
+        if to.node() != member.peer.node() {
+            return Err(Status::failed_precondition(format!(
+                "node {} answers at the address of node {}; correct `nodes` in the settings of node {}",
+                member.peer.node(),
+                to.node(),
+                from.node()
+            )));
+        }
         let Some(founding) = &member.cluster else {
             let node = member.peer.node();
             return Err(Status::failed_precondition(format!(

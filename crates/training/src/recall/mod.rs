@@ -234,6 +234,7 @@ async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> R
 impl Comparison {
     /// Returns what would change in a training set; `None` if nothing would.
     fn changes(&self, pinned: &Pinned) -> Result<Option<ChangedDataset>> {
+        self.node.files().ensure_intact(&pinned.dataset.draft.spine.physical)?;
         let spine =
             StoredSpine::open(self.node.files().blobs().as_ref(), &pinned.dataset.draft.spine.physical)?;
         let (mut labels, mut columns) = (0, BTreeMap::new());

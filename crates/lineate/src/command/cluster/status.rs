@@ -164,6 +164,7 @@ fn nodes(members: &[Member]) -> Table {
         let Member { node, address, is_here, .. } = member;
         let does = match member {
             Member { has_other_disk: true, .. } => "lacks its disk",
+            Member { problem: Some(_), is_member: false, .. } => "is not a member",
             Member { problem: Some(_), .. } => "not reached",
             Member { leads: true, .. } => "leads",
             Member { votes: true, .. } => "follows",

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::Write,
     path::{Path, PathBuf},
 };
 
@@ -154,6 +155,69 @@ fn the_first_read_of_a_damaged_file_has_the_right_answer() {
         ask(&three, damaged, &["model", "pull", "m", "--output", &model]);
         assert_eq!(three.place.read(&format!("{model}/rows.ndjson")), three.place.read("rows.ndjson"));
         three.wait_for_metric(damaged, "lineate_repaired_files_total", |files| files >= 2.0);
+    }
+}
+
+#[test]
+fn erasures_and_backups_do_not_copy_damage_and_a_node_without_a_copy_reads_an_intact_one() {
+    const ROWS: u64 = 3_000;
+    let three = Three::of(4, &[]).found();
+    let leader = three.leader();
+    load(&three, ROWS);
+    let labels: String = (0..ROWS).map(|key| format!("2024-06-01T00:00:00Z,k{key}\n")).collect();
+    three.place.write("labels.csv", &format!("event_timestamp,k\n{labels}"));
+    three.run(&["dataset", "create", "d", "--spine", "labels.csv", "--service", "s"]).json();
+    three
+        .run(&["model", "register", "m", "--dataset", "d", "--artifact", "rows.ndjson", "--code", "abcdef"])
+        .json();
+    three.cluster.numbers().for_each(|number| three.wait_for_rows(number, ROWS));
+    // Damages all copies of each file but one, which is not on the leader.
+    let damage = |share: usize| {
+        let mut copies: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        eventually!(
+            {
+                copies.clear();
+                for number in three.cluster.numbers().filter(|number| *number != leader).chain([leader]) {
+                    for (path, bytes) in files(&three.cluster.data_dir(number).join("blobs")) {
+                        copies
+                            .entry(path.file_name().map(ToOwned::to_owned))
+                            .or_default()
+                            .push((path, bytes));
+                    }
+                }
+                copies.retain(|_, copies| copies.iter().all(|(_, bytes)| !bytes.is_empty()));
+                copies.values().all(|copies| copies.len() >= 3)
+            },
+            "files are being copied"
+        );
+        for copies in copies.values() {
+            // The first one is never damaged.
+            for (path, _) in &copies[1..] {
+                let mut bytes = copies[0].1.clone();
+                let place = (bytes.len() - 1) * share / 100;
+                bytes[place] ^= 1;
+                // The file may have been removed meanwhile.
+                if let Ok(mut file) = fs::OpenOptions::new().write(true).open(path) {
+                    file.write_all(&bytes).expect("writes");
+                }
+            }
+        }
+    };
+    let total = |number: usize| {
+        ask(&three, number, &["sql", "SELECT sum(v__x) AS total FROM d__dataset"])["total"].clone()
+    };
+    damage(99);
+    for number in three.cluster.numbers() {
+        assert_eq!(total(number), (0..ROWS).sum::<u64>());
+        assert_eq!(ask(&three, number, &["sql", SUM])["keys"], ROWS);
+    }
+    damage(60);
+    three.run(&["erase", "model:m@v1", "--what", "code", "--yes"]).json();
+    three.run(&["erase", "--entity", "u=k17", "--order", "r", "--yes"]).json();
+    ask(&three, leader, &["backup", "backups"]);
+    for number in three.cluster.numbers() {
+        assert_eq!(total(number), (0..ROWS).sum::<u64>() - 17);
+        ask(&three, number, &["model", "pull", "m", "--output", &format!("model-{number}")]);
     }
 }
 

@@ -99,10 +99,11 @@ impl FileBalancer {
             }
             let applied = self.replica.commands.status().applied;
             if seen != Some(applied) {
-                let outcome = self.look(&stop).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "failed to compare the files of this node with what is named");
-                    Outcome::Stuck
-                });
+                let outcome =
+                    self.look(retry_pause == LONGEST_RETRY_PAUSE, &stop).await.unwrap_or_else(|error| {
+                        tracing::warn!(%error, "failed to compare the files of this node with what is named");
+                        Outcome::Stuck
+                    });
                 match outcome {
                     Outcome::Done => (seen, retry_pause) = (Some(applied), FIRST_RETRY_PAUSE),
                     Outcome::Unfinished => {}
@@ -140,6 +141,10 @@ impl FileBalancer {
         }
         match self.doubt_unnamed().await {
             Ok(()) => self.has_searched = true,
+            // There is no leader, or this node restarts from a checkpoint.
+            Err(error) if error.kind() == ErrorKind::Unavailable => {
+                tracing::debug!(%error, "will look for files later")
+            }
             Err(error) => tracing::warn!(%error, "failed to look for files that nothing names, will retry"),
         }
     }
@@ -209,7 +214,7 @@ impl FileBalancer {
     }
 
     /// Compares the files once, and copies and removes some.
-    async fn look(&mut self, stop: &CancellationToken) -> Result<Outcome> {
+    async fn look(&mut self, is_lasting: bool, stop: &CancellationToken) -> Result<Outcome> {
         // In this order: the members and the named files are at least those of this index and term.
         let log = self.replica.commands.status();
         let replica = self.replica.clone();
@@ -235,6 +240,7 @@ impl FileBalancer {
             blobs: self.replica.blobs.clone(),
             here: PeerId(log.peer),
             has_searched: self.has_searched,
+            is_lasting,
             named,
             present: std::mem::take(&mut self.present),
             lost: std::mem::take(&mut self.lost),
@@ -262,6 +268,8 @@ struct Files {
     here: PeerId,
     /// See [`FileBalancer`].
     has_searched: bool,
+    /// Whether copying has failed for some seconds. Before, other nodes may be starting, or a later command may drop the file.
+    is_lasting: bool,
     named: PlacedFiles,
     present: BTreeMap<Hash, bool>,
     lost: BTreeSet<Hash>,
@@ -305,7 +313,10 @@ impl Files {
                     tracing::debug!(%blob, "a later command has dropped a file that this node lacks");
                 }
                 Err(error) => {
-                    tracing::warn!(%blob, %error, "a file is missing on this node");
+                    match self.is_lasting {
+                        true => tracing::warn!(%blob, %error, "a file is missing on this node"),
+                        false => tracing::debug!(%blob, %error, "failed to copy a file, will retry"),
+                    }
                     match error.kind() {
                         // No node has it, so operations that wait for all files must not wait for it.
                         ErrorKind::NotFound => {

@@ -21,7 +21,7 @@ impl<'a> FilesHandle<'a> {
         self.node.inner.replica.blobs.store()
     }
 
-    /// In a cluster, hashes a blob and replaces it if it is damaged here. Not for async tasks.
+    /// Hashes a blob. In a cluster, a damaged copy is replaced or avoided. Not for async tasks.
     ///
     /// # Errors
     /// It is damaged, and no other node that can be reached has an intact copy.
@@ -29,12 +29,17 @@ impl<'a> FilesHandle<'a> {
         self.node.inner.replica.blobs.repair_if_damaged(blob)
     }
 
-    /// Like [`Self::repair_if_damaged`], unless the blob was intact within the last minute. For files without checksums of their own.
+    /// Like [`Self::repair_if_damaged`], unless the blob was intact a moment ago. For files without checksums of their own.
     ///
     /// # Errors
     /// Those of [`Self::repair_if_damaged`].
     pub fn ensure_intact(self, blob: &Hash) -> Result<()> {
         self.node.inner.replica.blobs.ensure_intact(blob)
+    }
+
+    /// Like [`Self::ensure_intact`], for a reader that finds and reports damage itself.
+    pub fn prefer_intact(self, blob: &Hash) {
+        self.node.inner.replica.blobs.prefer_intact(blob);
     }
 
     /// Returns a lease for writing blobs that a command will reference ([`RecordsHandle::make_version`](crate::RecordsHandle::make_version)).

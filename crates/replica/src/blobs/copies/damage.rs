@@ -7,30 +7,28 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use futures::StreamExt;
 use lineate_storage::{Error as StorageError, Result as StorageResult, blob::BlobFile};
-use lineate_types::{ErrorKind, HasKind, Hash, PeerId, limits};
+use lineate_types::{ErrorKind, HasKind, Hash, Hasher, PeerId, limits};
 use lru::LruCache;
 use tokio::sync::Notify;
 
 use super::{Copies, block_on};
 use crate::{Error, Result, blobs::Blobs, peers::BlobPart};
 
-/// For how long a file that was hashed counts as intact. The parts of a training set are read at about the same time.
-const TRUSTED: Duration = Duration::from_secs(60);
-/// How many such files are remembered.
-const TRUSTED_FILES: NonZero<usize> = NonZero::new(1_024).expect("invariant: it is not 0");
+/// How many damaged copies of other nodes are remembered.
+const AVOIDED: NonZero<usize> = NonZero::new(1_024).expect("invariant: it is not 0");
 
-/// What is known about damage in the files of this node.
+/// What is known about damage in files.
 pub(in crate::blobs) struct Damage {
     /// The files in which readers found some. Each is here at most once.
     found: Mutex<BTreeSet<Hash>>,
     is_found: Notify,
-    /// When files were found intact.
-    hashed: Mutex<LruCache<Hash, Instant>>,
+    /// The copies of other nodes that were found damaged.
+    avoided: Mutex<LruCache<(Hash, PeerId), ()>>,
     pub(in crate::blobs) repaired: AtomicU64,
 }
 
@@ -39,14 +37,20 @@ impl Default for Damage {
         Self {
             found: Mutex::default(),
             is_found: Notify::new(),
-            hashed: Mutex::new(LruCache::sparse(TRUSTED_FILES)),
+            avoided: Mutex::new(LruCache::sparse(AVOIDED)),
             repaired: AtomicU64::new(0),
         }
     }
 }
 
 impl Damage {
-    fn note(&self, blob: Hash) {
+    /// Whether the copy of another node was found damaged.
+    pub(super) fn is_avoided(&self, blob: &Hash, peer: PeerId) -> bool {
+        self.avoided.lock().unwrap_or_else(PoisonError::into_inner).contains(&(*blob, peer))
+    }
+
+    /// Has a file of this node repaired.
+    pub(in crate::blobs) fn note(&self, blob: Hash) {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).insert(blob);
         self.is_found.notify_one();
     }
@@ -105,6 +109,41 @@ impl Copies {
         Arc::new(LocalFile { copies: self.clone(), blob, file })
     }
 
+    /// Hashes the copies of the other nodes in the order in which they are read, until one is intact. The damaged ones come last from then
+    /// on. Succeeds if no node has the blob.
+    ///
+    /// # Errors
+    /// No intact one can be reached.
+    pub(in crate::blobs) fn find_intact(&self, blob: &Hash) -> StorageResult<()> {
+        match self.ask_others(blob, None, |peer| self.hash_on(peer, blob)) {
+            Ok(_) | Err(StorageError::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether all other nodes answer, and none has an intact copy of a blob.
+    pub(in crate::blobs) fn has_no_intact(&self, blob: &Hash) -> bool {
+        let is_useless = |error: Error| matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::NotFound);
+        self.others().into_iter().all(|peer| self.hash_on(peer, blob).is_err_and(is_useless))
+    }
+
+    /// Reads the whole copy of another node, and notes whether it is intact.
+    fn hash_on(&self, peer: PeerId, blob: &Hash) -> Result<()> {
+        let (mut pieces, mut hasher) = (self.peers.fetch_blob(peer, *blob), Hasher::new());
+        while let Some(piece) = block_on(pieces.next()) {
+            hasher.update(&piece?);
+        }
+        let avoided = || self.damage.avoided.lock().unwrap_or_else(PoisonError::into_inner);
+        if Hash::finish(&hasher) == *blob {
+            avoided().pop(&(*blob, peer));
+            return Ok(());
+        }
+        avoided().put((*blob, peer), ());
+        self.remote.forget(blob);
+        tracing::warn!(%blob, node = peer.node(), "a file is damaged on another node; `lineate verify` there replaces it");
+        Err(Error::Corrupt(format!("blob {blob} is damaged on node {}", peer.node())))
+    }
+
     /// Reads bytes of a blob on the other nodes in turn, until they are intact.
     pub(super) fn read_intact(
         &self,
@@ -145,41 +184,5 @@ impl Blobs {
     /// How many files were replaced by the copies of other nodes.
     pub fn repaired(&self) -> u64 {
         self.copies.as_ref().map_or(0, |copies| copies.damage.repaired.load(Ordering::Relaxed))
-    }
-
-    /// Hashes the copy that this node of a cluster has of a blob, and replaces it if it is damaged. Not for async tasks.
-    ///
-    /// # Errors
-    /// It is damaged, and cannot be replaced.
-    pub fn repair_if_damaged(&self, blob: &Hash) -> Result<()> {
-        let Some(copies) = &self.copies else { return Ok(()) };
-        match self.local.verify(blob) {
-            Ok(_) => {}
-            Err(problem @ (StorageError::Corrupt { .. } | StorageError::Io { .. })) => {
-                if let Err(error) = self.repair(blob) {
-                    // So that the status names it.
-                    copies.damage.note(*blob);
-                    tracing::debug!(%blob, %error, "failed to replace a damaged file");
-                    return Err(problem.into());
-                }
-                tracing::warn!(%blob, %problem, "replaced a damaged file by the copy of another node");
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error.into()),
-        }
-        copies.damage.hashed.lock().unwrap_or_else(PoisonError::into_inner).put(*blob, Instant::now());
-        Ok(())
-    }
-
-    /// Like [`Self::repair_if_damaged`], unless the blob was intact within the last minute. For files that have no checksums of their own.
-    ///
-    /// # Errors
-    /// Those of [`Self::repair_if_damaged`].
-    pub fn ensure_intact(&self, blob: &Hash) -> Result<()> {
-        let is_trusted = |copies: &Arc<Copies>| {
-            let hashed = copies.damage.hashed.lock().unwrap_or_else(PoisonError::into_inner);
-            hashed.peek(blob).is_some_and(|since| since.elapsed() < TRUSTED)
-        };
-        if self.copies.as_ref().is_some_and(is_trusted) { Ok(()) } else { self.repair_if_damaged(blob) }
     }
 }

@@ -168,7 +168,7 @@ impl BlobFile for RemoteFile {
 }
 
 impl Copies {
-    /// Asks the other nodes in turn for a blob, until one has it. Begins with `first`, and ends with nodes that have not answered recently.
+    /// Asks the other nodes in turn for a blob, until one has it. Begins with `first`, and ends with nodes that have not answered recently, or whose copy is damaged.
     ///
     /// # Errors
     /// [`StorageError::NotFound`] only if all other nodes say that they do not have it. Otherwise a retry may help.
@@ -211,7 +211,9 @@ impl Copies {
         let mut order = self.placement().ranked(Place::Hash(*blob));
         order.retain(|peer| *peer != self.here);
         let failed = self.remote.failed.lately();
-        order.sort_by_key(|peer| (failed.contains(peer), Some(*peer) != first));
+        order.sort_by_key(|peer| {
+            (self.damage.is_avoided(blob, *peer), failed.contains(peer), Some(*peer) != first)
+        });
         order
     }
 

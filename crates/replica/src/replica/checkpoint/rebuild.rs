@@ -51,7 +51,8 @@ pub fn rebuild_if_needed(
         clear(kv)?;
         return Ok(Some(Survey::of(log, GroupId::STORE, LogPosition::NOTHING)?));
     };
-    tracing::warn!(
+    // Each node that catches up from a checkpoint does this.
+    tracing::info!(
         index = stored.index, why, checkpoint = %blob.hash,
         "rebuilding the state from its checkpoint and the log"
     );

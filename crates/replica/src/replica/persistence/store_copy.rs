@@ -137,7 +137,13 @@ impl StoreCopy {
         if !self.is_needed(file) {
             return Ok(None);
         }
-        let Err(problem) = self.replica.blobs.verify(file) else { return Ok(None) };
+        let blobs = &self.replica.blobs;
+        let Err(problem) = blobs.verify(file).or_else(|_| {
+            blobs.prefer_intact(file);
+            blobs.verify(file)
+        }) else {
+            return Ok(None);
+        };
         match self.open(file) {
             Err(Error::CopyOutdated) => Err(Error::CopyOutdated),
             _ => Ok(Some(problem.to_string())),
@@ -155,6 +161,7 @@ impl StoreCopy {
         if !self.is_needed(file) {
             return self.open_dropped(file);
         }
+        self.replica.blobs.prefer_intact(file);
         match self.replica.blobs.store().open(file) {
             Ok(open) => Ok(Some(open)),
             Err(StorageError::NotFound { .. }) if !self.replica.named_blobs().contains(file) => {

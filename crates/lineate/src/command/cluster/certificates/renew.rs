@@ -93,7 +93,7 @@ impl Report for Renewed {
         );
         page.facts([("renewed", renewed.join(", ")), ("not renewed", kept.join(", "))]);
         if !kept.is_empty() {
-            page.note("those that are not renewed lack their key, or are from another authority");
+            page.note("those that are not renewed lack their key, or were not made by this command with this authority");
         }
         page.note("copy the .pem files to the nodes and clients, in any order; keys stay, and nothing needs a restart");
     }
