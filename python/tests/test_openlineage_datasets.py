@@ -161,6 +161,101 @@ def test_a_table_that_moves_does_not_make_its_paths_one_dataset(served, kind):
     assert writers(served, f"read_{table}") == {f"fill_{new}@v1"}
 
 
+def sources(server, minute: int, *names: str) -> list[set[str]]:
+    """The writers that a new reader of each name traces to."""
+    found = []
+    for name in names:
+        send(server, ran("probe", minute, reads=name))
+        found.append(writers(server, "probe"))
+    return found
+
+
+def test_a_name_leaves_the_path_that_reports_without_it(served):
+    events = [
+        ran("on_p1", 10, writes="p1", facets=also("orders")),
+        ran("on_p1_by_name", 12, writes="orders"),
+        ran("on_p2", 20, writes="p2", facets=also("orders")),
+    ]
+    send(served, *events)
+    assert sources(served, 25, "orders", "p1") == [{"on_p2@v1"}, {"on_p1_by_name@v1"}]
+    send(served, ran("backup", 30, writes="p1", facets=also("orders_backup")))
+    assert sources(served, 35, "orders", "orders_backup") == [{"on_p2@v1"}, {"backup@v1"}]
+    send(served, ran("by_name", 40, writes="orders"))
+    recorded = size(served)
+    send(served, *events)
+    assert size(served) == recorded
+    send(served, described("p1", 15, also("orders")))
+    expected = [{"by_name@v1"}, {"by_name@v1"}, {"backup@v1"}, {"backup@v1"}]
+    assert sources(served, 45, "orders", "p2", "orders_backup", "p1") == expected, "a late report moves nothing back"
+    send(served, described("p3", 50, also("orders")), described("p1", 50, also()))
+    assert sources(served, 55, "orders", "p2", "orders_backup") == [set(), {"by_name@v1"}, set()]
+
+
+@pytest.mark.parametrize("kind", ["TABLE", "LOCATION"])
+def test_a_renamed_table_keeps_its_data_and_frees_its_name(served, kind):
+    path, draft, live = (f"{name}_{kind.lower()}" for name in ("q1", "t_tmp", "live"))
+
+    def named(table: str) -> tuple[str, dict]:
+        return (path, also(table)) if kind == "TABLE" else (table, also(path, kind=kind))
+
+    (first, symlink), (second, renamed) = named(draft), named(live)
+    send(served, ran(f"before_{live}", 5, reads=live), ran(f"build_{path}", 10, writes=first, facets=symlink))
+    send(served, ran(f"between_{live}", 13, reads=live), ran(f"old_{live}", 15, writes=live))
+    send(served, described(second, 20, renamed))
+    assert sources(served, 25, live, draft) == [{f"build_{path}@v1"}, set()]
+    assert writers(served, f"before_{live}") == writers(served, f"between_{live}") == set()
+    send(served, ran(f"next_{draft}", 30, writes=draft))
+    assert sources(served, 35, live, path, draft) == [{f"build_{path}@v1"}] * 2 + [{f"next_{draft}@v1"}]
+
+
+def test_a_name_of_many_paths_stands_for_the_one_that_was_written_last(served):
+    send(served, *(ran(f"day{day}", 2 * day, writes=f"t/d={day}", facets=also("t")) for day in range(20)))
+    send(served, ran("rewrite", 50, writes="t/d=0", facets=also("t")))
+    assert sources(served, 60, "t", "t/d=19") == [{"rewrite@v1"}, {"day19@v1"}]
+    recorded = size(served)
+    send(served, ran("rewrite", 70, writes="t/d=0"))
+    plain, recorded = size(served) - recorded, size(served)
+    send(served, ran("rewrite", 80, writes="t/d=0", facets=also("t")))
+    assert size(served) - recorded == plain, "a report that changes nothing is not recorded"
+
+
+def test_a_table_can_move_while_runs_read_it(served):
+    send(served, ran("stock_up", 10, writes="s1", facets=also("stock")))
+    slow = [ran("by_table", 20, reads="stock"), ran("by_path", 20, reads="s1", facets=also("stock"))]
+    move = ran("move", 30, writes="s2", facets=also("stock"))
+    for event in move:
+        event.inputs = [InputDataset(LAKE, "stock")]
+    for _, end in slow:
+        end.eventTime = at(40)
+    send(served, [start for start, _ in slow], move, [end for _, end in slow])
+    assert [writers(served, job) for job in ("by_table", "by_path", "move")] == [{"stock_up@v1"}] * 3
+    assert sources(served, 50, "stock") == [{"move@v1", "stock_up@v1"}]
+
+
+def test_one_job_or_dataset_is_shown_without_reading_unrelated_ones(tmp_path):
+    stock.prepare(Lineate(tmp_path))
+    with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:
+        send(server, ran("own", 10, writes="own/", facets=also("own")), declared("view", 20, "own", "seen"))
+        send(server, described("lone", 0, schema("id")))
+        lake = f"namespaces/{urllib.parse.quote(LAKE, safe='')}/datasets"
+        paths = [f"{lake}/{name}" for name in ("own", "seen", "lone")]
+        paths += [f"namespaces/shop/jobs/{name}" for name in ("own", "view")]
+        nodes = ("job:shop:own", "job:shop:view", f"dataset:{LAKE}:seen")
+
+        def asked(path: str, **query) -> tuple[dict, int]:
+            before = server.reports_read()
+            return get(server, path, **query), server.reports_read() - before
+
+        def answers() -> list[tuple[dict, int]]:
+            return [*map(asked, paths), *(asked("lineage", nodeId=node, depth=1) for node in nodes)]
+
+        before = answers()
+        for n in range(10):
+            send(server, described(f"d{n}", 0, also(f"e{n}")), declared(f"j{n}", 0, f"d{n}", f"o{n}"))
+            send(server, ran(f"r{n}", 0, writes=f"w{n}"))
+        assert answers() == before and all(reads for _, reads in before)
+
+
 def test_symlinks_can_form_chains_and_cycles_and_have_a_bound(served):
     for name, others in (("a", ("a", "b")), ("b", ("c",)), ("c", ("a",)), ("fork", ("hive", "glue"))):
         send(served, described(name, 0, also(*others)))
@@ -170,7 +265,7 @@ def test_symlinks_can_form_chains_and_cycles_and_have_a_bound(served):
 
     before = size(served)
     send(served, described("many", 0, also(*(f"name{number}" for number in range(1_000)))))
-    assert size(served) == before + 16
+    assert size(served) == before + 2
     send(served, *(described(f"link{number}", 0, also(f"link{number + 1}")) for number in range(17)))
     send(served, ran("chain", 10, writes="link0"), ran("near", 20, reads="link15"), ran("far", 20, reads="link16"))
     assert (writers(served, "near"), writers(served, "far")) == ({"chain@v1"}, set())
@@ -268,6 +363,7 @@ def test_a_job_that_was_only_described_has_not_run(served):
     assert writers(served, "look") == set()
 
     send(served, declared("Top-View", 25, "visits", "best"))
+    assert jobs_around(served, f"dataset:{LAKE}:png") == {"chart"}
     older, newer = marquez(served).get_job("shop", "top_view")["lineateRecords"]
     erase(served, older)
     assert marquez(served).get_job("shop", "top_view")["description"] == "makes best"

@@ -2,10 +2,14 @@
 
 pub(super) mod aliases;
 
+use std::collections::BTreeSet;
+
 use lineate_node::api::ForeignName;
 use lineate_service::{App, Result, catalog};
 use lineate_types::{Hash, Name, NodeRef};
 use tokio::runtime::Handle;
+
+use aliases::Aliases;
 
 /// Colons of an id. Further ones belong to its name.
 const COLONS: usize = 64;
@@ -59,19 +63,21 @@ pub(super) fn readable(reading: &App, name: &ForeignName) -> Result<Vec<Hash>> {
 ///
 /// # Errors
 /// This node does not lead.
-pub(super) async fn imported(app: &App, names: &[DatasetId], named: Option<&str>) -> Result<Vec<Hash>> {
+pub(super) async fn imported(app: &App, aliases: &Aliases, named: Option<&str>) -> Result<Vec<Hash>> {
     let records = app.records();
     let mut all = Vec::new();
-    for (namespace, name) in names {
+    for known in aliases.periods.iter().map(|(name, _)| name).collect::<BTreeSet<_>>() {
+        let (namespace, name) = known;
         let name = named.map_or_else(|| dataset(namespace, name), |named| version(namespace, name, named));
         let versions = records.imported(&name).await?;
-        if names.len() == 1 {
+        if aliases.is_plain() {
             return Ok(versions);
         }
-        // A first version that nobody wrote only stands in for those under the other names.
-        all.extend(versions.into_iter().enumerate().map(|(place, id)| {
-            let is_real = place > 0 || records.writer(id).is_some();
-            (is_real, records.entry(&id).map(|entry| entry.seq), id)
+        all.extend(versions.into_iter().enumerate().filter_map(|(number, id)| {
+            let place =
+                records.entry(&id).map(|entry| entry.seq).filter(|place| aliases.had(known, *place))?;
+            // A first version that nobody wrote only stands in for those under the other names.
+            Some((number > 0 || records.writer(id).is_some(), place, id))
         }));
     }
     all.sort_unstable();
@@ -83,21 +89,21 @@ pub(super) async fn imported(app: &App, names: &[DatasetId], named: Option<&str>
 /// # Errors
 /// This node does not lead.
 pub(super) async fn versions(reading: &App, namespace: &str, name: &str) -> Result<Vec<Hash>> {
-    versions_of(reading, &aliases::names(reading, namespace, name).await?).await
+    versions_of(reading, &aliases::of(reading, namespace, name).await?).await
 }
 
 /// The same, if its names are known.
 ///
 /// # Errors
 /// This node does not lead.
-pub(super) async fn versions_of(reading: &App, names: &[DatasetId]) -> Result<Vec<Hash>> {
+pub(super) async fn versions_of(reading: &App, aliases: &Aliases) -> Result<Vec<Hash>> {
     let mut versions = Vec::new();
     for project in &catalog::projects(reading) {
-        for (namespace, name) in names {
+        for (namespace, name) in &aliases.names {
             versions.extend(reading.records().imported(&read_in(project, namespace, name, "")).await?);
         }
     }
-    versions.extend(imported(reading, names, None).await?);
+    versions.extend(imported(reading, aliases, None).await?);
     versions.retain(|version| may_read(reading, version));
     Ok(versions)
 }
@@ -106,8 +112,8 @@ pub(super) async fn versions_of(reading: &App, names: &[DatasetId]) -> Result<Ve
 ///
 /// # Errors
 /// This node does not lead.
-pub(super) fn newest(reading: &App, names: &[DatasetId]) -> Result<Option<Hash>> {
-    Ok(Handle::current().block_on(versions_of(reading, names))?.pop())
+pub(super) fn newest(reading: &App, aliases: &Aliases) -> Result<Option<Hash>> {
+    Ok(Handle::current().block_on(versions_of(reading, aliases))?.pop())
 }
 
 #[cfg(test)]

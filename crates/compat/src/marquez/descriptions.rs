@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use lineate_ledger::{Commitment, Record};
+use lineate_node::api::ForeignName;
 use lineate_service::{App, Result};
-use lineate_types::{Hash, TimestampUs};
+use lineate_types::{Hash, Name, TimestampUs};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Catalog, dataset_json,
+    Catalog, JobId, dataset_json,
     events::of_openlineage,
     fields::{facets_in, items},
     job_json,
@@ -38,6 +39,7 @@ impl Reported {
     /// # Errors
     /// The record is lost or damaged.
     pub(super) fn read(app: &App, id: Hash) -> Result<Option<Self>> {
+        tracing::debug!(records = 1, "reading earlier reports");
         let record = app.records().record(&id)?;
         let found = record.as_ref().and_then(Record::foreign).zip(app.records().entry(&id));
         Ok(found.map(|(foreign, entry)| {
@@ -102,51 +104,64 @@ fn with_event(app: &App, id: Hash) -> Result<Option<(Reported, Value)>> {
     Ok(Reported::read(app, id)?.and_then(|one| one.event(app).map(|event| (one, event))))
 }
 
+/// The jobs of some events. One event of each is read to find it. `seen` are the events of jobs that were found before.
+///
+/// # Errors
+/// This node does not lead, or a record is lost or damaged.
+pub(super) fn jobs_of(app: &App, events: &ForeignName, seen: &mut BTreeSet<Hash>) -> Result<Vec<JobId>> {
+    let mut jobs = Vec::new();
+    for id in datasets::readable(app, events)?.into_iter().rev() {
+        if !seen.contains(&id)
+            && let Some((_, event)) = with_event(app, id)?
+            && let Some(project) = app.records().node(id).and_then(|node| node.project)
+        {
+            let job = name_like(&id_of(&event["job"]).1);
+            seen.extend(datasets::readable(app, &descriptions::of_job(&project, &job))?);
+            jobs.push((project, job));
+        }
+    }
+    Ok(jobs)
+}
+
 impl Catalog {
-    /// Adds the jobs and datasets that were described. One event of each is read to find it.
+    /// Adds the datasets of some events, and then some jobs that were described. Their runs must be here already.
     ///
     /// # Errors
     /// This node does not lead, or a record is lost or damaged.
-    pub(super) fn add_described(&mut self, app: &App) -> Result<()> {
+    pub(super) fn add_described(
+        &mut self,
+        app: &App,
+        of_datasets: &[ForeignName],
+        jobs: &[JobId],
+    ) -> Result<()> {
         let mut listed: BTreeSet<String> = self.datasets.keys().map(datasets::location).collect();
-        let mut seen = BTreeSet::new();
-        for id in datasets::readable(app, &descriptions::of_datasets())?.into_iter().rev() {
+        let (mut ids, mut seen) = (Vec::new(), BTreeSet::new());
+        for events in of_datasets {
+            ids.extend(datasets::readable(app, events)?);
+        }
+        ids.sort_by_cached_key(|id| app.records().entry(id).map(|entry| entry.seq));
+        for id in ids.into_iter().rev() {
             if !seen.contains(&id)
                 && let Some((reported, event)) = with_event(app, id)?
             {
                 let dataset = id_of(&event["dataset"]);
-                seen.extend(datasets::readable(app, &descriptions::of_dataset(&dataset))?);
+                seen.extend(datasets::readable(app, &descriptions::only_of_dataset(&dataset))?);
                 self.list(app, dataset, reported.order.0, &mut listed)?;
             }
         }
-        seen.clear();
-        for id in datasets::readable(app, &descriptions::of_jobs())?.into_iter().rev() {
-            if !seen.contains(&id)
-                && let Some((_, event)) = with_event(app, id)?
-                && let Some(project) = app.records().node(id).and_then(|node| node.project)
-            {
-                let job = name_like(&id_of(&event["job"]).1);
-                let all = datasets::readable(app, &descriptions::of_job(&project, &job))?;
-                self.add_job(
-                    app,
-                    (project.to_string(), job.to_string()),
-                    &in_order(app, &all)?,
-                    &mut listed,
-                )?;
-                seen.extend(all);
-            }
-        }
-        Ok(())
+        jobs.iter().try_for_each(|(project, job)| self.add_job(app, project, job, &mut listed))
     }
 
     /// Shows a job as the newest of its events has it. A run that began later has the last word on inputs and outputs.
     fn add_job(
         &mut self,
         app: &App,
-        id: (String, String),
-        events: &[Reported],
+        project: &Name,
+        job: &Name,
         listed: &mut BTreeSet<String>,
     ) -> Result<()> {
+        let id = (project.to_string(), job.to_string());
+        let events = in_order(app, &datasets::readable(app, &descriptions::of_job(project, job))?)?;
         let newest = events.last().and_then(|newest| Some((newest.order.0, newest.event(app)?)));
         let Some((time, event)) = newest else { return Ok(()) };
         let mut job = self.jobs.remove(&id).unwrap_or_else(|| {

@@ -64,11 +64,12 @@ impl<'a> Describer<'a> {
         dataset: &mut Value,
     ) -> Result<()> {
         let app = self.app;
-        let Aliases { names, mut records } = Aliases::of(app, id)?;
+        let aliases = Aliases::of(app, id)?;
         let version = match version {
-            Some(version) if names.len() == 1 => Some(version),
-            _ => datasets::newest(app, &names)?.or(version),
+            Some(version) if aliases.is_plain() => Some(version),
+            _ => datasets::newest(app, &aliases)?.or(version),
         };
+        let Aliases { names, mut records, .. } = aliases;
         let events = descriptions::of_dataset(app, &names)?;
         let written = version.map(|version| Reported::read(app, version)).transpose()?.flatten();
         let is_earlier =

@@ -9,6 +9,7 @@ mod events;
 mod facets;
 mod fields;
 mod job_versions;
+mod parts;
 mod search;
 mod sources;
 mod stats;
@@ -38,7 +39,7 @@ use serde_json::{Value, json};
 
 use crate::{
     datasets::{self, aliases::Aliases},
-    openlineage::progress::Progress,
+    openlineage::{descriptions as events_without_run, progress::Progress},
 };
 use declared::Declared;
 use fields::Describer;
@@ -79,6 +80,9 @@ pub(super) fn routes() -> Router<App> {
 }
 
 type MarquezReply = std::result::Result<Json<Value>, HttpError>;
+
+/// The project and the name of a job.
+type JobId = (Name, Name);
 
 /// What a list or a graph is asked for.
 #[derive(Debug, Default, Deserialize)]
@@ -122,8 +126,16 @@ impl Catalog {
     }
 
     fn of(app: &App) -> Result<Self> {
+        let mut catalog = Self::of_runs(app, newest_runs(app))?;
+        let jobs = descriptions::jobs_of(app, &events_without_run::of_jobs(), &mut BTreeSet::new())?;
+        catalog.add_described(app, &[events_without_run::of_datasets()], &jobs)?;
+        Ok(catalog)
+    }
+
+    /// Some jobs and their datasets, as these runs left them.
+    fn of_runs(app: &App, runs: BTreeMap<JobId, Hash>) -> Result<Self> {
         let mut catalog = Self::default();
-        for ((project, job), run) in newest_runs(app) {
+        for ((project, job), run) in runs {
             let Some(run) = job_run(app, run)? else { continue };
             let time = app.time_of(run.changed).to_string();
             let mut name = |ids: &BTreeSet<Hash>| -> Vec<Value> {
@@ -142,7 +154,6 @@ impl Catalog {
             let shown = job_json(&namespace, &name, &run, &inputs, &outputs);
             catalog.jobs.insert((namespace, name), shown);
         }
-        catalog.add_described(app)?;
         Ok(catalog)
     }
 
@@ -312,8 +323,12 @@ async fn jobs(
 }
 
 async fn job(Extension(app): Extension<App>, Path(id): Path<(String, String)>) -> MarquezReply {
-    let found = Catalog::read(&app).await?.jobs.remove(&id);
-    found.map(Json).ok_or_else(|| unknown("job", &id.1))
+    let name = id.1.clone();
+    let read = move || match parts::job_id(&id.0, &id.1) {
+        Some(job) => Ok(Catalog::of_job(&app, &job)?.jobs.remove(&id)),
+        None => Ok(None),
+    };
+    blocking(read).await?.map(Json).ok_or_else(|| unknown("job", &name))
 }
 
 /// The runs of a job, newest first.
@@ -364,8 +379,12 @@ async fn datasets(
 async fn dataset(Extension(app): Extension<App>, Path(id): Path<(String, String)>) -> MarquezReply {
     let name = id.1.clone();
     let read = move || {
-        let (catalog, mut describer) = (Catalog::of(&app)?, Describer::new(&app));
-        catalog.described(&app, &id, &mut describer)
+        let mut describer = Describer::new(&app);
+        match Catalog::of_dataset(&app, &id)?.described(&app, &id, &mut describer)? {
+            Some(found) => Ok(Some(found)),
+            // Only runs lead to what did not come from OpenLineage.
+            None => Catalog::of_runs(&app, newest_runs(&app))?.described(&app, &id, &mut describer),
+        }
     };
     blocking(read).await?.map(Json).ok_or_else(|| unknown("dataset", &name))
 }

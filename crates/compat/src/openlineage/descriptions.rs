@@ -16,7 +16,7 @@ use crate::{
     foreign_name::name_like,
 };
 
-/// The most datasets that get facets from one event of a job.
+/// The most datasets by which one event of a job is found, and that get facets from it.
 const DATASETS: usize = 1_024;
 
 /// The name of all events of datasets.
@@ -34,6 +34,16 @@ pub(crate) fn of_dataset(dataset: &DatasetId) -> ForeignName {
     ForeignName::new("description of dataset", [datasets::location(dataset).as_str()])
 }
 
+/// The name of the events that are about a dataset alone.
+pub(crate) fn only_of_dataset(dataset: &DatasetId) -> ForeignName {
+    ForeignName::new("description only of dataset", [datasets::location(dataset).as_str()])
+}
+
+/// The name of the events of jobs that have a dataset as an input or an output.
+pub(crate) fn of_jobs_with(dataset: &DatasetId) -> ForeignName {
+    ForeignName::new("description of job with dataset", [datasets::location(dataset).as_str()])
+}
+
 /// The name of the events of a job.
 pub(crate) fn of_job(project: &Name, job: &Name) -> ForeignName {
     ForeignName::new("description of job", [project.as_str(), job.as_str()])
@@ -44,8 +54,8 @@ impl Recorder<'_> {
     pub(super) async fn record_dataset_event(&self, bytes: &[u8], dataset: &Dataset<'_>) -> Result<()> {
         let Dataset { namespace, name, .. } = dataset;
         let (version, event) = (dataset.version(), event_name(bytes));
-        let names = vec![of_datasets(), of_dataset(&dataset.id())];
-        let aliases = aliases::names(&self.reading, namespace, name).await?;
+        let names = vec![of_datasets(), of_dataset(&dataset.id()), only_of_dataset(&dataset.id())];
+        let aliases = aliases::of(&self.reading, namespace, name).await?;
         let versions = datasets::imported(self.app, &aliases, version.as_deref()).await?;
         if versions.is_empty() && self.app.records().imported(&event).await?.is_empty() {
             let (once, shared) = DatasetNames::new(namespace, name, version.as_deref()).divided();
@@ -67,6 +77,7 @@ impl Recorder<'_> {
         let described = event.datasets().filter(|dataset| dataset.has_facets()).take(DATASETS);
         let mut names = vec![of_jobs(), of_job(&self.project_name()?, &name_like(&job.name))];
         names.extend(described.map(|dataset| of_dataset(&dataset.id())));
+        names.extend(event.datasets().take(DATASETS).map(|dataset| of_jobs_with(&dataset.id())));
         let description = self.description("job", &job.namespace, &job.name, bytes);
         self.import(event_name(bytes), names, description).await.map(drop)
     }

@@ -18,7 +18,10 @@ use super::{
     progress::Progress,
     record::{Recorder, start_name},
 };
-use crate::datasets::{self, DatasetId, aliases};
+use crate::datasets::{
+    self, DatasetId,
+    aliases::{self, Aliases},
+};
 
 /// Only this many of the newest versions of a dataset, and of its newest readers, are looked at.
 const NEWEST: usize = 256;
@@ -46,15 +49,15 @@ impl Recorder<'_> {
         (namespace, name): &DatasetId,
         since: Option<TimestampUs>,
     ) -> Result<()> {
-        let names = aliases::names(&self.reading, namespace, name).await?;
-        if names.len() == 1 {
+        let aliases = aliases::of(&self.reading, namespace, name).await?;
+        if aliases.is_plain() {
             return Ok(());
         }
-        let versions = datasets::versions_of(&self.reading, &names).await?;
+        let versions = datasets::versions_of(&self.reading, &aliases).await?;
         let writing = self.app.for_writing()?;
         let (readers, written) = blocking(move || find(&writing, versions, since)).await?;
         for reader in &readers {
-            let Some(version) = self.version_read_by(reader, &names, &written).await? else { continue };
+            let Some(version) = self.version_read_by(reader, &aliases, &written).await? else { continue };
             let ends = [reader.run.id, version].map(|id| id.to_string());
             let link = LinkRequest {
                 from: NodeRef::Id(reader.event),
@@ -74,22 +77,25 @@ impl Recorder<'_> {
     async fn version_read_by(
         &self,
         reader: &Reader,
-        names: &[DatasetId],
+        aliases: &Aliases,
         written: &[Written],
     ) -> Result<Option<Hash>> {
         let mut events = self.app.records().imported(&start_name(&RunRef::Uuid(reader.uuid))).await?;
         events.push(reader.event);
-        let (mut dataset, mut version) = (None, None);
+        let Some(place) = self.app.records().entry(&reader.event).map(|entry| entry.seq) else {
+            return Ok(None);
+        };
+        let (mut is_read, mut version) = (false, None);
         self.visit(&events, |event| {
-            if let Some(input) = event.inputs().iter().find(|input| names.contains(&input.id())) {
-                (dataset, version) = (Some(input.id()), input.version().or(version.take()));
+            if let Some(input) = event.inputs().iter().find(|input| aliases.had(&input.id(), place)) {
+                (is_read, version) = (true, input.version().or(version.take()));
             }
         })
         .await?;
-        let Some((namespace, name)) = dataset else { return Ok(None) };
-        // These can be fewer names: a table has those of its earlier paths too.
-        let own = aliases::names(&self.reading, &namespace, &name).await?;
-        let possible = BTreeSet::from_iter(datasets::imported(self.app, &own, version.as_deref()).await?);
+        if !is_read {
+            return Ok(None);
+        }
+        let possible = BTreeSet::from_iter(datasets::imported(self.app, aliases, version.as_deref()).await?);
         let Progress { earliest, read, .. } = &reader.progress;
         for Written { id, time, run } in written.iter().filter(|written| possible.contains(&written.id)) {
             let is_meant =

@@ -298,15 +298,16 @@ impl Dataset<'_> {
         self.facets.as_ref().is_some_and(|facets| !facets.is_empty())
     }
 
-    /// Its symlinks. Spark names a dataset by its path and gives the table, and Hive does the opposite.
-    pub(super) fn symlinks(&self) -> impl Iterator<Item = Symlink> {
-        let facet: Option<Symlinks> = facet(&self.facets, "symlinks");
-        facet.into_iter().flat_map(|facet| facet.identifiers).map(|Identifier { namespace, name, r#type }| {
-            match r#type.is_some_and(|kind| kind.eq_ignore_ascii_case("LOCATION")) {
-                true => [(namespace, name), self.id()],
-                false => [self.id(), (namespace, name)],
-            }
-        })
+    /// Its symlinks, if it has the facet. Spark names a dataset by its path and gives the table, and Hive does the opposite.
+    pub(super) fn symlinks(&self) -> Option<Vec<Symlink>> {
+        let Symlinks { identifiers } = facet(&self.facets, "symlinks")?;
+        let symlink = |Identifier { namespace, name, r#type }| match r#type
+            .is_some_and(|kind| kind.eq_ignore_ascii_case("LOCATION"))
+        {
+            true => [(namespace, name), self.id()],
+            false => [self.id(), (namespace, name)],
+        };
+        Some(identifiers.into_iter().map(symlink).collect())
     }
 
     /// The version that the other system gave it.

@@ -40,6 +40,8 @@ pub(crate) struct Progress {
     /// The last record that was read: the run or an event of it.
     pub(crate) last: Option<Hash>,
     pub(super) has_events: bool,
+    /// The place of its first event in the ledger.
+    pub(super) first_place: Option<u64>,
 }
 
 impl Default for Progress {
@@ -53,6 +55,7 @@ impl Default for Progress {
             clarified: BTreeSet::new(),
             last: None,
             has_events: false,
+            first_place: None,
         }
     }
 }
@@ -99,6 +102,9 @@ impl Progress {
                 && let Some(record) = app.records().record(&id)?
             {
                 self.add(record);
+                if self.has_events && self.first_place.is_none() {
+                    self.first_place = app.records().entry(&id).map(|entry| entry.seq);
+                }
             }
             self.last = Some(id);
         }

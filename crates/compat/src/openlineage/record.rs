@@ -26,6 +26,7 @@ use super::{
     event::{Dataset, Event, Job, Run, Stage},
     outputs::{self, Before, Output, Outputs},
     progress::{Progress, Runs, failed_writer, is_any_written_again, written_after},
+    symlinks::Moment,
 };
 use crate::{
     datasets::{self, DatasetId, aliases},
@@ -61,11 +62,11 @@ pub(super) async fn record(app: &App, runs: &Arc<Runs>, bytes: &[u8]) -> Result<
     match subject {
         Subject::Run(run, job) => recorder.record_run_event(bytes, &event, run, job).await,
         Subject::Dataset(dataset) => {
-            recorder.record_symlinks(bytes, &event).await?;
+            recorder.record_symlinks(bytes, vec![dataset], Moment::Event).await?;
             recorder.record_dataset_event(bytes, dataset).await
         }
         Subject::Job(job) => {
-            recorder.record_symlinks(bytes, &event).await?;
+            recorder.record_symlinks(bytes, event.datasets().collect(), Moment::Event).await?;
             recorder.record_job_event(bytes, &event, job).await
         }
     }
@@ -144,7 +145,6 @@ impl Recorder<'_> {
     ) -> Result<()> {
         let this = self.run(&run.run_id, &job.name).await?;
         self.app.check_run(&this)?;
-        self.record_symlinks(bytes, event).await?;
         let parent = match run.parent() {
             Some(parent) => Some(self.run(&parent.run.run_id, &parent.job.name).await?),
             None => None,
@@ -152,6 +152,7 @@ impl Recorder<'_> {
         let parent = parent.filter(|parent| self.reading.check_run(parent).is_ok());
         let (app, runs, record) = (self.app.clone(), self.runs.clone(), self.app.records().run(&this)?);
         let mut progress = blocking(move || Progress::of(&app, &runs, record)).await?;
+        self.record_symlinks(bytes, event.inputs().iter().collect(), Moment::Read(progress.earliest)).await?;
         let is_first = event.is_start() && !progress.has_events;
         let is_unclear = is_first && self.is_any_being_written(event.inputs(), &this).await?;
         let known = self.app.records().imported(&event_name(bytes)).await?.pop();
@@ -196,6 +197,8 @@ impl Recorder<'_> {
             };
             blocking(mark).await?;
         }
+        // After the inputs: a run can read a table, and write it to another path.
+        self.record_symlinks(bytes, event.outputs().iter().collect(), Moment::Event).await?;
         if has_written {
             let mut outputs = self.declared_outputs(&this, None).await?;
             outputs.add(event);
@@ -333,7 +336,7 @@ impl Recorder<'_> {
 
     /// The versions of a dataset under all its names, also those that the caller may not read.
     async fn versions(&self, namespace: &str, name: &str) -> Result<Vec<Hash>> {
-        datasets::imported(self.app, &aliases::names(&self.reading, namespace, name).await?, None).await
+        datasets::imported(self.app, &aliases::of(&self.reading, namespace, name).await?, None).await
     }
 
     /// Whether another run may be writing one of the datasets that a run reads.
@@ -393,18 +396,25 @@ impl Recorder<'_> {
         version: Option<&str>,
         progress: &Progress,
     ) -> Result<Hash> {
-        let (project, aliases) =
-            (self.project_name()?, aliases::names(&self.reading, namespace, name).await?);
+        let (project, aliases) = (self.project_name()?, aliases::of(&self.reading, namespace, name).await?);
+        // The name can have moved since the run has read it.
+        if let Some(place) = progress.first_place.filter(|_| !aliases.is_plain()) {
+            let earlier = aliases::before(&self.reading, namespace, name, place).await?;
+            let versions = datasets::imported(self.app, &earlier, version).await?;
+            if let Some(read) = versions.into_iter().rfind(|version| progress.read.contains(version)) {
+                return Ok(read);
+            }
+        }
         let read_in =
             |namespace, name| datasets::read_in(&project, namespace, name, version.unwrap_or_default());
         let once = read_in(namespace, name);
         let (exact, others) = DatasetNames::new(namespace, name, version).divided();
         let mut versions = Vec::new();
-        for (namespace, name) in &aliases {
+        for (namespace, name) in &aliases.names {
             versions.extend(self.app.records().imported(&read_in(namespace, name)).await?);
         }
         versions.extend(datasets::imported(self.app, &aliases, version).await?);
-        let is_unknown = versions.is_empty();
+        let is_unknown = versions.is_empty() && self.app.records().imported(&exact).await?.is_empty();
         while let Some(known) = self.version_to_read(&versions, version.is_some(), progress) {
             if progress.read.contains(&known) || !self.is_abandoned(known).await? {
                 return Ok(known);
