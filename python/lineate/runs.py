@@ -13,6 +13,7 @@ import os
 import platform
 import subprocess
 import sys
+import warnings
 from collections.abc import Iterable, Mapping
 from importlib import metadata
 from pathlib import Path
@@ -98,13 +99,18 @@ class Run:
         the path. The result is a version of the model `base_NAME`, with the parameters `name`, `revision` and `sha256`.
         The weights are not uploaded: its only file, `SHA256SUMS`, has their hashes. Hidden files do not count.
 
-        If a model of the project has these files already, it is the result, whatever its name is. So is one with other
-        files of the same name and commit. A parameter of the run keeps the name, revision and hash that it had here.
+        If a model of the project has these files already, it is the result, whatever its name is. Other files of the same
+        name and commit are another version, which a trace from the earlier one reaches. A parameter of the run keeps
+        the name, revision and hash that it had here.
         """
         local = _base_models.Local.read(path, name, revision)
         base = _base_models.recorded(self._store._client, self._message.project, local)
+        is_new = base.node not in self._inputs
         self._add_inputs({base.node: "base_model"})
         self.parameters({f"base_model.{base.name.partition('/')[2]}": local})
+        if is_new and (made := [node for node in self._message.outputs if node.startswith("model:")]):
+            late = f"{base.node} is not in the lineage of {', '.join(made)}, which this run has registered already"
+            warnings.warn(f"{late}; call `base_model` before `model`", stacklevel=2)
         return base
 
     def outputs(self, *nodes: str) -> None:

@@ -2,9 +2,11 @@
 
 import asyncio
 import hashlib
+import itertools
 import os
 import shutil
 import subprocess
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 import lineate
@@ -81,15 +83,55 @@ def test_a_trace_finds_all_that_was_tuned_from_the_same_files(store, tmp_path):
     assert store.verify()
 
 
-def test_parts_of_one_commit_are_one_model_unless_a_file_differs(store, tmp_path):
-    base = tune(store, "first", snapshot(tmp_path / "a", FILES))
-    assert tune(store, "second", snapshot(tmp_path / "b", FILES | {"tokenizer.json": b"words"})) == base
-    assert base.parameters["sha256"] not in str(last_run(store, tmp_path)["parameters"])
-    assert tune(store, "third", snapshot(tmp_path / "c", FILES | {"model.safetensors": b"changed"})) != base
+@pytest.mark.parametrize("order", list(itertools.permutations(["part", "whole", "copy"])), ids="-".join)
+def test_the_same_files_have_one_version_whatever_came_before(store, tmp_path, order):
+    more = FILES | {"tokenizer.json": b"words"}
+    paths = {"part": snapshot(tmp_path / "a", FILES), "whole": snapshot(tmp_path / "b", more)}
+    paths["copy"] = written(tmp_path / "copy", more)
+    bases = {name: tune(store, name, paths[name]) for name in order}
+    assert bases["whole"] == bases["copy"]
+    assert tuned_from(store, bases["copy"]) >= {"model:main/whole@v1", "model:main/copy@v1"}
+    assert "model:main/part@v1" in tuned_from(store, bases["part"])
+
+
+def test_a_trace_finds_later_parts_of_one_commit_unless_a_file_differs(store, tmp_path):
+    base, more = tune(store, "first", snapshot(tmp_path / "a", FILES)), FILES | {"tokenizer.json": b"words"}
+    later = tune(store, "second", snapshot(tmp_path / "b", more))
+    tune(store, "copied", written(tmp_path / "copy", more))
+    tune(store, "third", snapshot(tmp_path / "c", FILES | {"model.safetensors": b"changed"}))
+    assert tuned_from(store, base) == {later.node, *(f"model:main/{name}@v1" for name in ("first", "second", "copied"))}
     # A branch can move.
     branch = {"name": "lm", "revision": "main"}
     before = tune(store, "fourth", written(tmp_path / "d", {"a": b"1", "b": b"2"}), **branch)
-    assert tune(store, "fifth", written(tmp_path / "d", {"c": b"3"}), **branch) != before
+    tune(store, "fifth", written(tmp_path / "d", {"c": b"3"}), **branch)
+    assert tuned_from(store, before) == {"model:main/fourth@v1"}
+
+
+def test_no_run_waits_for_an_erased_version(store, tmp_path, monkeypatch):
+    monkeypatch.setattr(_base_models, "_PAUSE_S", None)
+    written(tmp_path, {"bert.pt": b"weights", "renamed.pt": b"weights"})
+    base = tune(store, "first", tmp_path / "bert.pt")
+    Lineate(tmp_path, ("--addr", store.address)).json("erase", base.node, "--yes")
+    assert tune(store, "second", tmp_path / "bert.pt").name == base.name
+    assert tune(store, "third", tmp_path / "renamed.pt").name == "main/base_renamed@v1"
+
+
+@pytest.mark.parametrize(("name", "start"), [("患者モデル", "base"), ("患者 v2", "base_v2"), ("++", "base")])
+def test_a_name_that_loses_its_letters_gets_its_hash(store, tmp_path, name, start):
+    base = tune(store, "first", written(tmp_path / "lm", FILES), name=name)
+    assert base.name == f"main/{start}_{sha256(f'base {name}'.encode())[:8]}@v1"
+
+
+def test_a_base_model_after_the_model_is_warned_of(store, tmp_path):
+    early, late = (written(tmp_path / name, {"w": name.encode()}) for name in ("early", "late"))
+    with store.run("tune") as run, warnings.catch_warnings():
+        warnings.simplefilter("error")
+        run.base_model(early)
+        run.model("tuned", {"weights": b"tuned"})
+        run.base_model(early)
+        with pytest.warns(UserWarning, match="base_late@v1 is not in the lineage of model:main/tuned@v1") as warned:
+            base = run.base_model(late)
+    assert warned[0].filename == __file__ and tuned_from(store, base) == set()
 
 
 def test_runs_that_begin_together_name_one_version(store, tmp_path):
@@ -103,7 +145,7 @@ def test_runs_that_begin_together_name_one_version(store, tmp_path):
 def test_a_run_that_died_while_recording_blocks_no_other(store, tmp_path, monkeypatch):
     monkeypatch.setattr(_base_models, "_PATIENCE_S", 0.3)
     path = written(tmp_path / "lm", FILES)
-    assert _base_models._claim(store._client, "main", _base_models.Local.read(path, None, None))
+    assert _base_models._claim(store._client, "main", _base_models.Local.read(path, None, None), [])
     base = tune(store, "first", path)
     assert tune(store, "second", path) == base and len(tuned_from(store, base)) == 2
 
