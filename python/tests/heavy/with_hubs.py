@@ -71,7 +71,7 @@ class Machines:
         return environment(tool).run("python", *arguments, cwd=self.directory, **variables)
 
     def tuned_from(self, base):
-        nodes = self.server.client.json("trace", f"model:{base}", "--down")["nodes"]
+        nodes = self.server.client.json("trace", f"model:{base}@v1", "--down")["nodes"]
         found = {node["title"].removeprefix("model:main/") for node in nodes if node["kind"] == "model"}
         return found - {f"{base}@v1"}
 
@@ -125,9 +125,9 @@ def test_hugging_face(machines, tmp_path):
     assert (snapshot / "vocab.txt").exists()
     for model, directory in (("elsewhere", copy), ("later", snapshot)):
         with machines.store.run("tune") as run:
-            assert run.base_model(directory) == base
+            assert (run.base_model(directory) == base) == (directory == copy)
             run.model(model)
-    expected = {"complaints@v1", "elsewhere@v1", "later@v1"}
+    expected = {"complaints@v1", "elsewhere@v1", "later@v1", "base_sentence_transformers_all_minilm_l6_v2@v2"}
     assert machines.tuned_from("base_sentence_transformers_all_minilm_l6_v2") == expected
     assert machines.store.model("complaints").datasets == ["main/complaints@v1"]
 
