@@ -1,10 +1,13 @@
 """Stages, renames and deletions with MLflow's own client, and uploads that are cut off."""
 
+import contextlib
 import json
 import re
 import socket
 import time
+import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import churn
 import lineate
@@ -54,6 +57,31 @@ def refusal(call, *arguments, **options):
     with pytest.raises(MlflowException) as refused:
         call(*arguments, **options)
     return f"{refused.value.error_code} {refused.value.message}"
+
+
+@contextlib.contextmanager
+def recording(server):
+    """A list that gets the ids of the records that were made meanwhile, oldest first."""
+    first, ids = server.client.json("cluster", "status")["ledger_entries"], []
+    yield ids
+    query = f"SELECT id FROM system.lineage_nodes WHERE entry >= {first} AND kind <> 'agent' ORDER BY entry"
+    ids += [json.loads(row)["id"] for row in server.client.run("sql", query, "--format", "json").stdout.splitlines()]
+
+
+def erase(server, *nodes):
+    """Erases the texts of those nodes that have any."""
+    ran = [server.client.run("erase", node, "--yes") for node in nodes]
+    assert any(one.code == 0 for one in ran) and all(one.code == 0 or "principal" in one.stderr for one in ran), ran
+
+
+def artifact(server, method, path, content=None):
+    """The status and the body of an answer about a file."""
+    url = f"http://{server.address}/api/2.0/mlflow-artifacts/artifacts/{path}"
+    try:
+        with urllib.request.urlopen(urllib.request.Request(url, content, method=method)) as answer:
+            return answer.status, answer.read()
+    except urllib.error.HTTPError as refused:
+        return refused.code, refused.read()
 
 
 def test_versions_move_through_stages(client):
@@ -242,3 +270,102 @@ def test_an_upload_that_is_cut_off_and_repeated_is_stored_once(server):
     assert (records(), stored() == content) == (before + 5, True)
     other = content[:PART_BYTES] + b"b" * PART_BYTES
     assert b" 200 " in send(other, len(other)) and stored() == other
+
+
+def test_erasing_and_removing_change_no_number_and_no_stage(server, client):
+    client.create_registered_model("m")
+    register(client, "m", "v1", "v2", "v3")
+    server.client.json("remove", "model:m@v3", "--yes")
+    with recording(server) as requests:
+        client.delete_registered_model("m")
+    client.create_registered_model("m")
+    register(client, "m", "v4", "v5", "v6", "v7")
+    with recording(server) as later:
+        client.transition_model_version_stage("m", "1", "Production")
+        client.transition_model_version_stage("m", "3", "Production", archive_existing_versions=True)
+        client.transition_model_version_stage("m", "4", "Production")
+        client.delete_model_version("m", "4")
+    client.set_registered_model_alias("m", "champion", "3")
+
+    def check():
+        listed = sorted((one.version, one.current_stage) for one in client.search_model_versions("name = 'm'"))
+        assert listed == [("1", "Archived"), ("2", "None"), ("3", "Production")]
+        loaded = [weights(f"models:/m{which}") for which in ("/Production", "@champion", "/3", "/1")]
+        assert loaded == ["v6", "v6", "v6", "v4"]
+
+    check()
+    for nodes in (["model:m@v4"], ["model:m@v7", "model:m@v1"], requests + later):
+        erase(server, *nodes)
+        check()
+    server.client.json("remove", "model:m@v2", "--yes")
+    check()
+
+
+def test_versions_that_are_registered_at_once_have_no_gaps(client):
+    def create(_):
+        return int(client.create_model_version("Parallel", "s3://bucket/model").version)
+
+    for _ in range(3):
+        client.create_registered_model("Parallel")
+        with ThreadPoolExecutor(12) as pool:
+            assert sorted(pool.map(create, range(12))) == list(range(1, 13))
+        client.delete_registered_model("Parallel")
+
+
+def test_a_deletion_keeps_the_versions_that_have_another_name_in_mlflow(server, client):
+    client.create_registered_model("Two-Names")
+    register(client, "Two-Names", "erased", "kept")
+    erase(server, "model:two_names@v1")
+    client.delete_registered_model("two_names")
+    assert weights("models:/Two-Names/2") == "kept" and client.search_model_versions("name = 'two_names'") == []
+
+
+def test_erasing_a_deletion_brings_no_file_back(server, client):
+    for deleted in ("0/y/ada", "0/y/ada/f"):
+        artifact(server, "PUT", "0/y/ada/f", b"first")
+        with recording(server) as second:
+            artifact(server, "PUT", "0/y/ada/f", b"second")
+        with recording(server) as deletion:
+            artifact(server, "DELETE", deleted)
+        for records in (deletion, second):
+            erase(server, *records)
+            assert artifact(server, "GET", "0/y/ada/f")[0] == 404
+            assert get_artifact_repository("mlflow-artifacts:/0/y").list_artifacts() == []
+
+
+def test_a_file_outlives_the_erasure_of_the_one_that_it_replaced(server):
+    with recording(server) as first:
+        artifact(server, "PUT", "0/z/f", bytes(2 * PART_BYTES) + b"one")
+    artifact(server, "PUT", "0/z/f", bytes(2 * PART_BYTES) + b"two")
+    erase(server, *first)
+    assert artifact(server, "GET", "0/z/f") == (200, bytes(2 * PART_BYTES) + b"two")
+
+
+@pytest.mark.parametrize("part", [0, 1])
+def test_a_file_with_an_erased_part_is_refused(server, client, part):
+    with recording(server) as records:
+        artifact(server, "PUT", f"0/p{part}/f", bytes(PART_BYTES) + b"end")
+    erase(server, records[part])
+    status, body = artifact(server, "GET", f"0/p{part}/f")
+    assert status == 400 and b"was erased" in body
+    name = client.create_registered_model(f"Cut{part}").name
+    assert "was erased" in refusal(client.create_model_version, name, f"mlflow-artifacts:/0/p{part}")
+
+
+def test_a_report_does_not_read_the_tags_of_its_experiment(tmp_path):
+    with serving(tmp_path, LINEATE_LOG="lineate=debug") as server:
+        client = MlflowClient(f"http://{server.address}")
+        experiment = client.create_experiment("tagged")
+        run = client.create_run(experiment).info.run_id
+        client.delete_experiment(experiment)
+        client.restore_experiment(experiment)
+
+        def read_for_a_report(step):
+            before = server.reports_read()
+            client.log_metric(run, "loss", 1.0, step=step)
+            return server.reports_read() - before
+
+        few = read_for_a_report(0)
+        for number in range(20):
+            client.set_experiment_tag(experiment, "number", number)
+        assert read_for_a_report(1) == few

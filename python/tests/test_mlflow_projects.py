@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 import mlflow
 import pytest
 from mlflow import MlflowClient
+from mlflow.entities import ViewType
 from mlflow.exceptions import MlflowException
 from mlflow.tracking.request_header import registry
 from mlflow.tracking.request_header.abstract_request_header_provider import RequestHeaderProvider
@@ -112,8 +113,7 @@ def test_each_project_has_its_own_experiments_files_and_models(server):
     for project in ("shop", "ads"):
         apply(server, project)
     admin = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
-    grant = ("--token", admin, "access", "grant", "ann", "--role", "write", "--project", "ads")
-    writer = server.client.json(*grant)["token"]
+    writer = grant(server, admin, "ann", "write", "ads")
     with calling(admin) as client:
         shop = train(client, "of shop")
     with calling(writer) as client:
@@ -138,3 +138,68 @@ def test_each_project_has_its_own_experiments_files_and_models(server):
     server.client.json("--token", admin, "default-project", "ads")
     with calling(admin) as client:
         assert client.get_experiment(experiment).name == "only of ads"
+
+
+def grant(server, admin, name, role, project):
+    return server.client.json("--token", admin, "access", "grant", name, "--role", role, "--project", project)["token"]
+
+
+def test_deletions_of_the_former_default_project_stay_there(server):
+    for project in ("shop", "ads"):
+        apply(server, project)
+    with calling("", "ads") as client:
+        ads = train(client, "of ads")
+        client.set_registered_model_alias("fraud", "champion", "1")
+    with calling("") as client:
+        shop = train(client, "of shop")
+        client.set_model_version_tag("fraud", "1", "of", "shop")
+        client.delete_registered_model("fraud")
+        client.delete_experiment(shop.experiment_id)
+    server.client.json("default-project", "ads")
+    with calling("") as client:
+        assert seen(client) == ([ads.run_id], "of ads")
+        champion = client.get_model_version_by_alias("fraud", "champion")
+        assert (champion.version, champion.tags) == ("1", {})
+        assert sorted(one.name for one in client.search_experiments(ViewType.ALL)) == ["Default", "fraud"]
+        client.log_metric(ads.run_id, "auc", 0.6)
+        client.create_run(ads.experiment_id)
+    with calling("", "shop") as client:
+        assert client.search_registered_models() == []
+        assert client.get_experiment(shop.experiment_id).lifecycle_stage == "deleted"
+
+
+def test_a_name_in_a_project_that_the_caller_cannot_read_is_free(server):
+    MlflowClient().create_registered_model("fraud", description="of default")
+    apply(server, "shop")
+    admin = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
+    with calling(grant(server, admin, "ann", "write", "shop")) as client:
+        assert not client.create_registered_model("fraud").description
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_only_an_operator_changes_the_default_project(server, is_chosen):
+    MlflowClient().create_experiment("early")
+    admin = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
+    file = server.client.write("shop.yaml", DEFINITIONS.format("shop"))
+
+    def default():
+        return server.client.json("--token", admin, "show")["default_project"]
+
+    writer = grant(server, admin, "ann", "write", "shop")
+    assert "needs the role `operate`" in server.client.run("--token", writer, "apply", file).stdout
+    assert "nothing to change" in server.client.run("--token", writer, "apply", file).stdout
+    # A server that is killed between the two commands of an operator's request leaves the same state.
+    server.client.json("--token", admin, "apply", file, "--plan")
+    assert default() == "default"
+    if is_chosen:
+        server.client.json("--token", admin, "default-project", "default")
+    printed = server.client.run("--token", admin, "apply", file).stdout
+    assert default() == ("default" if is_chosen else "shop")
+    assert ("nothing to change" if is_chosen else "`shop` becomes the default project") in printed
+    assert "nothing to change" in server.client.run("--token", admin, "apply", file).stdout
+
+
+def test_a_default_project_that_was_chosen_stays(server):
+    MlflowClient().create_experiment("early")
+    server.client.json("default-project", "default")
+    assert "stays `default`" in apply(server, "shop") and server.client.json("show")["default_project"] == "default"

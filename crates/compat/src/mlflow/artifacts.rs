@@ -23,13 +23,13 @@ use axum::{
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_node::api::{ForeignMetadata, Imported, SourceRequest};
 use lineate_service::{App, Error, Result, writes::uploads};
-use lineate_types::{Name, RunRef};
+use lineate_types::{Hash, Name, RunRef};
 use serde_json::{Value, json};
 
 use super::{
-    MlflowError, logged_models, name, number,
+    MlflowError, logged_models, marks, name,
     parts::{self, Parts},
-    past::{self, Past},
+    past,
     registry::{self, Origin},
     runs,
     scope::{Key, Scope},
@@ -44,14 +44,11 @@ pub(super) const RUNS: &str = "runs:/";
 const NOW: i64 = i64::MAX;
 /// Bytes of the path of a file. It is also found by each directory above it.
 const PATH_BYTES: usize = 4_096;
-/// How the deletion of a file or directory is kept.
-const DELETION: &str = "artifact deletion";
 
 /// A stored file.
 struct Artifact {
     /// Below the directory that was asked for.
     path: String,
-    bytes: i64,
     parts: Parts,
 }
 
@@ -64,8 +61,11 @@ pub(super) async fn write(
 ) -> std::result::Result<Json<Value>, MlflowError> {
     let app = Scope::new(app, &headers)?.writing()?;
     check_changeable(&path)?;
-    let file = parts::write(&app, &path, body).await?;
-    record(&app, "artifact", &path, &file).await?;
+    let replaced = app.named(&file_named(&path)).await?.pop();
+    let file = parts::write(&app, &path, replaced, body).await?;
+    let parents = path.match_indices('/').filter_map(|(at, _)| path.get(..at));
+    let names = parents.map(directory_named).chain([file_named(&path)]).collect();
+    record(&app, "artifact", &path, run_of(&app, &path), &file, names).await?;
     Ok(Json(json!({})))
 }
 
@@ -79,28 +79,45 @@ pub(super) async fn delete(
     // A caller that may not write here would find nothing, and take that for a success.
     app.existing_project()?;
     check_changeable(path)?;
-    if newest(&app, path).await?.is_some() || !below(&app, path).await?.is_empty() {
-        record(&app, DELETION, path, &json!({"path": path})).await?;
+    let mut shown = Vec::new();
+    for file in past::read(&app, &[file_named(path), directory_named(path)]).await?.into_iter().flatten() {
+        if !marks::is_hidden(&app, file.record).await? {
+            shown.push(file.record);
+        }
+    }
+    if !shown.is_empty() {
+        let note = record(&app, "artifact deletion", path, None, &json!({"path": path}), Vec::new()).await?;
+        marks::hide(&app, note, &shown).await?;
     }
     Ok(Json(json!({})))
 }
 
-/// Records that a path was written or deleted. It is also found by each directory above it.
-async fn record(app: &Scope, kind: &'static str, path: &str, change: &Value) -> Result<()> {
-    let names =
-        parents(path).map(|parent| name("directory", &[parent])).chain([name(kind, &[path])]).collect();
+/// Records that a path was written or deleted.
+async fn record(
+    app: &Scope,
+    kind: &str,
+    path: &str,
+    run: Option<RunRef>,
+    change: &Value,
+    names: Vec<Key>,
+) -> Result<Hash> {
     let event = Some(change.to_string().into_bytes());
     let source = SourceRequest {
         project: app.project_to_write().await?,
         location: format!("{SCHEME}{path}"),
-        run: run_of(app, path).filter(|_| kind != DELETION),
+        run,
         foreign: ForeignMetadata { time: None, name: Some(kind.to_owned()), event },
     };
-    past::import(app, None, names, Imported::Source(source)).await.map(drop)
+    past::import(app, None, names, Imported::Source(source)).await
 }
 
-fn parents(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').filter_map(|(at, _)| path.get(..at))
+fn file_named(path: &str) -> Key {
+    name("artifact", &[path]).unmixed()
+}
+
+/// The name of all files in and below a directory.
+fn directory_named(path: &str) -> Key {
+    name("directory", &[path]).unmixed()
 }
 
 fn check_changeable(path: &str) -> Result<()> {
@@ -150,37 +167,24 @@ pub(super) async fn read(
     Ok((headers, body).into_response())
 }
 
-/// What happened to an `artifact` or in a `directory`, oldest first. That includes the deletions of the directories above it.
-async fn changes(app: &Scope, kind: &'static str, path: &str) -> Result<Vec<Past>> {
-    // No such path was ever written.
-    if path.len() > PATH_BYTES {
-        return Ok(Vec::new());
-    }
-    let deleted = parents(path).chain([path]).map(|path| name(DELETION, &[path]));
-    let names: Vec<Key> = deleted.chain([name(kind, &[path])]).collect();
-    let mut changes: Vec<Past> = past::read(app, &names).await?.into_iter().flatten().collect();
-    changes.sort_by_key(|change| change.seq);
-    Ok(changes)
-}
-
 /// The parts of a file as it was written last, if there is such a file.
 async fn newest(app: &Scope, path: &str) -> Result<Option<Parts>> {
-    Ok(changes(app, "artifact", path).await?.last().and_then(|last| Parts::of(&last.fields)))
+    let Some(last) = past::read_one(app, file_named(path)).await?.pop() else { return Ok(None) };
+    Ok(if marks::is_hidden(app, last.record).await? { None } else { Parts::of(&last.fields) })
 }
 
 /// The files in and below a directory, each as it was written last.
 async fn below(app: &Scope, directory: &str) -> Result<Vec<Artifact>> {
-    let mut newest: BTreeMap<String, Artifact> = BTreeMap::new();
-    for past in changes(app, "directory", directory).await? {
-        let Some(path) = text(&past.fields, "path") else { continue };
-        if past.call == DELETION {
-            newest.retain(|file, _| file != path && inside(file, path).is_none());
-        } else if let Some((relative, parts)) = inside(path, directory).zip(Parts::of(&past.fields)) {
-            let bytes = number(&past.fields, "bytes").unwrap_or_default();
-            newest.insert(path.to_owned(), Artifact { path: relative.to_owned(), bytes, parts });
+    let written = past::read_one(app, directory_named(directory)).await?;
+    let by_path =
+        written.iter().filter_map(|file| Some((inside(text(&file.fields, "path")?, directory)?, file)));
+    let (newest, mut files): (BTreeMap<_, _>, _) = (by_path.collect(), Vec::new());
+    for (path, file) in newest {
+        if !marks::is_hidden(app, file.record).await? {
+            files.extend(Parts::of(&file.fields).map(|parts| Artifact { path: path.to_owned(), parts }));
         }
     }
-    Ok(newest.into_values().collect())
+    Ok(files)
 }
 
 /// A path relative to a directory, if it is below that.
@@ -201,9 +205,11 @@ pub(super) async fn list(
         Some(version) => {
             version.files(&app).await?.into_iter().map(|file| (file.path, file.bytes.into())).collect()
         }
-        None => {
-            below(&app, directory).await?.into_iter().map(|file| (file.path, file.bytes.into())).collect()
-        }
+        None => below(&app, directory)
+            .await?
+            .into_iter()
+            .map(|file| (file.path, file.parts.bytes.into()))
+            .collect(),
     };
     for (path, bytes) in sizes {
         let (entry, file) = match path.split_once('/') {
@@ -255,7 +261,7 @@ pub(super) async fn uri_of_version(
     let Some((own, path)) = own.zip(uri.strip_prefix(SCHEME)) else { return Ok(uri) };
     let path = path.trim_matches('/');
     let is_own = VersionPath::of(path).is_some()
-        || !app.named(&name("artifact", &[path])).await?.is_empty()
+        || !app.named(&file_named(path)).await?.is_empty()
         || was_replaced(app, path, registered_ms).await?;
     Ok(if is_own { own } else { uri })
 }
@@ -267,9 +273,11 @@ pub(super) fn uri_of_own_files(model: &Name, version: u32) -> String {
 
 /// Whether a file that was in a directory at a time was written again or deleted afterwards.
 async fn was_replaced(app: &Scope, directory: &str, since_ms: i64) -> Result<bool> {
-    let written = changes(app, "directory", directory).await?;
-    if written.iter().any(|change| change.call == DELETION && change.time_ms >= since_ms) {
-        return Ok(true);
+    let written = past::read_one(app, directory_named(directory)).await?;
+    for file in &written {
+        if marks::is_hidden(app, file.record).await? {
+            return Ok(true);
+        }
     }
     let paths = |is_later: bool| -> BTreeSet<&str> {
         let files = written.iter().filter(|file| (file.time_ms > since_ms) == is_later);
@@ -289,8 +297,8 @@ async fn uri_at(app: &Scope, source: &str, at_ms: i64) -> std::result::Result<St
         let (found, root) = runs::find(app, run).await?;
         let place = format!("{root}/{run}/artifacts/{path}").trim_end_matches('/').to_owned();
         let Some(directory) = place.strip_prefix(SCHEME) else { return Ok(place) };
-        let written = past::read_one(app, name("directory", &[directory])).await?;
-        let first_file = written.iter().find(|file| file.call != DELETION).map(|file| file.time_ms);
+        let written = past::read_one(app, directory_named(directory)).await?;
+        let first_file = written.first().map(|file| file.time_ms);
         // A version can be registered before its files are there.
         for at_ms in [at_ms, NOW] {
             if first_file.is_some_and(|written_ms| written_ms <= at_ms) {

@@ -111,7 +111,29 @@ pub(super) fn id_of_number(number: u64) -> String {
 }
 
 fn named(id: &str) -> Key {
-    name("experiment", &[id])
+    name("experiment", &[id]).unmixed()
+}
+
+/// The name of some records that belong to an experiment.
+pub(super) fn part(kind: &'static str, id: &str) -> Key {
+    name(kind, &[id]).part_of(named(id))
+}
+
+/// The name of the requests that deleted or restored an experiment.
+fn deletions(id: &str) -> Key {
+    part("deletions of experiment", id)
+}
+
+/// Like [`Experiment::check_active`], but the tags of an experiment that is in use are not read.
+///
+/// # Errors
+/// It was deleted.
+pub(super) async fn check_active(app: &Scope, id: &str) -> lineate_service::Result<()> {
+    let Some(last) = app.named(&deletions(id)).await?.pop() else { return Ok(()) };
+    if past::of_records(app, vec![last]).await?.iter().any(|last| last.call == "experiments/restore") {
+        return Ok(());
+    }
+    read(app, id).await?.as_ref().map_or(Ok(()), Experiment::check_active)
 }
 
 /// The request that created an experiment.
@@ -213,7 +235,9 @@ pub(super) async fn rename(request: &Request) -> MlflowReply {
 /// Records a tag of an experiment, or that it is deleted or restored, with its runs.
 pub(super) async fn change(request: &Request) -> MlflowReply {
     let experiment = find(&request.app, request.text("experiment_id")?).await?;
-    past::note(request, None, vec![named(&experiment.id)], request.foreign("")).await?;
+    let is_tag = request.call.ends_with("-tag");
+    let names = [named(&experiment.id)].into_iter().chain((!is_tag).then(|| deletions(&experiment.id)));
+    past::note(request, None, names.collect(), request.foreign("")).await?;
     Ok(json!({}))
 }
 
@@ -232,7 +256,8 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     let filter = Filter::of(fields, &SEARCHED)?;
     let orders = Orders::of(fields, "creation_time DESC", &SEARCHED)?;
     let created = past::read_one(&request.app, name("experiments", &[])).await?;
-    let ids: Vec<String> = created.iter().filter_map(id_in).chain([DEFAULT_ID.to_owned()]).collect();
+    let (ids, mut seen) = (created.iter().filter_map(id_in).chain([DEFAULT_ID.to_owned()]), BTreeSet::new());
+    let ids: Vec<String> = ids.filter(|id| seen.insert(id.clone())).collect();
     let names: Vec<Key> = ids.iter().map(|id| named(id)).collect();
     let requests = past::read(&request.app, &names).await?;
     let all = ids.iter().zip(&requests).filter_map(|(id, requests)| Experiment::new(id, requests));

@@ -89,7 +89,7 @@ pub(super) async fn of_run(
 ) -> Result<Option<String>, MlflowError> {
     let is_wanted =
         |fields: &Value| text(fields, "source_run_id") == Some(run) && text(fields, "name") == Some(title);
-    let created = past::read_one(app, name("logged models", &[experiment])).await?;
+    let created = past::read_one(app, experiments::part("logged models", experiment)).await?;
     for model in created.iter().rev().filter(|created| created.time_ms <= at_ms && is_wanted(&created.fields))
     {
         let mut requests = past::read_one(app, named(&model.call)).await?;
@@ -169,7 +169,8 @@ pub(super) async fn create(request: &Request) -> MlflowReply {
     let id = format!("m-{}", Uuid::new_v4().simple());
     // The id is not in the request, so it is kept as the name of the event.
     let foreign = ForeignMetadata { name: Some(id.clone()), ..request.foreign("creation_timestamp_ms") };
-    past::note(request, run, vec![named(&id), name("logged models", &[experiment])], foreign).await?;
+    past::note(request, run, vec![named(&id), experiments::part("logged models", experiment)], foreign)
+        .await?;
     get(request, &id).await
 }
 
@@ -215,7 +216,7 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     }
     let mut found = Vec::new();
     for experiment in experiments::searched(request).await? {
-        let all = past::read_one(app, name("logged models", &[&experiment.id])).await?;
+        let all = past::read_one(app, experiments::part("logged models", &experiment.id)).await?;
         let names: Vec<Key> = all.iter().map(|created| named(&created.call)).collect();
         let reported_in: Vec<Key> = all.iter().map(|created| measured(&created.call)).collect();
         let (changes, reports) = (past::read(app, &names).await?, past::read(app, &reported_in).await?);
@@ -296,7 +297,7 @@ mod tests {
     use super::*;
 
     fn report(call: &str, fields: Value) -> Past {
-        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1 }
+        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1, record: lineate_types::Hash::of(b"") }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! - Versions of registered models are models, and aliases are aliases.
 //! - Answers are computed from the requests that came before, which the records keep (`past`). So what was erased is gone here, too.
 //! - A request is about one project (`scope`).
-//! - What is deleted is hidden from clients of MLflow, and stays in the lineage.
+//! - What is deleted is hidden from clients of MLflow, and stays in the lineage. No erasure brings back files or versions (`marks`).
 //! - A version keeps the files that its source named when it was registered. The request is kept with that location added.
 //!
 //! Deliberately absent: deleting aliases and renaming models, which lookups use, and the routes of MLflow's own pages.
@@ -14,6 +14,7 @@ mod experiments;
 mod filter;
 mod logged_models;
 mod made_up_name;
+mod marks;
 mod newest_points;
 mod parts;
 mod past;

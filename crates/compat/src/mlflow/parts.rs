@@ -1,6 +1,7 @@
 //! The content of a file, in parts that are erasable texts.
 //!
-//! Invariant: a full part is recorded once for its path, place and content. So an upload that is cut off and repeated takes no more room.
+//! Invariant: a full part is recorded once for its path, place and content, until a file with that path is complete. So an upload that is
+//! cut off and repeated takes no more room, and a file shares no part with the one that it replaces.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use uuid::Uuid;
 
 use super::{
     artifacts::SCHEME,
-    list, past,
+    list, number, past,
     scope::{Key, Scope},
     text,
 };
@@ -29,8 +30,14 @@ use crate::events_of;
 /// How long an upload may pause.
 const PAUSE: Duration = Duration::from_secs(60);
 
+/// The parts of a file.
+pub(super) struct Parts {
+    pub(super) bytes: usize,
+    records: Records,
+}
+
 /// Where the parts of a file are.
-pub(super) enum Parts {
+enum Records {
     /// They are the records of the upload with this id.
     OfUpload(String),
     /// They are these records, some of which are from earlier uploads.
@@ -40,22 +47,33 @@ pub(super) enum Parts {
 impl Parts {
     /// The parts that the description of a file names; none if it is no such description.
     pub(super) fn of(file: &Value) -> Option<Self> {
-        if let Some(upload) = text(file, "upload") {
-            return Some(Self::OfUpload(upload.to_owned()));
-        }
-        file.get("parts")?;
-        list(file, "parts").map(|id| id.as_str()?.parse().ok()).collect::<Option<_>>().map(Self::Listed)
+        let records = match text(file, "upload") {
+            Some(upload) => Records::OfUpload(upload.to_owned()),
+            None => Records::Listed(
+                list(file, "parts").map(|id| id.as_str()?.parse().ok()).collect::<Option<_>>()?,
+            ),
+        };
+        Some(Self { bytes: number(file, "bytes")?.try_into().ok()?, records })
     }
 
     /// Their texts, in order.
+    ///
+    /// # Errors
+    /// One was erased.
     pub(super) async fn texts(self, app: &Scope) -> Result<Vec<Commitment>> {
-        let records = match self {
-            Self::OfUpload(upload) => app.named(&of_upload(&upload)).await?,
-            Self::Listed(records) => records,
+        let records = match self.records {
+            Records::OfUpload(upload) => app.named(&of_upload(&upload)).await?,
+            Records::Listed(records) => records,
         };
         let app = app.clone();
-        blocking(move || events_of(&app, &records)).await
+        let texts =
+            blocking(move || Ok(app.records().not_erased(&events_of(&app, &records)?, |text| *text))).await?;
+        if texts.len() < self.bytes.div_ceil(limits::SEALED_TEXT_BYTES) { Err(erased()) } else { Ok(texts) }
     }
+}
+
+fn erased() -> Error {
+    Error::Invalid("a part of this file was erased; upload the file again, or delete it".into())
 }
 
 fn of_upload(upload: &str) -> Key {
@@ -69,18 +87,20 @@ fn of_upload(upload: &str) -> Key {
 pub(super) async fn read(app: Scope, part: Commitment) -> Result<Bytes> {
     let read = move || match app.records().open_text(part)? {
         OpenedText::Text(bytes) => Ok(bytes.into()),
-        OpenedText::Erased => Err(Error::Invalid("a part of this file was erased".into())),
+        OpenedText::Erased => Err(erased()),
     };
     blocking(read).await
 }
 
-/// Records the content of a file as it arrives. Returns the description of the file.
+/// Records the content of a file as it arrives. Returns the description of the file. `replaced` is the record of the last one
+/// with its path.
 ///
 /// # Errors
 /// It is too large, pauses for too long or is cut off.
-pub(super) async fn write(app: &Scope, path: &str, body: Body) -> Result<Value> {
+pub(super) async fn write(app: &Scope, path: &str, replaced: Option<Hash>, body: Body) -> Result<Value> {
     let (project, id) = (app.project_to_write().await?, Uuid::new_v4().simple().to_string());
-    let mut upload = Upload { app, project, path, id, records: Vec::new() };
+    let replaced = replaced.map(|record| record.to_hex()).unwrap_or_default();
+    let mut upload = Upload { app, project, path, replaced, id, records: Vec::new() };
     let (mut body, mut part, mut bytes) = (body.into_data_stream(), Vec::new(), 0);
     while let Some(mut piece) = next_piece(&mut body, PAUSE).await? {
         bytes += piece.len();
@@ -121,6 +141,8 @@ struct Upload<'a> {
     app: &'a Scope,
     project: Option<Name>,
     path: &'a str,
+    /// The record of the file that it replaces; empty if there is none.
+    replaced: String,
     id: String,
     /// Its parts so far.
     records: Vec<Hash>,
@@ -131,7 +153,10 @@ impl Upload<'_> {
         // A shorter part is only recorded when the whole file has arrived.
         let once = (part.len() == limits::SEALED_TEXT_BYTES).then(|| {
             let (project, place) = (self.project.as_ref().map_or("", Name::as_str), self.records.len());
-            Key::global("part", &[project, self.path, &place.to_string(), &Hash::of(&part).to_hex()])
+            Key::global(
+                "part",
+                &[project, self.path, &self.replaced, &place.to_string(), &Hash::of(&part).to_hex()],
+            )
         });
         let source = SourceRequest {
             project: self.project.clone(),

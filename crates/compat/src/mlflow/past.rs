@@ -23,6 +23,7 @@ pub(super) struct Past {
     pub(super) time_ms: i64,
     /// Its position in the ledger.
     pub(super) seq: u64,
+    pub(super) record: Hash,
 }
 
 impl Past {
@@ -70,14 +71,15 @@ fn requests(app: &Scope, records: &[Hash]) -> Result<Vec<Past>> {
         let record = app.records().record_of(&entry)?;
         let is_visible = record.project().is_some_and(|project| app.may_use(project));
         let foreign = record.foreign().filter(|_| is_visible);
-        found.extend(
-            foreign.and_then(|foreign| Some((entry.commit_time, entry.seq, foreign.name?, foreign.event?))),
-        );
+        found
+            .extend(foreign.and_then(|foreign| {
+                Some((entry.commit_time, entry.seq, *id, foreign.name?, foreign.event?))
+            }));
     }
-    let read = |(time, seq, call, event): (TimestampUs, _, _, _)| {
+    let read = |(time, seq, record, call, event): (TimestampUs, _, _, _, _)| {
         let (call, event) = (app.records().text(call)?, app.records().text(event)?);
         let fields = read_fields(event.as_bytes()).ok()?;
-        Some(Past { call, fields, time_ms: app.time_us(time) / 1_000, seq })
+        Some(Past { call, fields, time_ms: app.time_us(time) / 1_000, seq, record })
     };
     Ok(found.into_iter().filter_map(read).collect())
 }

@@ -9,13 +9,13 @@ use lineate_ledger::{Record, record};
 use lineate_node::api::{ForeignMetadata, Imported, ModelRequest, PromotionRequest, SourceRequest};
 use lineate_service::{Error, Result, blocking, catalog, models};
 use lineate_state::meta::ModelState;
-use lineate_types::{Name, RunRef, VersionedName};
+use lineate_types::{Hash, Name, NodeKind, NodeRef, RunRef, VersionedName};
 use serde_json::{Value, json};
 
 use super::{
     MlflowError, MlflowReply, Request, artifacts,
     filter::{Column, ColumnValue, Filter, Orders, Searched},
-    list, listed, logged_models, name, number, page, pairs,
+    list, listed, logged_models, marks, name, number, page, pairs,
     past::{self, Past},
     scope::{Key, Scope},
     stage::{Stage, Transition},
@@ -41,10 +41,14 @@ const SEARCHED: Searched = Searched {
 const IS_PROMPT: &str = "mlflow.prompt.is_prompt";
 /// The field that is added to the request that registers a version: where its source had its files.
 const LOCATION: &str = "lineate_storage_location";
-/// Likewise: how many versions the model has here from before it was deleted in MLflow, which then counts from 1 again.
-const EARLIER: &str = "lineate_earlier_versions";
+/// The field that is added to a request that registers or changes versions: their project. Others can have the same names and numbers.
+const PROJECT: &str = "lineate_project";
 /// The tag with the name that a version has here, if its number is another one.
 const NAME_HERE: &str = "lineate.model";
+/// The mark of a model that was deleted with all its versions.
+const DELETED: &str = "deleted";
+/// The second name of the mark of a stage, if the other versions in that stage are archived.
+const ARCHIVING: &str = "archiving";
 
 /// Where the files of a version are from.
 pub(super) struct Origin {
@@ -65,6 +69,7 @@ struct Version {
     number: u32,
     /// Its number in MLflow.
     shown: u32,
+    record: Hash,
     /// The position of its record in the ledger.
     seq: u64,
     stage: Stage,
@@ -96,36 +101,93 @@ struct Registered {
 }
 
 fn named(title: &str) -> Key {
-    name("registered model", &[title])
+    name("registered model", &[title]).unmixed()
 }
 
 fn version_name(model: &str, number: u32) -> Key {
     name("model version", &[model, &number.to_string()])
 }
 
-fn transitions(project: &Name, title: &str) -> Key {
-    Key::global("stages", &[project.as_str(), title])
+/// The name of some marks of a model here.
+fn marked(project: &Name, model: &Name, what: &str) -> Key {
+    Key::global("marks of model", &[project.as_str(), model.as_str(), what])
 }
 
 /// Reads the versions of a registered model, or of all, oldest first. Those that were deleted are missing.
 async fn versions(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
+    let mut versions = changed(app, title).await?;
+    versions.retain(|version| !version.is_deleted && title.is_none_or(|title| version.model == title));
+    Ok(versions)
+}
+
+/// Like [`recorded`], with later requests applied.
+async fn changed(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
+    let Some(project) = app.existing_project()? else { return Ok(Vec::new()) };
     let mut versions = recorded(app, title).await?;
-    versions.retain(|version| title.is_none_or(|title| version.model == title));
     let names: Vec<Key> =
         versions.iter().map(|version| version_name(&version.model, version.number)).collect();
     let later = past::read(app, &names).await?;
     for (version, requests) in versions.iter_mut().zip(&later) {
-        requests.iter().for_each(|past| version.change(past));
+        // Earlier releases named no project, and applied their requests to the versions of all.
+        let since = text(&version.fields, PROJECT).map_or(0, |_| version.seq);
+        let is_here = |past: &&Past| {
+            text(&past.fields, PROJECT).map_or(past.seq > since, |named| named == project.as_str())
+        };
+        requests.iter().filter(is_here).for_each(|past| version.change(past));
+        version.is_deleted |= marks::is_hidden(app, version.record).await?;
     }
-    versions.retain(|version| !version.is_deleted);
-    let Some(project) = app.existing_project()? else { return Ok(versions) };
-    let titles: BTreeSet<String> = versions.iter().map(|version| version.model.clone()).collect();
-    let names: Vec<Key> = titles.iter().map(|title| transitions(&project, title)).collect();
-    let moves: BTreeMap<String, Vec<Past>> = titles.into_iter().zip(past::read(app, &names).await?).collect();
-    for version in &mut versions {
-        moves.get(&version.model).into_iter().flatten().for_each(|past| version.change_stage(past));
+    for of_model in versions.chunk_by_mut(|one, next| one.name == next.name) {
+        let Some(model) = of_model.first().map(|first| first.name.clone()) else { continue };
+        count_anew(app, &project, &model, of_model).await?;
+        set_stages(app, &project, &model, of_model).await?;
     }
     Ok(versions)
+}
+
+/// Deletes the versions of a model here that were recorded before its last deletion, and numbers the others from 1.
+async fn count_anew(app: &Scope, project: &Name, model: &Name, versions: &mut [Version]) -> Result<()> {
+    let Some(deletion) = marks::read(app, &marked(project, model, DELETED)).await?.pop() else {
+        return Ok(());
+    };
+    // The mark is about the last one that the request saw. The ledger also has those that were removed, or recorded meanwhile.
+    let is_earlier = |number: &u32| {
+        let name = VersionedName { name: model.clone(), version: Some(*number) };
+        let wanted = NodeRef::Named { kind: NodeKind::Model, project: Some(project.clone()), name };
+        app.records().resolve(&wanted).is_ok_and(|node| node.seq < deletion.seq)
+    };
+    let seen = app.records().node(deletion.about).and_then(|node| node.version).unwrap_or_default();
+    let earlier = (seen..u32::MAX).take_while(is_earlier).last().unwrap_or(seen);
+    for version in versions {
+        if version.number <= earlier {
+            version.is_deleted = true;
+        } else {
+            version.shown = version.number - earlier;
+            version.tags.insert(NAME_HERE.to_owned(), format!("{}@v{}", version.name, version.number));
+        }
+    }
+    Ok(())
+}
+
+/// Moves the versions of a model here through their stages.
+async fn set_stages(app: &Scope, project: &Name, model: &Name, versions: &mut [Version]) -> Result<()> {
+    let mut moves = BTreeMap::new();
+    for stage in Stage::ALL {
+        let marks = marks::read(app, &marked(project, model, stage.as_str())).await?;
+        moves.extend(marks.into_iter().map(|mark| (mark.seq, (mark, stage))));
+    }
+    let archiving = marks::read(app, &marked(project, model, ARCHIVING)).await?;
+    let archiving: BTreeSet<u64> = archiving.iter().map(|mark| mark.seq).collect();
+    for (mark, stage) in moves.into_values() {
+        for version in &mut *versions {
+            version.stage = match version.record == mark.about {
+                true => stage,
+                false if version.stage == stage && archiving.contains(&mark.seq) => Stage::Archived,
+                false => continue,
+            };
+            version.changed_ms = version.changed_ms.max(mark.time_ms);
+        }
+    }
+    Ok(())
 }
 
 /// Reads the versions of all models, or of those whose names here a registered model can have. Later requests are not applied yet.
@@ -136,11 +198,7 @@ async fn recorded(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
     let read = move || {
         let is_named = |name: &Name| names.as_ref().is_none_or(|names| names.contains(name));
         let states = models::versions(&app, &project, is_named)?;
-        let mut versions = Vec::with_capacity(states.len());
-        for state in &states {
-            versions.extend(version(&app, state, versions.last())?);
-        }
-        Ok(versions)
+        states.iter().filter_map(|state| version(&app, state).transpose()).collect()
     };
     blocking(read).await
 }
@@ -155,8 +213,7 @@ async fn name_here(app: &Scope, title: &str) -> Result<Name> {
     Ok(if is_taken { distinct_name(title) } else { close })
 }
 
-/// `previous` is the version that was read before it, perhaps of another model.
-fn version(app: &Scope, state: &ModelState, previous: Option<&Version>) -> Result<Option<Version>> {
+fn version(app: &Scope, state: &ModelState) -> Result<Option<Version>> {
     let record = app.records().record(&state.record)?;
     let Some(Record::Model(record::Model { run, foreign, .. })) = record else { return Ok(None) };
     let read = |text| app.records().text(text);
@@ -165,18 +222,12 @@ fn version(app: &Scope, state: &ModelState, previous: Option<&Version>) -> Resul
     let fields: Value = event.and_then(|event| serde_json::from_str(&event).ok()).unwrap_or_default();
     let created_ms = app.time_us(state.created) / 1_000;
     let aliases = state.aliases.iter().map(|name| Alias::read(app, state, name));
-    let inherited = previous.filter(|previous| previous.name == state.draft.name).map(Version::earlier);
-    let earlier = number(&fields, EARLIER).and_then(|earlier| u32::try_from(earlier).ok()).or(inherited);
-    let earlier = earlier.filter(|earlier| *earlier < state.version).unwrap_or_default();
-    let mut tags = pairs(&fields, "tags");
-    if earlier > 0 {
-        tags.insert(NAME_HERE.to_owned(), format!("{}@v{}", state.draft.name, state.version));
-    }
     Ok(Some(Version {
         model: title.unwrap_or_else(|| state.draft.name.to_string()),
         name: state.draft.name.clone(),
         number: state.version,
-        shown: state.version - earlier,
+        shown: state.version,
+        record: state.record,
         seq: app.records().entry(&state.record).map_or(0, |entry| entry.seq),
         stage: Stage::None,
         aliases: aliases.collect::<Result<_>>()?,
@@ -184,7 +235,7 @@ fn version(app: &Scope, state: &ModelState, previous: Option<&Version>) -> Resul
         created_ms,
         changed_ms: created_ms,
         description: text(&fields, "description").map(str::to_owned),
-        tags,
+        tags: pairs(&fields, "tags"),
         fields,
         is_deleted: false,
         has_files: state.draft.artifact.is_some(),
@@ -230,19 +281,6 @@ impl Version {
             "model-versions/delete" | "registered-models/delete" => self.is_deleted = true,
             _ => request.change_tag(&mut self.tags),
         }
-    }
-
-    /// Applies a request that moved a version of its model to a stage.
-    fn change_stage(&mut self, request: &Past) {
-        let transition = Transition::of(&request.fields).ok().filter(|_| request.seq > self.seq);
-        if let Some(stage) = transition.and_then(|transition| transition.moves(self.shown, self.stage)) {
-            (self.stage, self.changed_ms) = (stage, self.changed_ms.max(request.time_ms));
-        }
-    }
-
-    /// The versions of its model here that MLflow does not count.
-    const fn earlier(&self) -> u32 {
-        self.number - self.shown
     }
 
     fn json(&self) -> Value {
@@ -395,8 +433,8 @@ pub(super) async fn create(request: &Request) -> MlflowReply {
         foreign: request.foreign(""),
     };
     let (all, this) = (name("registered models", &[]), named(title));
-    // A model that was deleted is created again.
-    let (once, names) = match past::read_one(app, named(title)).await?.is_empty() {
+    // A model that was deleted is created again. A former default project can have the name, too.
+    let (once, names) = match app.named(&this).await?.is_empty() {
         true => (Some(this), vec![all]),
         false => (None, vec![this, all]),
     };
@@ -408,12 +446,37 @@ pub(super) async fn create(request: &Request) -> MlflowReply {
 pub(super) async fn change(request: &Request) -> MlflowReply {
     let (app, title) = (&request.app, request.text("name")?);
     find(app, title).await?;
-    let is_deletion = request.call == "registered-models/delete";
-    let versions = if is_deletion { versions(app, Some(title)).await? } else { Vec::new() };
-    let versions = versions.iter().map(|version| version_name(title, version.number));
-    let names = [named(title)].into_iter().chain(versions).collect();
-    past::note(request, None, names, request.foreign("")).await?;
-    if is_deletion { Ok(json!({})) } else { get(request).await }
+    if request.call == "registered-models/delete" {
+        delete(request, title).await?;
+        return Ok(json!({}));
+    }
+    past::note(request, None, vec![named(title)], request.foreign("")).await?;
+    get(request).await
+}
+
+async fn delete(request: &Request, title: &str) -> Result<()> {
+    let app = &request.app;
+    let (own, others): (Vec<_>, Vec<_>) =
+        changed(app, Some(title)).await?.into_iter().partition(|version| version.model == title);
+    let shown = || own.iter().filter(|version| !version.is_deleted);
+    let names = [named(title)].into_iter().chain(shown().map(|version| version_name(title, version.number)));
+    let note = note_of_versions(request, None, names.collect()).await?;
+    let Some((project, last)) = app.existing_project()?.zip(own.last()) else { return Ok(()) };
+    // The model here can also have versions that MLflow lists under another name. Then the numbers go on.
+    let is_shared = others.iter().any(|other| other.name == last.name && !other.is_deleted);
+    let single = shown().filter(|version| is_shared || version.name != last.name);
+    marks::hide(app, note, &single.map(|version| version.record).collect::<Vec<_>>()).await?;
+    if is_shared {
+        return Ok(());
+    }
+    marks::set(app, note, last.record, vec![marked(&project, &last.name, DELETED)]).await
+}
+
+/// Records a request that changes versions.
+async fn note_of_versions(request: &Request, run: Option<RunRef>, names: Vec<Key>) -> Result<Hash> {
+    let project = request.app.existing_project()?.map(|project| project.as_str().into());
+    let event = Some(request.bytes_with([(PROJECT, project)]));
+    past::note(request, run, names, ForeignMetadata { event, ..request.foreign("") }).await
 }
 
 /// The newest version of a registered model in each stage that is wanted.
@@ -474,11 +537,12 @@ pub(super) async fn create_version(request: &Request) -> MlflowReply {
     // A run can log the model after it has registered it.
     let is_open = artifact.is_empty() && source.starts_with(artifacts::RUNS);
     let location = (!is_open && location != source).then(|| location.into());
-    let earlier = Some(earlier_versions(app, title).await?).filter(|earlier| *earlier > 0);
-    let event = Some(request.bytes_with([(LOCATION, location), (EARLIER, earlier.map(Value::from))]));
+    let project = app.project_to_write().await?;
+    let named = project.as_ref().map(|project| project.as_str().into());
+    let event = Some(request.bytes_with([(LOCATION, location), (PROJECT, named)]));
     let foreign = ForeignMetadata { name: Some(title.to_owned()), event, ..request.foreign("") };
     let model = ModelRequest {
-        project: app.project_to_write().await?,
+        project,
         name: name_here(app, title).await?,
         datasets: Vec::new(),
         artifact,
@@ -492,17 +556,6 @@ pub(super) async fn create_version(request: &Request) -> MlflowReply {
     let versions = versions(app, Some(title)).await?;
     let version = versions.into_iter().find(|version| version.number == made.version);
     Ok(one(&version.ok_or_else(|| unknown("model version", title))?))
-}
-
-/// The versions that a registered model has here and that MLflow does not count: those from before it was last deleted.
-async fn earlier_versions(app: &Scope, title: &str) -> Result<u32> {
-    let recorded = recorded(app, Some(title)).await?;
-    let Some(last) = recorded.iter().rfind(|version| version.model == title) else { return Ok(0) };
-    let is_later_deletion = |past: &Past| past.call == "registered-models/delete" && past.seq > last.seq;
-    // The same name can have been deleted in another project.
-    let was_deleted = past::read_one(app, named(title)).await?.iter().any(is_later_deletion)
-        && versions(app, Some(title)).await?.is_empty();
-    Ok(if was_deleted { last.number } else { last.earlier() })
 }
 
 pub(super) async fn get_version(request: &Request) -> MlflowReply {
@@ -530,10 +583,15 @@ pub(super) async fn download_uri(request: &Request) -> MlflowReply {
 
 /// Records a tag or a description of a version, or that it is deleted.
 pub(super) async fn change_version(request: &Request) -> MlflowReply {
-    let Version { model, number, run_id, .. } = find_version(request).await?;
+    let Version { model, number, run_id, record, .. } = find_version(request).await?;
+    let names = vec![version_name(&model, number)];
+    if request.call == "model-versions/delete" {
+        marks::hide(&request.app, note_of_versions(request, None, names).await?, &[record]).await?;
+        return Ok(json!({}));
+    }
     let run = run_id.map(|run| past::run(&request.app, &run)).transpose()?;
-    past::note(request, run, vec![version_name(&model, number)], request.foreign("")).await?;
-    if request.call == "model-versions/delete" { Ok(json!({})) } else { get_version(request).await }
+    note_of_versions(request, run, names).await?;
+    get_version(request).await
 }
 
 pub(super) async fn set_alias(request: &Request) -> MlflowReply {
@@ -561,13 +619,16 @@ pub(super) async fn transition(request: &Request) -> MlflowReply {
     if let Some(alias) = transition.stage.alias().filter(has_gate) {
         let promotion = PromotionRequest {
             project: Some(project.clone()),
-            model: VersionedName { name: version.name, version: Some(version.number) },
+            model: VersionedName { name: version.name.clone(), version: Some(version.number) },
             alias,
             foreign: ForeignMetadata::default(),
         };
         models::record_promotion(app, app.principal().into(), promotion).await?;
     }
-    past::note(request, None, vec![transitions(&project, &version.model)], request.foreign("")).await?;
+    let note = past::note(request, None, Vec::new(), request.foreign("")).await?;
+    let names = [transition.stage.as_str()].into_iter().chain(transition.archives.then_some(ARCHIVING));
+    let names = names.map(|what| marked(&project, &version.name, what)).collect();
+    marks::set(app, note, version.record, names).await?;
     get_version(request).await
 }
 

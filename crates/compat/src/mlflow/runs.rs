@@ -276,7 +276,7 @@ pub(super) async fn create(request: &Request) -> MlflowReply {
         parameters: Vec::new(),
         foreign: request.foreign("start_time"),
     };
-    let names = vec![named(&id), name("runs", &[&experiment.id])];
+    let names = vec![named(&id), experiments::part("runs", &experiment.id)];
     past::import(app, None, names, Imported::Run(run)).await?;
     get_json(app, &id).await
 }
@@ -347,7 +347,7 @@ async fn check_active(app: &Scope, id: &str, standing: Standing) -> Result<()> {
         return Err(Error::Invalid(format!("the run `{id}` was deleted; restore it first")));
     }
     let Some(experiment) = standing.experiment else { return Ok(()) };
-    experiments::read(app, &experiment).await?.as_ref().map_or(Ok(()), Experiment::check_active)
+    experiments::check_active(app, &experiment).await
 }
 
 /// The state that a status of MLflow means.
@@ -470,7 +470,7 @@ pub(super) async fn search(request: &Request) -> MlflowReply {
     let orders = Orders::of(fields, "start_time DESC", &SEARCHED)?;
     let mut found: Vec<(Run, Value)> = Vec::new();
     for experiment in experiments::searched(request).await? {
-        let created = app.named(&name("runs", &[&experiment.id])).await?;
+        let created = app.named(&experiments::part("runs", &experiment.id)).await?;
         let ids = past::run_ids(app, created).await?;
         let names: Vec<Key> = ids.iter().map(|id| named(id)).collect();
         let runs = ids.into_iter().zip(past::read(app, &names).await?);
@@ -498,7 +498,7 @@ mod tests {
     use super::*;
 
     fn past(call: &str, fields: Value) -> Past {
-        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1 }
+        Past { call: call.to_owned(), fields, time_ms: 1, seq: 1, record: Hash::of(b"") }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! MLflow knows no projects, so the same names of experiments, models and files occur in several. What is written to the default project
 //! has names without a project, and stays visible when another project becomes the default. What is written to any other project has
-//! names of that project.
+//! names of that project. If that one becomes the default, its own experiments, models and files hide their namesakes.
 //!
 //! Invariant: a caller that may not write in the default project changes nothing that requests about it see.
 
@@ -31,12 +31,29 @@ pub(super) struct Key {
     texts: Vec<String>,
     /// Whether it means the same in all projects.
     is_global: bool,
+    /// A project that wrote under that name before it became the default sees only its own records with this one.
+    owner: Option<Box<Key>>,
 }
 
 impl Key {
     /// A name that each project can have.
     pub(super) fn new(kind: &'static str, texts: &[&str]) -> Self {
-        Self { kind, texts: texts.iter().map(|text| (*text).to_owned()).collect(), is_global: false }
+        Self {
+            kind,
+            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
+            is_global: false,
+            owner: None,
+        }
+    }
+
+    /// The same name, for the records of one thing, which must not be mixed with those of its namesake in another project.
+    pub(super) fn unmixed(self) -> Self {
+        self.clone().part_of(self)
+    }
+
+    /// The same name, for records that belong to such a thing.
+    pub(super) fn part_of(self, owner: Self) -> Self {
+        Self { owner: Some(Box::new(owner)), ..self }
     }
 
     /// A name that has a random id or a project among its texts.
@@ -94,6 +111,11 @@ impl Scope {
         }
     }
 
+    /// The project, if there is one in which the caller has the role.
+    pub(super) fn usable_project(&self) -> Option<Name> {
+        self.other.clone().or_else(|| catalog::project(&self.app, None).ok())
+    }
+
     /// The project of a new record. A store without projects gets its first one.
     ///
     /// # Errors
@@ -118,11 +140,16 @@ impl Scope {
         if key.is_global {
             return Ok(records);
         }
-        if self.other.is_some() {
-            records.retain(|id| ledger.run_of(*id).is_some_and(|node| node.project == self.other));
+        let Some(project) = self.usable_project() else { return Ok(records) };
+        let is_apart = match &key.owner {
+            _ if self.other.is_some() => true,
+            Some(owner) => !ledger.imported(&owner.in_project(Some(&project))).await?.is_empty(),
+            None => false,
+        };
+        if is_apart {
+            records
+                .retain(|id| ledger.run_of(*id).is_some_and(|node| node.project.as_ref() == Some(&project)));
         }
-        let project = self.other.clone().or_else(|| catalog::project(&self.app, None).ok());
-        let Some(project) = project else { return Ok(records) };
         let own = ledger.imported(&key.in_project(Some(&project))).await?;
         if !own.is_empty() {
             records.extend(own);

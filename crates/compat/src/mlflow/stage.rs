@@ -4,7 +4,7 @@ use lineate_service::{Error, Result};
 use lineate_types::Name;
 use serde_json::Value;
 
-use super::{number, text};
+use super::text;
 
 /// The stage of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,20 +17,20 @@ pub(super) enum Stage {
 
 /// A request that moves a version to a stage.
 pub(super) struct Transition {
-    version: i64,
     pub(super) stage: Stage,
     /// Whether the other versions in that stage are archived.
-    archives: bool,
+    pub(super) archives: bool,
 }
 
 impl Stage {
+    pub(super) const ALL: [Self; 4] = [Self::None, Self::Staging, Self::Production, Self::Archived];
+
     /// Reads a stage, in any letter case.
     ///
     /// # Errors
     /// There is no such stage.
     pub(super) fn of(text: &str) -> Result<Self> {
-        let all = [Self::None, Self::Staging, Self::Production, Self::Archived];
-        all.into_iter().find(|stage| stage.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+        Self::ALL.into_iter().find(|stage| stage.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
             Error::Invalid(format!("`{text}` is not a stage; write None, Staging, Production or Archived"))
         })
     }
@@ -61,14 +61,6 @@ impl Transition {
             let why = "only versions in Staging or Production can be archived; leave `archive_existing_versions` out";
             return Err(Error::Invalid(why.into()));
         }
-        Ok(Self { version: number(fields, "version").unwrap_or_default(), stage, archives })
-    }
-
-    /// The new stage of a version of the model; none if this is not about it.
-    pub(super) fn moves(&self, version: u32, before: Stage) -> Option<Stage> {
-        if i64::from(version) == self.version {
-            return Some(self.stage);
-        }
-        (self.archives && before == self.stage).then_some(Stage::Archived)
+        Ok(Self { stage, archives })
     }
 }

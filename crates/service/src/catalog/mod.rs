@@ -57,7 +57,8 @@ pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
         Some(version) => app.node().definitions().apply_confirmed(requester, &definitions, version).await?,
         None => app.node().definitions().apply(requester, &definitions, plan_only).await?,
     };
-    first_project::settle(app, second, watches::warn(app, &definitions, plan_message(applied)).await).await
+    let plan = watches::warn(app, &definitions, plan_message(applied)).await;
+    first_project::settle(app, second, plan, plan_only).await
 }
 
 /// Applies definitions that the server wrote for a caller.
@@ -90,7 +91,7 @@ pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Eve
             progress,
         );
         let plan = watches::warn(&app, &definitions, plan_message(applying.await?)).await;
-        first_project::settle(&app, second, plan).await
+        first_project::settle(&app, second, plan, false).await
     }))
 }
 
@@ -101,7 +102,7 @@ pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Even
     let (app, second) = (app.clone(), SecondProject::of(app, &definitions.project));
     Ok(plan_events(|progress| async move {
         let planned = app.node().definitions().plan_with_progress(requester, definitions, progress).await?;
-        first_project::settle(&app, second, plan_message(planned)).await
+        first_project::settle(&app, second, plan_message(planned), true).await
     }))
 }
 
