@@ -540,7 +540,8 @@ mod tests {
         assert_eq!(shown["info"]["lifecycle_stage"], "active");
         assert_eq!(shown["data"]["metrics"], json!([metric(0.5, 2)]), "the last step, not the last request");
         assert_eq!(run.metrics["loss"].len(), 2);
-        assert_eq!(shown["data"]["tags"], json!([{"key": "a", "value": "2"}]));
+        let name = json!({"key": "mlflow.runName", "value": shown["info"]["run_name"]});
+        assert_eq!(shown["data"]["tags"], json!([{"key": "a", "value": "2"}, name]));
         assert_eq!(shown["data"]["params"].as_array().map(Vec::len), Some(2));
         let column = |table: &str, key: &str| Column { table: table.into(), key: key.into() };
         assert_eq!(run.value(&column("metrics", "loss")), Some(ColumnValue::Number(0.5)));
