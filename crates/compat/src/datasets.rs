@@ -76,7 +76,7 @@ pub(super) async fn imported(app: &App, aliases: &Aliases, named: Option<&str>) 
         all.extend(versions.into_iter().enumerate().filter_map(|(number, id)| {
             let place =
                 records.entry(&id).map(|entry| entry.seq).filter(|place| aliases.had(known, *place))?;
-            // A first version that nobody wrote only stands in for those under the other names.
+            // A first version that no run wrote only stands in for those under the other names.
             Some((number > 0 || records.writer(id).is_some(), place, id))
         }));
     }

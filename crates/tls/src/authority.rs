@@ -90,6 +90,7 @@ impl Authority {
     /// # Errors
     /// The authority was made by another program, or the key is not its own.
     pub fn renewed(&self, now: SystemTime) -> Result<(Self, String)> {
+        // Fails unless the key and the name are those of its certificate.
         self.issue(&[NAME.replace(' ', "-")], SystemTime::now())?;
         let key = KeyPair::from_pem(&self.issuer.key().serialize_pem()).map_err(failed)?;
         Self::with_key(key, now).map(|(authority, issued)| (authority, issued.certificate))

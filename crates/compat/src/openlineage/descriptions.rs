@@ -1,7 +1,7 @@
 //! Records the events that describe a dataset or a job, and have no run.
 //!
 //! Each is a source that keeps the event. It is neither a run nor a version, so it changes no lineage. Only a dataset, or a version of one,
-//! that nobody has reported before gets its first version from such an event.
+//! that no event has reported before gets its first version from such an event.
 
 use lineate_node::api::{ForeignName, Imported, SourceRequest};
 use lineate_service::Result;

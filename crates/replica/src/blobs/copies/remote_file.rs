@@ -168,7 +168,8 @@ impl BlobFile for RemoteFile {
 }
 
 impl Copies {
-    /// Asks the other nodes in turn for a blob, until one has it. Begins with `first`, and ends with nodes that have not answered recently, or whose copy is damaged.
+    /// Asks the other nodes in turn for a blob, until one has it. Begins with `first`, and ends with nodes that have not answered recently,
+    /// or whose copy is damaged.
     ///
     /// # Errors
     /// [`StorageError::NotFound`] only if all other nodes say that they do not have it. Otherwise a retry may help.
