@@ -4,9 +4,6 @@ use std::cmp::Reverse;
 
 use super::{Part, Table};
 
-/// The condition that each section states for itself.
-const COMMIT: &str = "commit";
-
 const INTRODUCTION: &str = "\
 # Benchmarks
 
@@ -15,7 +12,7 @@ $ cargo run --release -p lineate-bench -- report              # all workloads wi
 $ cargo run --release -p lineate-bench -- report --only w1    # one workload
 ```
 
-This writes the page from the last [result](results) of each workload; do not edit it. Each section names its workload, and the commit
+This writes the page from the last [result](results) of each workload; do not edit it. The [conditions](#conditions) name the commit
 that was measured. [Performance](../docs/performance.md) describes the data and explains the figures.
 
 - A figure is the median of {RUNS}, with the least and the greatest in parentheses, unless its section says otherwise. A ratio is the
@@ -67,10 +64,10 @@ fn not_measured(workloads: &[(String, Option<&Part>)]) -> String {
     if lines.is_empty() { lines } else { format!("\nNot measured:\n\n{lines}") }
 }
 
-/// A table of the machine, the compiler and the peers.
+/// A table of the machine, the commit, the compiler and the peers.
 fn conditions(measured: &[(&str, &Part)]) -> String {
     let mut text = "\n## Conditions\n\n| | |\n|---|---|\n".to_owned();
-    let mut seen = vec![COMMIT];
+    let mut seen: Vec<&str> = Vec::new();
     for (name, _) in measured.iter().flat_map(|(_, part)| &part.conditions) {
         if !seen.contains(&name.as_str()) {
             seen.push(name);
@@ -114,9 +111,8 @@ fn anchor(title: &str) -> String {
     kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-fn section(workload: &str, part: &Part) -> String {
-    let (section, commit) = (&part.section, condition(part, COMMIT));
-    let mut text = format!("\n## {}\n\n`--only {workload}`, commit {commit}.\n", section.title);
+fn section(workload: &str, Part { section, .. }: &Part) -> String {
+    let mut text = format!("\n## {}\n\n`--only {workload}`\n", section.title);
     for paragraph in &section.paragraphs {
         text += &format!("\n{paragraph}\n");
     }
@@ -154,7 +150,7 @@ mod tests {
     };
 
     #[test]
-    fn a_page_has_ratios_conditions_and_the_commit_of_each_section() {
+    fn a_page_has_ratios_and_names_the_workloads_with_other_conditions() {
         let mut table = Table::new("Rows per second", &["what", "rows/s"]);
         table.row(["ours".into(), "12 (10–13)".into()]);
         let loads = Section {
@@ -196,11 +192,12 @@ mod tests {
             | | |
             |---|---|
             | system | Linux 7; for loads: Linux 6 |
+            | commit | ab12; for w1: cd34 |
             | taken by other machines | at most 5.0 % of the processor time of a workload |
 
             ## Loads: all
 
-            `--only loads`, commit ab12.
+            `--only loads`
 
             What it is.
 
@@ -215,7 +212,7 @@ mod tests {
 
             ## W1
 
-            `--only w1`, commit cd34.
+            `--only w1`
         "#]]
         .assert_eq(from_ratios);
     }

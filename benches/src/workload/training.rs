@@ -27,6 +27,21 @@ use crate::{
     server::Server,
 };
 
+/// The most runs of a long job.
+const MOST_LONG_RUNS: usize = 3;
+/// In a long job, a peer that takes so many times as long as the fastest one does not run again.
+const FAR_BEHIND: f64 = 1.5;
+
+/// How a job is measured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Method {
+    Usual,
+    /// The set is also made by a command, in a store of its own.
+    WithCommand,
+    /// The peers take minutes, so there are fewer runs.
+    Long,
+}
+
 /// Everything taken for one job, a figure for each run.
 #[derive(Default)]
 struct Taken {
@@ -67,7 +82,8 @@ pub(super) struct Pulled {
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let mut section = section();
     for job in [Some(&bench.payments), bench.flights.as_ref().ok()].into_iter().flatten() {
-        let taken = take(bench, job, job.name == "flights").await?;
+        let method = if job.name == "flights" { Method::WithCommand } else { Method::Usual };
+        let taken = take(bench, job, method).await?;
         if job.name == "flights" {
             section.goals.extend(taken.speed(job.name, 2.0));
             section.goals.extend(taken.speed_of_command(job.name, 1.0));
@@ -88,11 +104,18 @@ pub(super) async fn run_histories(
     wanted: f64,
 ) -> Result<Section> {
     let (_, job) = bench.generate(name, histories)?;
-    let taken = take(bench, &job, name == "W1").await?;
+    let method = if name == "W1" { Method::WithCommand } else { Method::Long };
+    let taken = take(bench, &job, method).await?;
+    let runs = match method {
+        Method::Long => {
+            format!(" Runs: {}, or one of a peer that is far behind the fastest.", taken.made.len())
+        }
+        _ => String::new(),
+    };
     let goals = [taken.speed(name, wanted), taken.speed_of_command(name, wanted), taken.memory(name)];
     Ok(Section {
         title: format!("Training set {name}"),
-        paragraphs: vec!["[Training sets](#training-sets) says what each row of the table includes.".into()],
+        paragraphs: vec![format!("[Training sets](#training-sets) says what each row includes.{runs}")],
         goals: goals.into_iter().flatten().collect(),
         tables: vec![table(&job, &taken)?],
         notes: notes(&job, &taken),
@@ -100,15 +123,16 @@ pub(super) async fn run_histories(
     })
 }
 
-/// With `by_command`, the set is also made by a command, in a store of its own.
-async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
+async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
+    let (by_command, is_long) = (method == Method::WithCommand, method == Method::Long);
+    let runs = if is_long { bench.scale.runs.min(MOST_LONG_RUNS) } else { bench.scale.runs };
     tell(&format!("training sets of {}, loading", job.name));
     let server = bench.server(job).await?;
     server.ingest(job).await?;
     let store = by_command.then(|| Embedded::new(&bench.lineate, &bench.scratch, job)).transpose()?;
     store.as_ref().map(|store| store.load(job)).transpose()?;
-    let mut taken = Taken::default();
-    for run in 1..=bench.scale.runs {
+    let (mut taken, mut scripts) = (Taken::default(), python::SCRIPTS.to_vec());
+    for run in 1..=runs {
         tell(&format!("training sets of {}, run {run}", job.name));
         let start = Instant::now();
         for path in job.files() {
@@ -124,10 +148,8 @@ async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
             remove_output(&output)?;
         }
         if let Ok(interpreter) = &bench.python {
-            for script in python::SCRIPTS {
-                if taken.failed.contains(&script) {
-                    continue;
-                }
+            let mut answered = Vec::new();
+            for script in scripts {
                 let output = server.beside().join("peer.parquet");
                 match python::run(&bench.root, interpreter, script, job, &output) {
                     Ok(answer) => {
@@ -136,6 +158,7 @@ async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
                         }
                         remove_output(&output)?;
                         taken.compare(&made.pulled, &answer);
+                        answered.push((script, answer.total_s()));
                         taken.peers.entry(answer.engine.clone()).or_default().push(answer);
                     }
                     // Large histories can be too much for its memory.
@@ -145,6 +168,11 @@ async fn take(bench: &Bench, job: &Job, by_command: bool) -> Result<Taken> {
                     }
                 }
             }
+            if is_long && run == 1 {
+                let fastest = answered.iter().map(|(_, seconds)| *seconds).fold(f64::INFINITY, f64::min);
+                answered.retain(|(_, seconds)| *seconds < fastest * FAR_BEHIND);
+            }
+            scripts = answered.into_iter().map(|(script, _)| script).collect();
         }
         taken.made.push(made);
     }
