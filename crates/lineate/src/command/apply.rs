@@ -51,10 +51,10 @@ A file:
 Types: bool int32 int64 uint64 float32 float64 string bytes timestamp date duration uuid json decimal(38,9) \
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
-A view keeps its rows if features are added or renamed (`was: OLD_NAME`), or if `ttl`, `retention`, `from`, `files` or \
-`naive_times` changes. After any other change it starts empty, unless that undoes an earlier one; `lineate fill` loads \
-the rows of earlier versions. If a service would answer differently, or rows would be removed, the plan says so and \
-`apply` asks for confirmation.";
+A view keeps its rows if features are added or renamed (`was: OLD_NAME`), if it gets an `identity` and has no \
+deletions, or if `ttl`, `retention`, `from`, `files` or `naive_times` changes. After any other change it starts empty, \
+unless that undoes an earlier one; `lineate fill` loads earlier rows. `apply` asks before a service would answer \
+differently, or rows are removed.";
 
 /// What the progress line says while the change is applied.
 const COMMITTING: &str = "committing";
