@@ -168,9 +168,8 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
                     }
                 }
             }
-            if is_long && run == 1 {
-                let fastest = answered.iter().map(|(_, seconds)| *seconds).fold(f64::INFINITY, f64::min);
-                answered.retain(|(_, seconds)| *seconds < fastest * FAR_BEHIND);
+            if let Some((_, fastest)) = taken.fastest_peer().filter(|_| is_long && run == 1) {
+                answered.retain(|(_, seconds)| *seconds < fastest.median * FAR_BEHIND);
             }
             scripts = answered.into_iter().map(|(script, _)| script).collect();
         }
@@ -285,12 +284,17 @@ impl Taken {
         self.beside_peers(&name, wanted, Spread::of(self.command_s.iter().copied()))
     }
 
-    /// The goal for a time of ours, beside the fastest of the peers that agree with ours.
-    fn beside_peers(&self, name: &str, wanted: f64, ours: Spread) -> Option<Goal> {
+    /// The fastest of the peers that agree with ours, and its seconds.
+    fn fastest_peer(&self) -> Option<(&String, Spread)> {
         let agreeing = self.peers.iter().filter(|(engine, _)| !self.differences.contains(engine));
         let peers =
             agreeing.map(|(engine, answers)| (engine, Spread::of(answers.iter().map(Answer::total_s))));
-        let (engine, theirs) = peers.min_by(|(_, left), (_, right)| left.median.total_cmp(&right.median))?;
+        peers.min_by(|(_, left), (_, right)| left.median.total_cmp(&right.median))
+    }
+
+    /// The goal for a time of ours, beside the fastest peer.
+    fn beside_peers(&self, name: &str, wanted: f64, ours: Spread) -> Option<Goal> {
+        let (engine, theirs) = self.fastest_peer()?;
         let what = format!("training set {name}: times as fast as {engine}, the fastest peer");
         Some(Goal::at_least(wanted, "x", what, theirs.over(ours)))
     }
