@@ -156,6 +156,17 @@ class Server:
         log = (self.directory / "server.log").read_text()
         return sum(map(int, re.findall(r"reading earlier reports records=(\d+)", log)))
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """None of its threads runs for a while."""
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            # A signal takes a moment. WNOWAIT leaves the exit code to `process`, should it have ended.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
     def stop(self) -> None:
         """Asks it to finish what is under way and to end."""
         self.ended = True

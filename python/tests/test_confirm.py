@@ -109,10 +109,9 @@ def test_apply_shows_that_it_waits_for_its_commit(place):
     with serving(place.directory) as server:
         process, terminal = start(server.client, "apply", "changed.yaml")
         read_until(terminal, QUESTION)
-        server.process.send_signal(signal.SIGSTOP)
-        os.write(terminal, b"yes\n")
-        read_until(terminal, b"committing")
-        server.process.send_signal(signal.SIGCONT)
+        with server.paused():
+            os.write(terminal, b"yes\n")
+            read_until(terminal, b"committing")
         text = read_to_end(terminal)
         assert process.wait(DEADLINE_S) == 0, text
         assert value(server.client) is None

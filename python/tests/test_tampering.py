@@ -10,7 +10,7 @@ import shutil
 import struct
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -374,8 +374,15 @@ RUNNING = {
 """For each file: what `verify` calls it, the damage that it must find, and the damage that can be harmless."""
 
 
-@pytest.mark.parametrize("file", [*FOUND, *HEALS, "HIGH_WATER"])
-def test_a_file_under_a_running_server(copies, file, tmp_path):
+@pytest.mark.parametrize(
+    ("file", "only"),
+    [
+        *((file, None) for file in ("FORMAT", *HEALS, "HIGH_WATER")),
+        # Putting a log back loses what the server has appended since. That would be found in place of the next damage.
+        *(("log/*.log", way) for way in RUNNING["log/*.log"][1].split()),
+    ],
+)
+def test_a_file_under_a_running_server(copies, file, only, tmp_path):
     subject, harmful, harmless = RUNNING[file]
     ways = {tamper.__name__: tamper for tamper in (*TAMPERING, reorder_entries)}
     for copy in ("older", "forked", "other"):
@@ -385,12 +392,14 @@ def test_a_file_under_a_running_server(copies, file, tmp_path):
         server.client.verified()
         assert copies.outside() == ""
         (path,) = (copies.directory / "store").glob(file)
-        for way in (*harmless.split(), *harmful.split()):
-            with tampered(path, ways[way], tmp_path / "kept"):
-                damaged = path.exists() and path.read_bytes()
+        for way in [only] if only else (*harmless.split(), *harmful.split()):
+            with ExitStack() as damage:
+                # The server writes some of these files by itself, which can repair them. That must not go unseen.
+                with server.paused():
+                    damage.enter_context(tampered(path, ways[way], tmp_path / "kept"))
+                    damaged = path.exists() and path.read_bytes()
                 assert file not in FOUND or file.split("/")[0] in copies.outside(), way
                 found = [finding["subject"] for finding in server.client.run("verify", "--format", "json").findings()]
-                # The server writes some of these files by itself, which can repair them.
                 is_rewritten = damaged != (path.exists() and path.read_bytes())
             assert found == [subject] or (found == [] and (is_rewritten or way in harmless.split())), (way, found)
         if file in HEALS:
