@@ -3,6 +3,14 @@
 A call of `grpcio` takes several times as long as the server needs for a small lookup. The server answers the same
 messages over HTTP/1.1, where a lookup is one write and one read. Lookups change nothing, so if the answer is neither a
 reply nor an error of Lineate, the caller sends the lookup over gRPC instead.
+
+The other ways cost more:
+- a long-lived stream of gRPC needs a new method with deadlines and access for each message, and `grpcio` passes each of
+  its messages between threads;
+- HTTP/2 in Python needs HPACK, flow control, and a thread that answers pings while the connection is idle;
+- RESP needs another port, and its errors have no details.
+
+Downloads stay on gRPC, because an error at their end is in the trailer, which this client does not get.
 """
 
 from __future__ import annotations
@@ -25,7 +33,8 @@ from .errors import LineateError, from_status, lost_connection, timed_out
 LOOKUP = "Online.GetFeatures"
 
 _CONNECTIONS = 4
-"""To one server, at most. Further threads use gRPC, where they share a connection."""
+"""To one server, at most. Further threads use gRPC, where they share a connection. Each of these has only one lookup in
+flight, which the server never refuses for overload."""
 _REQUEST_BYTES = 16 * 1024
 """Larger lookups take so long that the time of a gRPC call does not matter."""
 _HEAD_BYTES = 64 * 1024

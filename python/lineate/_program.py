@@ -87,6 +87,8 @@ class Server:
     """
 
     def __init__(self, directory: str) -> None:
+        # A loopback port with a token in a private file would need a second kind of access beside grants, and another
+        # way to end the server with its parent.
         if _IS_WINDOWS:
             raise UnsupportedError(
                 "`lineate.open` needs a Unix socket to keep other users out, and cannot use one on Windows; "
@@ -210,7 +212,10 @@ def _has_ended(address: str) -> bool:
 
 
 def _private_directory() -> str:
-    """A new directory that only this user can open. Its path is short enough for a socket."""
+    """A new directory that only this user can open. Its path is short enough for a socket.
+
+    It is outside of the data directory, where a socket would get in the way of programs that copy the store.
+    """
     place = tempfile.mkdtemp(prefix=_PLACE)
     if len(os.fsencode(f"{place}/{_SOCKET}")) > _SOCKET_PATH_BYTES:
         os.rmdir(place)

@@ -1,4 +1,7 @@
-"""Rows that a server streams over Arrow Flight: the history of a view, and the result of a query."""
+"""Rows that a server streams over Arrow Flight: the history of a view, and the result of a query.
+
+`pyarrow.flight` is not used: it has no calls but those of Flight, and some builds of PyArrow lack it.
+"""
 
 from __future__ import annotations
 

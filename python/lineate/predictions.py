@@ -148,7 +148,10 @@ class PredictionLog:
 
 
 class _Table:
-    """The view with the predictions. Its columns are added when the first prediction has them."""
+    """The view with the predictions. Its columns are added when the first prediction has them.
+
+    Features are typed columns and not one JSON text, so that queries can compare them and models can train on them.
+    """
 
     def __init__(self, store: Store, model: str, output: str | None, retention: Duration | None) -> None:
         self._store = store

@@ -1,7 +1,8 @@
 //! The loopback floor of lookups: a tonic server that answers `GetFeatures` with bytes prepared before.
 //!
 //! It is a process of its own, called by the same client with the same requests, and its replies are replies of the
-//! real server; so what it takes is what gRPC, the loopback device and the client take, and nothing else.
+//! real server; so what it takes is what gRPC, the loopback device and the client take. It is no strict floor: it
+//! encodes replies with the codec of tonic, which is slower for their event times than that of the real server.
 
 use std::{
     fs,

@@ -4,6 +4,9 @@
 //! later times. A file can also be missing because the command that named it was refused, which the log does not tell. So it is not known
 //! exactly since when a file was not needed, and the answer may be later than necessary, but never too early. The backup before
 //! narrows it down: a file that this one lacks, too, was not needed at the times that it has.
+//!
+//! Removed segments are not computed from the merged ones. These have the commit times of their rows, but a retention or an erasure
+//! removes rows for good.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,11 @@
 //! - a restored store has a new id, and its ledger names the one before it. What was erased later is erased again before the store
 //!   appears in its directory.
 //!
-//! Deliberately absent: the network ([`Source`] is a port), and keys, which are not part of a store.
+//! Deliberately absent:
+//! - the network ([`Source`] is a port), and keys, which are not part of a store;
+//! - copying the log all the time. That is one more replica to supervise, and a cluster has those already;
+//! - copying the directory of a node. That needs a stop, copies everything each time, and the copy has the identity of the node;
+//! - a record in the ledger for each backup. A backup would change the store, and the store is gone when its backups matter most.
 
 mod contents;
 mod directory;

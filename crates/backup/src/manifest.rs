@@ -45,7 +45,8 @@ pub struct Manifest {
     pub(crate) log: Vec<BlobInfo>,
     /// The other files with their sizes, among them the checkpoint.
     pub(crate) files: BTreeMap<Hash, u64>,
-    /// The files that the store had lost, and that the directory lacked.
+    /// The files that the store had lost, and that the directory lacked. Among `files`, they would make the backup look damaged, and not
+    /// show whether the store or the directory lost them.
     pub missing: BTreeSet<Hash>,
     /// What had ever been erased.
     pub erased: Erased,

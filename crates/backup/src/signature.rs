@@ -13,7 +13,8 @@ pub struct Signature {
     pub bytes: Vec<u8>,
 }
 
-/// Decides which manifests are authentic.
+/// Decides which manifests are authentic. The key must come from outside the directory, because a forger can rewrite
+/// the ledger in a backup, too. A head that was kept is no substitute: a restored ledger has another name and roots.
 pub trait Trust: Send + Sync {
     /// Returns why a manifest is not trusted, or `None` if it is.
     fn objection(&self, manifest: &Manifest) -> Option<String>;

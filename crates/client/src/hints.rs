@@ -4,6 +4,9 @@
 //! - a hint only decides how fast an answer is, because every node answers every lookup;
 //! - a lookup follows a hint only to a node that has answered since it last failed. Other nodes are probed in the background;
 //! - hints take a few bytes for each node, however many entities there are.
+//!
+//! Deliberately absent: a node for each entity, which would help only if the entity is looked up again, and measuring which node is
+//! fastest, which needs many requests to the slower ones.
 
 use std::{
     sync::{
@@ -86,7 +89,8 @@ impl Hints {
         self.numbers.iter().position(|known| known.load(Ordering::Relaxed) == number)
     }
 
-    /// The node that should look up some entities.
+    /// The node that should look up some entities. The leader gets the linearizable lookups of all clients that know it. If they are too
+    /// many, it refuses some, which other nodes then answer.
     fn wanted(&self, entities: &Entities, may_be_old: bool) -> u32 {
         if !may_be_old {
             return self.leading.load(Ordering::Relaxed);

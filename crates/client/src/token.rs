@@ -47,7 +47,7 @@ impl Token {
         &self.0
     }
 
-    /// All that a server keeps of it.
+    /// All that a server keeps of it. A new token has 32 random bytes, so a plain hash cannot be reversed.
     pub(crate) fn hash(&self) -> Hash {
         Hash::of(self.0.as_bytes())
     }

@@ -7,6 +7,9 @@
 //! - a link is durable before a version has it, and is deleted after a version has removed it;
 //! - the log has no value of a row, and no hash of a file;
 //! - every hundredth version repeats the whole table, and has a checkpoint. So the entries before it can be deleted.
+//!
+//! The log has no bounds of columns, so readers skip data by the statistics in the Parquet files. It cannot name blobs by their own paths,
+//! because Polars takes the partition value from the name of the directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

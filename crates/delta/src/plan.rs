@@ -1,4 +1,6 @@
 //! Which files of a table to write, so that it has the rows of its view again.
+//!
+//! Only what changed is written, because writing a large history each time would take longer than the time between two exports.
 
 use lineate_types::limits;
 

@@ -25,6 +25,8 @@
 //!
 //! Deliberately absent: a separate error type. `lineate-segment` decodes Arrow IPC and checks canonical rows, with the
 //! same errors, so both crates share [`Error`]. Commit times are added in `lineate-state`.
+//!
+//! There is no mode that coerces: it would lose values without a trace, and training sets would differ from the data.
 
 mod arrow_columns;
 mod conversion_error;

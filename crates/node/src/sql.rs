@@ -71,7 +71,8 @@ pub struct FoundInputs {
     pub sources: Vec<BTreeSet<(ViewId, String)>>,
 }
 
-/// The rows that a query has read of views and training sets. Only for display.
+/// The rows that a query has read of views and training sets. Only for display. A sort or a join can go on after the last row, and the
+/// query engine does not say how far it is.
 #[derive(Debug, Default)]
 pub struct ScannedRows {
     done: AtomicU64,

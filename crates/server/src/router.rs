@@ -97,6 +97,7 @@ async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
         Ok(response) => KeepAliveBody::answer(response, is_kept_alive),
         Err(never) => match never {},
     };
+    // Keep-alive messages are watched too, so a lost access is also noticed while a stream has nothing to say.
     match &watched {
         Some(app) => response.map(|body| Body::new(Watched::answer(body, app))),
         None => response,

@@ -3,6 +3,8 @@
 //! A release supports all levels up to [`Level::SUPPORTED`]. A command, a record or a format that earlier releases cannot read belongs to a
 //! new level, and is used only when the level of the store ([`Meta::level`](crate::meta::Meta::level)) has reached it. The leader raises
 //! the level when all nodes support a greater one. So the nodes of a cluster can be upgraded one at a time.
+//!
+//! A level that nodes only agree on when they connect would miss a node that is away, which later replays the log with any release.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -2,7 +2,7 @@
 //!
 //! - [`Acceptor`] and [`Connector`] are the two ends of a connection. Their certificates, keys and authorities are PEM files, which are
 //!   read again when they change.
-//! - [`Names`] are those in the verified certificate of the other end.
+//! - [`Names`] are those in the verified certificate of the other end. The TLS of tonic does not provide them.
 //! - [`Authority`] signs certificates, for clusters that have no authority of their own.
 //!
 //! Invariants:
@@ -10,7 +10,7 @@
 //! - a certificate is verified against the authority in the settings, never against those of the operating system;
 //! - if a changed file cannot be used, the previous settings stay in use.
 //!
-//! Deliberately absent: what the owner of a name may do (see `lineate-server`).
+//! Deliberately absent: what the owner of a name may do (see `lineate-service`).
 
 mod acceptor;
 mod authority;

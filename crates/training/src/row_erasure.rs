@@ -3,6 +3,7 @@
 //!
 //! Every step is a command, so an interrupted erasure is continued from where it was. A training set loses the labels with such a key, and
 //! with them the features that were joined to them. One that was joined with a view that has foreign keys loses its rows before the view.
+//! Removing whole training sets would take the evidence from the rows of all other people, and from the models that depend on them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

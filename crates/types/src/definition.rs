@@ -47,7 +47,8 @@ pub struct Feature {
     #[n(1)]
     pub data_type: DataType,
     /// The column that stores its values in runs and segments. It survives a rename, and is never reused for another
-    /// feature of the same history, so a new feature never finds old values.
+    /// feature of the same history, so a new feature never finds old values. It is a name and not a number, because
+    /// other programs that read segments show it.
     #[n(2)]
     pub column: Name,
 }

@@ -13,7 +13,8 @@ const LONGEST_MONTH_US: i64 = 31 * 86_400_000_000;
 pub enum KnownAfter {
     /// A fixed time, such as `1d`.
     Duration(DurationUs),
-    /// Months of the calendar in UTC, written `3mo`, or `1y` for twelve.
+    /// Months of the calendar in UTC, written `3mo`, or `1y` for twelve. They differ in length, so other durations, such as a TTL, have no
+    /// such unit.
     Months(u16),
 }
 

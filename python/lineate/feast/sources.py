@@ -3,6 +3,9 @@
 Lookups must not return a row of a source before it is materialized. So the view of a feature view only gets the rows up
 to the end of its materializations. If historical features need later ones, they are read from its offline copy: a second
 view that no lookup reads, with the whole source and all rows of the first one (`docs/design/apis.md#feast`).
+
+One view is not enough. Lookups as of the materialized end would miss pushed rows, and only the plug-ins know that end.
+If only the rows that labels need were loaded, later labels would still change what is served.
 """
 
 from __future__ import annotations

@@ -27,5 +27,6 @@ class LineateDataSourceCreator(FileDataSourceCreator):
 
 ONLINE_STORE = os.environ.get("ONLINE_STORE", "lineate.feast.OnlineStore")
 AVAILABLE_OFFLINE_STORES = [("local", LineateDataSourceCreator)]
-# Under these names, the tests that are only for Redis and SQLite run, too.
+# Under these names, the tests that are only for Redis and SQLite run, too. Two of those for Redis check nothing outside
+# of Feast's own CI: one expects a row after its time to live, and the other sets an option of Redis.
 AVAILABLE_ONLINE_STORES = dict.fromkeys(("redis", "sqlite"), ({"type": ONLINE_STORE}, None))

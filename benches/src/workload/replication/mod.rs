@@ -28,7 +28,8 @@ use crate::{
     scale::Scale,
 };
 
-/// Clients that share a connection.
+/// Clients that share a connection. These are more lookups than a node always admits on one, so with many clients it may refuse some,
+/// and the figures include the pauses before their retries.
 const CLIENTS_PER_CONNECTION: usize = 16;
 /// Clients that write batches.
 const CLIENTS_WITH_BATCHES: usize = 16;

@@ -6,6 +6,9 @@
 //! read is answered in another way, the grant is taken back under the same lock, with its last answer
 //! ([`Group::take_back`]).
 //!
+//! The lock covers the grant and not the whole group, or readers would wait for whole rounds of the raft thread, which
+//! may read the log. Atomics would not do, because the times of a grant and its last answer must change together.
+//!
 //! A read is answered at the later of two times:
 //! - the limit of the grant: the current time, but at most the committed ceiling, and below every command that was
 //!   unapplied when the grant was created;

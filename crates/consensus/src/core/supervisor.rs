@@ -4,6 +4,8 @@
 //! 1. When the planned voters have caught up, the leader enters a joint configuration of the old voters and these.
 //! 2. If it is not one of the new voters, it transfers leadership to one of them.
 //! 3. The leader leaves the joint configuration.
+//!
+//! It is a part of the core, because a supervisor above consensus would not run in the simulation.
 
 use super::{
     group::Group,

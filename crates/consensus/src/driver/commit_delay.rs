@@ -5,6 +5,10 @@
 //! - messages keep their order, and none is delayed for longer than [`DELAY`];
 //! - a message is only dropped if it has no entries, and a later append to the same peer replaces it;
 //! - while any node reads, messages pass unchanged.
+//!
+//! So Raft sees only what a network may do anyway: a short delay, or a lost message. The first read after a time of only writes can wait
+//! up to `DELAY` for a follower. With `skip_bcast_commit` of raft-rs, a read on a follower could wait for the next heartbeat, because
+//! it can need an entry that is committed after the heartbeat that confirms it.
 
 use std::{
     mem,

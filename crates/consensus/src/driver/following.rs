@@ -1,4 +1,4 @@
-//! Reads while another peer leads.
+//! Reads while another peer leads. Passing whole lookups on would leave all their work to the leader, however many nodes there are.
 //!
 //! One question to the leader is in flight at a time. Its answer serves all reads that waited when it was sent, and later
 //! ones that need not be newer. See [`Group::ask`] for why such a read is correct.

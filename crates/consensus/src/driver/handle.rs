@@ -162,7 +162,7 @@ impl Handle {
         self.obtain_point(TimestampUs::MIN, Some((max_staleness, seen))).await
     }
 
-    /// Answers a read without the raft thread, if this is a single voter.
+    /// Answers a read without the raft thread, if this is a single voter. It takes no permit, because it waits for nothing.
     fn answer_alone(&self, wanted: TimestampUs) -> Option<ReadPoint> {
         self.shared.gate.read(self.shared.clock.now(), wanted)
     }

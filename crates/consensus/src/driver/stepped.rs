@@ -2,6 +2,9 @@
 //!
 //! It has the same parts and the same [`Handle`] as a [`Driver`](super::Driver), and decides nothing itself. The same calls in the same
 //! order have the same effects.
+//!
+//! The channels stay, since one that is never waited for is just a queue. If steps returned lists of effects instead, the threads would
+//! need more code, and a simulation would have to imitate the `Handle`.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -2,6 +2,10 @@
 //! set beside them, [`LEAK_SCRIPTS`] check that no value comes from the future.
 //!
 //! The same evidence makes the same archive, byte for byte.
+//!
+//! Deliberately absent:
+//! - a report in PDF or plain HTML, which can be read but not checked;
+//! - columns with the times of the row behind each value. They would only be what the server says, and prove nothing without the rows.
 
 mod zip;
 

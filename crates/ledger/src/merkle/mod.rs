@@ -1,8 +1,8 @@
 //! The Merkle tree over the entries of the ledger (RFC 9162, section 2.1), with SHA-256.
 //!
 //! External verifiers expect SHA-256. Ids of records and contents use BLAKE3. The hash of a *complete* subtree
-//! (2^level aligned leaves) never changes, so it is stored once. Roots and proofs of any size combine O(log n) stored
-//! hashes and never hash a leaf again.
+//! (2^level aligned leaves) never changes, so it can be stored once. Roots and proofs of any size combine O(log n) such
+//! hashes.
 //!
 //! [`Frontier`] appends with O(log n) memory and returns the completed nodes. [`Nodes`] abstracts where they are
 //! stored. [`proof`] creates and verifies proofs. [`MerkleLog`] keeps all nodes in memory, and [`UpperNodes`] few of them.

@@ -309,6 +309,7 @@ impl ReceivedFile {
         self.part.as_file_mut().write_all(bytes).map_err(|source| self.output.error(source))?;
         self.unwritten.end += bytes.len() as u64;
         if self.unwritten.end - self.unwritten.start >= Self::WRITEBACK_BYTES {
+            // A sync here would wait for the disk, and be slower than one sync at the end.
             lineate_os::begin_writeback(self.part.as_file(), self.unwritten.clone());
             self.unwritten.start = self.unwritten.end;
         }

@@ -5,6 +5,9 @@
 //! - a view version has a table if its directory exists. The state knows nothing of it, and without one this task only waits;
 //! - a link keeps the rows of a segment that the store has dropped. So an erasure is not forgotten before all such links are deleted. If a
 //!   table cannot be updated then, it is emptied.
+//!
+//! Replaced segments stay as links and not as blobs, because garbage collection and erasure would have to know of readers that they cannot
+//! see.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

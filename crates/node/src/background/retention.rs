@@ -1,4 +1,5 @@
-//! Removes the rows that are older than the retention of their view (`docs/design/storage.md#retention`).
+//! Removes the rows that are older than the retention of their view (`docs/design/storage.md#retention`). Only leaving them out of
+//! reads would fill the disk, and keep data that must not be kept.
 //!
 //! One command replaces all segments of a history that have such rows. If some of them followed later, a tombstone
 //! could be gone while the older row that it deletes is still there. Old rows that are written while this works stay
@@ -9,7 +10,8 @@
 //! kept.
 //!
 //! A segment that is lost on all nodes cannot be rewritten without its old rows. Until all of them are old, only rows from before its
-//! earliest one are removed. Then it is dropped without being read.
+//! earliest one are removed. Then it is dropped without being read. Leaving it out of the command instead could remove a tombstone before
+//! the row that it deletes, and would need a new level, because all nodes must check the command alike.
 
 use std::time::Duration;
 

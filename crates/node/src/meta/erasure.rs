@@ -209,7 +209,8 @@ fn records_of(replica: &Replica, listed: &BTreeSet<Hash>) -> Result<BTreeMap<Has
 }
 
 /// Removes texts that no record references. They belong to commands that were rejected or never committed, and share a
-/// blob with other texts.
+/// blob with other texts. They must not stay, because no request could name them to erase them. Removing them relies on
+/// the log being the newest one, which its high-water mark shows.
 ///
 /// # Errors
 /// Returns an error if a write fails.

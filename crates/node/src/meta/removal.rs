@@ -236,6 +236,7 @@ async fn delete_files(replica: &Replica, blobs: &[Hash], progress: &OnProgress) 
     }
 }
 
+/// A removal reads no rows, so it counts files.
 fn file_progress(phase: &'static str, done: usize, total: usize) -> Progress {
     Progress { phase, done: done as u64, total: Some(total as u64), unit: "files", rows: 0 }
 }

@@ -1,5 +1,7 @@
 //! The notices of recent loads and training sets. They are in no record, but a request that is sent again because its
 //! answer was lost must be answered with them.
+//!
+//! The ledger needs none: the record of a load commits to its files and to the rows that came of them, from which the notices follow.
 
 use std::{
     collections::VecDeque,

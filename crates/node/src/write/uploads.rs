@@ -3,6 +3,8 @@
 //!
 //! Invariant: abandoned uploads never block new ones. Those of a hold are removed when it is released. Any other one is evicted when a new
 //! upload needs its place; its client can send it again.
+//!
+//! Uploads are not resumed after a restart, because that would need names, owners and quotas that outlive a process, to spare one transfer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,8 @@
 //! Where the values of each feature are in a packed row.
 //!
 //! All versions of a view that share a history share one layout. It has every column that a version ever had, in the order of
-//! their first versions. So new versions only add cells at the end, and rows that were packed earlier stay readable.
+//! their first versions. So new versions only add cells at the end, and rows that were packed earlier stay readable. A row for each version
+//! would store the same values again, and each write would update all of them.
 //!
 //! Eight cells share a byte with their null bits, which precedes them. Values of fixed size are in their cells. For others, the cell
 //! has the position and the length.

@@ -14,6 +14,9 @@
 //!
 //! Numbers are little-endian. Tombstones have no cells. Nodes of a cluster send each other these bytes, and read them with layouts of
 //! their own: those of two nodes only differ in the features that one of them does not know yet. The bytes are never stored.
+//!
+//! Values are not kept as the text of RESP, which clients of Redis would get by copying: it takes more memory, and other protocols would
+//! have to parse it.
 
 mod aggregates;
 mod layout;

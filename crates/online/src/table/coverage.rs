@@ -4,7 +4,8 @@
 //! are written from then on are offered to the table when they are applied, so sealing and compaction change nothing for it. A bulk load
 //! adds a source.
 //!
-//! While sources wait, an entry is only valid if it was read after the last one was added. Otherwise, it may lack rows.
+//! While sources wait, an entry is only valid if it was read after the last one was added. Otherwise, it may lack rows. A load does not
+//! drop the entries, because those of keys that it does not touch are valid again once it is merged.
 //!
 //! If a segment is lost, the table cannot answer for the ranges of its keys, except for entries that lookups have read since.
 //!
@@ -280,7 +281,8 @@ impl Coverage {
             && self.ranges.has_key(key)
     }
 
-    /// Notes that there are keys with rows but without an entry.
+    /// Notes that there are keys with rows but without an entry. The table does not search for them when there is room again: it gets those
+    /// that are looked up.
     pub(super) fn lacks_keys(&mut self) {
         self.is_complete = false;
     }

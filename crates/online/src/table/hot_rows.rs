@@ -457,7 +457,8 @@ impl HotRows {
     }
 
     /// The [`Self::entry_tagged`] of each hash, with its last row prefetched. The processor waits for the memory of many keys at the same
-    /// time, because none depends on another.
+    /// time, because none depends on another. Entries cannot be prefetched without searching for them, because `hashbrown` does not tell
+    /// where one would be.
     fn entries_tagged(&self, hashes: impl Iterator<Item = u64>) -> Vec<Option<&Entry>> {
         let near: Vec<Option<&Entry>> = hashes.map(|hash| self.entry_tagged(hash)).collect();
         let touched = near.iter().flatten().fold(0_u8, |sum, entry| sum ^ entry.rows.touch());

@@ -3,6 +3,9 @@
 //! They ascend both by the time from which they are visible and by rank. So the winner at a time is the last one that is visible
 //! then. Because visibility includes the commit time, this holds for every time at which the store was read, and a row stays
 //! available until all readers see its successor.
+//!
+//! Future rows beyond `CACHED_ROWS_PER_KEY` are left to runs and segments. Refusing them would fail a valid write, such as a backfill of
+//! forecasts, for a reason that its writer cannot see, and a second structure for them would have to agree with the history for ever.
 
 use lineate_segment::Rank;
 use lineate_types::{DurationUs, TimestampUs, limits};
@@ -128,6 +131,7 @@ impl KeyRows {
             self.is_whole = false;
             return;
         }
+        // A row that follows the last one is added in place, which saves an allocation.
         if self.last.visible_at() <= visible_at && self.len() < limits::CACHED_ROWS_PER_KEY {
             let replaced = std::mem::replace(&mut self.last, row);
             if replaced.visible_at() < visible_at {

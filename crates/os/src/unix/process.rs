@@ -22,7 +22,7 @@ const UPTIME: ClockId = ClockId::Monotonic;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The soft limit of open files that macOS accepts if there is no hard limit. It refuses an infinite one.
 const MACOS_OPEN_MAX: u64 = 10_240;
-/// The niceness of threads with a low priority, from 0 to 19.
+/// The niceness of threads with a low priority, from 0 to 19. Under `SCHED_IDLE` they could starve.
 const NICENESS: i32 = 10;
 
 /// How long the host has been running, including sleep. It cannot be set.

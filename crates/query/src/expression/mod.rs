@@ -1,5 +1,7 @@
 //! Compiles the expressions of on-demand features. Lookups and training sets evaluate them on their own threads, without a runtime.
 //!
+//! They are SQL and not a language of their own, because people know SQL and can try an expression in a query.
+//!
 //! Invariant: the value of an expression depends on nothing but its inputs. So a training set has the values that a lookup had.
 
 mod few_steps;

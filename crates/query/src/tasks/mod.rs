@@ -1,7 +1,8 @@
 //! Runs the tasks of a join on other nodes, with `datafusion-distributed` (`docs/design/training.md#tasks-on-other-nodes`).
 //!
 //! The [coordinator](run) makes a plan with one stage, which has a leaf for each task, and routes each to its node. The [worker](serve)
-//! there executes the leaf, and streams its output back.
+//! there executes the leaf, and streams its output back. A library does this instead of a protocol of our own, so that work beyond one
+//! machine runs on an engine that others maintain.
 //!
 //! Invariants:
 //! - a task that fails does not end the others;

@@ -1,4 +1,5 @@
-//! Hashes files before they are read, if they have no checksums of their own, or are copied into new ones.
+//! Hashes files before they are read, if they have no checksums of their own, or are copied into new ones. Segments are not hashed for
+//! each read, because a lookup needs only a few pages of a large file.
 
 use std::{
     num::NonZero,

@@ -42,13 +42,15 @@ pub type PlacedFiles = BTreeMap<Hash, PlacedFile>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
     members: Vec<PeerId>,
-    /// Those of them that vote.
+    /// Those of them that vote. In a joint configuration, the old voters: a majority of them is enough for small files, because they all
+    /// stay members.
     voters: Vec<PeerId>,
     copies: usize,
 }
 
 impl Place {
-    /// The place of the two files of a segment.
+    /// The place of the two files of a segment. A sealed run spans all ranges and is placed by its hash, because dividing it by range
+    /// would make 16 times as many files.
     pub(crate) fn of_segment(segment: &SegmentInfo) -> Self {
         segment.bucket_range().map_or(Self::Hash(segment.segment), Self::Range)
     }
@@ -82,6 +84,7 @@ impl Placement {
     /// All nodes. The first [`Self::copies_of`] ones hold the file, and the others replace them in this order.
     ///
     /// This is rendezvous hashing. If a node is added, files only move to it. If one is removed, only its files move.
+    /// Consistent hashing with bounded loads would spread the ranges as evenly, but also move files between nodes that stay.
     pub(crate) fn ranked(&self, place: Place) -> Vec<PeerId> {
         let key = key(place);
         let mut ranked = self.members.clone();

@@ -5,6 +5,9 @@
 //!
 //! The rows of a key are far apart. So each column is sorted as a whole, which reads each of its cache lines from memory once. Gathering
 //! a few rows of all columns at a time would read them again and again.
+//!
+//! A large load copies a value three times: into its range of buckets, into one column, which brings that into the cache, and into
+//! sorted order. A single copy would gather values from all rows of the load, and nearly each would miss the cache.
 
 use std::{collections::BTreeMap, sync::Arc};
 

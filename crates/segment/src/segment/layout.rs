@@ -49,7 +49,8 @@ const PAYLOAD_DICTIONARY_BYTES: usize = 16 * 1024;
 const PAGE_BYTES: usize = 1024 * 1024;
 
 /// Returns the writer properties for rows with a stored schema. `page` are the first rows. They determine which columns are
-/// compressed: reading a column takes longer if it is, so that must save at least an eighth of its size.
+/// compressed: reading a column takes longer if it is, so that must save at least an eighth of its size. Without any
+/// compression, texts and repeated values would be several times larger.
 ///
 /// # Errors
 /// The rows cannot be written as Parquet.

@@ -62,6 +62,7 @@ async fn open(
         let stream = open_stream(&app, &descriptor, &mut incoming).await?;
         return Ok(lookups(app, stream, incoming));
     };
+    // A follower cannot send the client to the leader: behind a load balancer, clients do not choose their node.
     match forwarder.filter(|_| !app.leads()) {
         None => Ok(encoded(command.answer(&app, incoming).await?)),
         Some(forwarder) => {

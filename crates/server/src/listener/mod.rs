@@ -1,5 +1,5 @@
 //! Accepts a limited number of connections, serves HTTP/1.1 and HTTP/2, over TLS if there is a certificate, and closes
-//! them gracefully. Connections over a Unix socket never use TLS.
+//! them gracefully. Connections over a Unix socket never use TLS, since they do not leave the machine.
 //!
 //! tonic's own server disables most limits. This module sets every limit that an attacker could exploit.
 

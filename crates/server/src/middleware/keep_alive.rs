@@ -1,4 +1,5 @@
-//! Limits the pauses in a response stream. A client can ask for an empty message now and then, as a keep-alive.
+//! Limits the pauses in a response stream. A client can ask for an empty message now and then, as a keep-alive. Repeating the last
+//! progress would not do, since only some streams have any.
 //!
 //! Invariant: only clients that ask for such messages get them ([`KEEP_ALIVE`]). Others could mistake them for a part of the answer.
 
@@ -19,9 +20,10 @@ use lineate_service::Error;
 use tokio::time::{Instant, Sleep, sleep};
 use tonic::Status;
 
-/// The time after which an empty message is sent.
+/// The time after which an empty message is sent. A proxy that closes silent connections does no harm if it waits for longer.
 const PAUSE: Duration = Duration::from_secs(10);
-/// The time after which an answer ends with an error. No work takes as long without any progress.
+/// The time after which an answer ends with an error. No work takes as long without any progress. Clients retry that error, so a
+/// push that has no rows for this long goes on over a new stream.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
 /// A gRPC message without content: not compressed, and 0 bytes long.
 const EMPTY_MESSAGE: &[u8] = &[0; 5];

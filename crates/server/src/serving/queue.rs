@@ -10,6 +10,9 @@
 //!   not make them fewer. So none is refused as long as there are few on the connection, or on the server.
 //! - 64 long lookups keep two threads busy for 30 ms. So after an overload, long lookups are refused if they have waited for a few
 //!   milliseconds when their turn comes. This ends by itself, because clients that wait for their answers look the same then.
+//!
+//! Deliberately absent: measuring how late a thread looks at its sockets. The runtime does not tell, and a timer would wake idle threads.
+//! The thread looks at them after each long lookup, so the time that lookups wait for their turn is enough.
 
 use std::{
     future::poll_fn,
@@ -117,6 +120,9 @@ struct Load {
 
 impl Load {
     /// Whether there are constantly too many lookups, so that this one is refused.
+    ///
+    /// The condition on latency spares small lookups, of which hundreds can be in flight, and needs no estimate of how long one takes. A
+    /// refusal on arrival costs little, because nothing was done yet, and the caller learns of it early.
     fn is_too_much(self) -> bool {
         self.of_all > limits::LOOKUPS_IN_FLIGHT
             && self.many_for > BURST
@@ -125,12 +131,14 @@ impl Load {
             && self.is_of_busy_connection()
     }
 
-    /// Whether the lookup may only wait for a moment while queues are kept short.
+    /// Whether the lookup may only wait for a moment while queues are kept short. The only lookup of a connection may always wait, so if
+    /// very many connections send long ones, these wait for each other.
     fn is_dispensable(self) -> bool {
         self.is_long && self.of_connection > 1 && self.is_of_busy_connection()
     }
 
-    /// Whether the connection has at least as many as the others have on average.
+    /// Whether the connection has at least as many as the others have on average. Refusing only there spares clients that send few, and
+    /// keeps the threads equally busy.
     fn is_of_busy_connection(self) -> bool {
         self.of_connection * self.connections >= self.of_all
     }

@@ -1,4 +1,6 @@
 //! The threads that serve connections.
+//!
+//! A connection stays on its thread, so if a few have most of the work, their threads can be busy while others are idle.
 
 use std::{
     io,

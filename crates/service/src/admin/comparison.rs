@@ -1,4 +1,6 @@
 //! Compares the states of all nodes. One log entry makes each of them hash its state, so no node has to stop.
+//!
+//! An operator decides about a node that differs, because lookups from a node with one wrong byte are better than none.
 
 use std::{
     collections::BTreeMap,

@@ -3,6 +3,8 @@
 //! Every node signs what it has applied. Committed entries are the same on all nodes, so their heads never contradict each other. A store
 //! that is created with a key names it in its first record. Otherwise the first key is recorded when the first checkpoint is asked for, or in a
 //! cluster when it has a leader. Replacing it takes a request.
+//!
+//! If only the leader signed, monitors would depend on one node, and gain nothing.
 
 use lineate_evidence::{Checkpoint, SignedCheckpoint, note::Verifier};
 use lineate_node::Error as NodeError;

@@ -66,6 +66,8 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
 /// Walks the graph from a node. What it leads to is shown also in other projects, or the answer would not be complete. A file leads to what
 /// was made of it in the projects of the caller. A file of a model or a training set stands for that.
 ///
+/// It reports no progress: a walk has no known total, and the limits on its answer keep it short.
+///
 /// # Errors
 /// The node does not exist, or the caller lacks the role in its project.
 pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {

@@ -26,7 +26,8 @@ pub struct Objects {
     all: BTreeMap<ObjectName, StoredObject>,
     /// The objects that are not dropped, by their files. Derived from `all`.
     of_files: BTreeMap<Hash, ObjectName>,
-    /// For each term, the last name that its leader announced.
+    /// For each term, the last name that its leader announced. Keeping every name would grow the state with each upload, and forgetting
+    /// names would leave uploads behind that take effect late.
     announced: BTreeMap<u64, ObjectName>,
 }
 

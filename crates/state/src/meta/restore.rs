@@ -117,7 +117,8 @@ impl Meta {
     }
 
     /// Restores the index of erasable texts, and the entries in ledger files. These are the two large parts of the state, and neither
-    /// needs the other. So if there are files, a second thread restores the texts meanwhile.
+    /// needs the other. So if there are files, a second thread restores the texts meanwhile. Restoring them on first use would save
+    /// no time, because a node needs the index to start.
     fn restore_texts_and_files(
         &mut self,
         kv: &dyn OrderedKv,

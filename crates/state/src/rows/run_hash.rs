@@ -1,7 +1,8 @@
 //! Hashes the rows of an unsealed run by value.
 //!
 //! Each node stores these rows in parts, and the parts depend on when it stored them. So the bytes of the parts differ between
-//! nodes, but the rows, their order and their commits are the same.
+//! nodes, but the rows, their order and their commits are the same. For equal parts, all nodes would have to store after the
+//! same commands, however busy their disks are.
 
 use arrow::datatypes::Fields;
 use bytes::Bytes;

@@ -4,7 +4,10 @@
 //! the blob is put in place, or before a command that drops references is proposed. It is removed before the command is
 //! acknowledged. So a restart knows what the earlier process may have left behind: it deletes the blobs that are
 //! pending and unreferenced, and no others. Other blobs that look unreferenced may belong to a newer state than the one
-//! that was loaded.
+//! that was loaded. Moving them aside for a while would let the garbage of every crash take disk space until then.
+//!
+//! Each marker is a file, because on most file systems its name becomes durable with that of the blob. One list of all
+//! pending blobs would need a sync of its own for each of them.
 
 use std::{
     collections::BTreeSet,

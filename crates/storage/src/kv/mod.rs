@@ -7,7 +7,8 @@
 //! - Every read verifies the value and its key. A mismatch is [`Error::Corrupt`].
 //!
 //! Deliberately absent: transactions across trees, read snapshots (scan before applying, or keep a copy in memory), and
-//! ranges other than prefixes.
+//! ranges other than prefixes. There is no choice of engine either: a second kind of store would have to be supported
+//! too, for a speed that hardly any request notices.
 
 mod envelope;
 mod guard;

@@ -1,4 +1,6 @@
 //! Finds the rows that answer the labels of a window, one view and one range of buckets at a time.
+//!
+//! Deliberately absent: a cache of keys between windows. Event times are read so quickly that the memory is worth more.
 
 use std::{ops::AddAssign, sync::Arc};
 

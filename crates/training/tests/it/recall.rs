@@ -1,6 +1,6 @@
 //! Compares the predicted effect of late rows with the stored training sets and with those that are made again. Which row wins for a
 //! label follows from the contract alone.
-//! `LINEATE_RECALL_ROUNDS` says how many random cases are tried.
+//! `LINEATE_RECALL_ROUNDS` says how many random cases are tried. They are faster with `TMPDIR` in memory.
 
 use std::{cell::Cell, collections::BTreeSet, env, fmt::Write as _, sync::Arc};
 

@@ -2,6 +2,8 @@
 //!
 //! A transaction that saw a value came after the one that wrote it, and before those that overwrote it. If such rules and real time put two
 //! transactions before each other, no order explains the history. No time that the store reports is used here.
+//!
+//! It sees less than `order`, because registers hide what was overwritten. But a mistake in `order` cannot hide anything from it.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,4 +1,7 @@
 //! The order of commit times explains every answer, and agrees with real time.
+//!
+//! At equal times, reads follow the write, in the order in which they began. The check asks for more than strict serializability: a store
+//! with right answers and wrong times fails it, because the times are promised as well.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,8 @@
 //!
 //! As with the plug-ins for Feast, a service is defined with the features, and the training set is kept: it can be traced and verified. Unlike
 //! there, all columns of the data frame become labels.
+//!
+//! Labels after the materialized end are not refused: the server does not know that end, and a view to which rows are pushed has none.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -102,6 +102,7 @@ impl Command {
         let done = match (self.api.as_str(), self.feature_view_names.as_slice()) {
             ("offline_write_batch", [view]) => write(app, view, &mut incoming).await,
             ("write_logged_features", _) => {
+                // The user defines this view, because the command has neither a destination nor a retention.
                 let view = format!("{}_log", self.feature_service_name);
                 write(app, &view, &mut incoming).await
             }

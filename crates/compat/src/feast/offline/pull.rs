@@ -2,6 +2,8 @@
 //!
 //! Feast knows neither corrections nor deletions. So of the rows with the same keys and times, only the one that a lookup would choose is
 //! returned, and a deletion is a row without values.
+//!
+//! Views are not read with SQL, which cannot tell apart the rows of one commit with the same times, and would sort what is stored in order.
 
 use std::{collections::BTreeSet, sync::Arc};
 

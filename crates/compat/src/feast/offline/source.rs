@@ -83,7 +83,8 @@ pub(super) fn columns(view: &ViewDefinition) -> Vec<Column<'_>> {
     .collect()
 }
 
-/// Streams the names and types of the columns that some views have of their source.
+/// Streams the names and types of the columns that some views have of their source. In `write_to_offline_store`, Feast refuses a data frame
+/// with other columns, even if the source has them.
 ///
 /// # Errors
 /// Arrow cannot make the batch.

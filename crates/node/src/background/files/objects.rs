@@ -12,6 +12,10 @@
 //! A node that was away may have to go on alone, if the disks of the others are lost (`lineate cluster recover`). So an object also stays
 //! while a log ends before the command that dropped it. And after such a loss, commands are missing that recorded newer objects. So no
 //! leader deletes leftovers while a file is missing.
+//!
+//! Deliberately absent:
+//! - uploads by the holders of a file. They would save the leader some traffic, but each would have to know that the term is not over;
+//! - reading all objects regularly. It would cost more than it finds, because object stores check their own disks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

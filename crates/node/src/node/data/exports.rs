@@ -112,7 +112,7 @@ impl ExportsHandle<'_> {
         self.node.change(|_| async move { spawn_blocking(move || tables.unlink(&view)).await? }).await
     }
 
-    /// Deletes the tables of all versions of a view. Returns the directory that has all tables.
+    /// Deletes the tables of all versions of a view, so that none is kept up to date unnoticed. Returns the directory that has all tables.
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read or written.

@@ -2,6 +2,8 @@
 //!
 //! A request names a read point of this node. Another node answers it when it has applied the log as far as this one, so the answer is
 //! the same wherever it comes from. Rows that no node returns are read from runs and segments here.
+//!
+//! The other node gets no read point of its own, which would cost a second round trip to a quorum.
 
 use std::sync::atomic::Ordering;
 

@@ -29,6 +29,7 @@ use super::{source::Source, statistics};
 use crate::{error::passed_on, protocol::ScanSize};
 
 /// Batches of a part that are read before they are needed. With only one, threads wait for each other more often.
+/// More make queries no faster.
 const READ_AHEAD: usize = 8;
 
 /// Reads a table.

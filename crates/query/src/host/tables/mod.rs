@@ -103,7 +103,7 @@ pub(super) fn schema_names(session: &Session) -> Vec<String> {
     projects.map(ToString::to_string).chain([SYSTEM.to_owned()]).collect()
 }
 
-/// The tables of a schema, in their newest versions. Others can be named, but are not listed.
+/// The tables of a schema, in their newest versions. Others can be named, but are not listed. Most people want only the newest.
 pub(super) fn table_names(session: &Session, schema: &str) -> Vec<String> {
     if schema == SYSTEM {
         return system::names();

@@ -2,7 +2,8 @@
 //!
 //! A majority of the nodes that are to hold a file must have it by then. If it replaces others, the remaining ones get it first, too, unless
 //! they fail or are slow: after the command, they remove the files that have the same rows. A slow node at most doubles the time that
-//! copying takes, so merges keep up with what is written.
+//! copying takes, so merges keep up with what is written. Keeping the old files on a node until it has the new one would not help: its log
+//! names the new one by then, so to go on alone it would have to forget that command and all later ones.
 //!
 //! A bounded number of batches is in flight to each node. A slow one is not sent more, and copies the other files by itself when
 //! it applies the commands. Large files are copied ahead, under limits of their own, so that small ones do not wait for them.

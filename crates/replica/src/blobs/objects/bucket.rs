@@ -63,7 +63,8 @@ pub(super) struct Bucket {
     stop: CancellationToken,
 }
 
-/// The claim of this server to change the objects of a store.
+/// The claim of this server to change the objects of a store. Comparing a number in the object store with one in the state would not do,
+/// because a copy of the store has the same state.
 struct Claim {
     /// Identifies this server.
     holder: Uuid,
@@ -212,7 +213,8 @@ impl Bucket {
         }
     }
 
-    /// Deletes an object with all its parts. Does nothing if it is not there.
+    /// Deletes an object with all its parts. Does nothing if it is not there. The deletion has no condition, because not all object stores
+    /// support one.
     ///
     /// # Errors
     /// The object store cannot be used. Then some parts may be left.

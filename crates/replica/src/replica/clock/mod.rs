@@ -4,7 +4,8 @@
 //! A commit time cannot be taken back, but the system clock can be set to any value at any time. So the system clock is
 //! not used directly. The current time is *the boot time of the host plus its uptime*. The boot time is computed from
 //! the system clock and checked regularly. If it changed a little, the new value is used. If it changed a lot, that is
-//! a [`ClockFault`].
+//! a [`ClockFault`]. Keeping the old value would be right for a wrong system clock, but a paused machine is far more
+//! common. The kernel is not asked whether NTP is synchronized, because it denies that in many containers.
 //!
 //! Invariants:
 //! - a large change of the system clock never affects [`StoreClock::time`], unless an operator confirms it, or the

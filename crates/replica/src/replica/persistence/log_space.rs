@@ -74,6 +74,7 @@ impl LogSpace {
             true => self.limit.max(state_bytes(&before)).saturating_mul(KEPT_LIMITS),
             false => allowed_bytes(self.limit, state_bytes(&before), before.is_awaited),
         };
+        // The size of the files counts, not that of the entries, because even a small append takes a whole sector.
         if before.log_bytes == 0 || self.log.bytes_on_disk() < limit {
             return Ok(());
         }

@@ -4,7 +4,7 @@
 //! decoding records. It depends only on the ledger up to its last entry, so all nodes write the same file. It can be written
 //! at any time: the state is the same before and after, only stored in another way.
 //!
-//! Deliberately absent: when files are written. The thread that stores the state does that (`lineate-node`).
+//! Deliberately absent: when files are written. The thread that stores the state does that (`lineate-replica`).
 
 use std::{
     io::Write,

@@ -1,6 +1,8 @@
 //! Finds what was imported from another system by the names that it has there.
 //!
 //! Names can be personal, so the state has only their tags. They are deleted when a text of the record is erased.
+//!
+//! Comparing an event with the stored ones instead would read texts from disk each time, and two nodes could still both record it.
 
 use std::collections::BTreeSet;
 

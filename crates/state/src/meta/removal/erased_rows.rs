@@ -18,7 +18,7 @@ use crate::{
 
 impl Meta {
     /// Returns the commitments to the hashes of the rows of a load, a sealed run or a training set, and of its labels, that are not
-    /// erased.
+    /// erased. The hashes of a load's files are not among them: they stay, so that a file that should be gone can still be recognized.
     ///
     /// # Errors
     /// A record is lost or damaged.

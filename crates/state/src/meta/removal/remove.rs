@@ -115,7 +115,8 @@ impl Meta {
         }
     }
 
-    /// Removes an entity. Its name can be used again, with other keys.
+    /// Removes an entity. Its name can be used again, with other keys. The definitions of its removed views have copies of the keys, so
+    /// these views can still be traced.
     pub(crate) fn remove_entity(
         &mut self,
         at: Position,

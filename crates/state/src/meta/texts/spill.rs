@@ -2,6 +2,7 @@
 //!
 //! A file has only the commitments, one blob after the other. It is not part of the state: each start makes new files from the stored
 //! pairs, and nodes differ in what they have spilled. A file is gone when no blob refers to it, or when the process ends.
+//! Until then it takes a file descriptor. The commitments of erased texts can remain in it, as they do in the ledger.
 
 use std::{fmt, sync::Arc};
 

@@ -4,6 +4,9 @@
 //! grow to many times their size. Invariants:
 //! - a file is durable before sled gets its name, and never changes;
 //! - a file is deleted only after the batch that dropped its name is durable.
+//!
+//! Rewriting sled's file whenever it is mostly free would not do: under steady pushes it is so again within seconds. With one file for each
+//! batch, the rows of one slow view would keep all these files until they are sealed.
 
 use std::{
     collections::BTreeSet,

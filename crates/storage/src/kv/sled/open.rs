@@ -33,6 +33,8 @@ impl Default for SledOptions {
 }
 
 /// Opens sled on a separate thread, to convert a panic to an error.
+///
+/// sled writes a snapshot only when it opens, so it reads all that was written to its log since it was last opened.
 pub(super) fn open(directory: &Path, options: &SledOptions) -> Result<::sled::Db> {
     make_directory(&OsDisk, directory)?;
     remove_unfinished_snapshots(directory)?;

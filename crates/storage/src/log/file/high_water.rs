@@ -3,6 +3,7 @@
 //! A log that has lost its end looks intact, and so does an older copy. Only a file outside the log can reveal them.
 //! The mark is written after each append is durable, and is only synced when the file is created. So it survives a
 //! crash of the process. After a power failure, it may be older than the last acknowledged frame, but never newer.
+//! The position of the stored state cannot be the mark, because it lags behind what was acknowledged.
 
 use std::{
     io,

@@ -14,7 +14,8 @@ pub(super) fn put_levels(page: &mut Vec<u8>, valid: &BooleanBufferBuilder, value
     if values == 0 || values == valid.len() {
         put_repeated(&mut levels, u32::from(values > 0), valid.len(), 1);
     } else {
-        // Packed levels of one bit are the bitmap of Arrow.
+        // Packed levels of one bit are the bitmap of Arrow. Runs within them would save at most a bit for each row, and need a scan of the
+        // bitmap.
         put_packed_header(&mut levels, valid.len().div_ceil(GROUP));
         levels.extend_from_slice(valid.as_slice());
     }

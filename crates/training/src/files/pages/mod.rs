@@ -1,7 +1,8 @@
 //! Encodes columns of numbers, times and repeating texts as Parquet pages, a page at a time (`docs/design/training.md#writing-little`).
 //!
 //! The Parquet library turns the validity bitmap into a level for each row, and passes levels and dictionary indexes through an
-//! encoder one by one. Here the bitmap is copied, and indexes are packed in one loop.
+//! encoder one by one. Here the bitmap is copied, and indexes are packed in one loop. The typed column writers of the library would not
+//! help, since they need a level for each row, too.
 //!
 //! Invariants:
 //! - values keep their bits, also NaN and negative zero;
