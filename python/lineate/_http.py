@@ -33,8 +33,8 @@ from .errors import LineateError, from_status, lost_connection, timed_out
 LOOKUP = "Online.GetFeatures"
 
 _CONNECTIONS = 4
-"""To one server, at most. Further threads use gRPC, where they share a connection. Each of these has only one lookup in
-flight, which the server never refuses for overload."""
+"""To one server, at most. Each has only one lookup in flight, which the server never refuses for overload. Further
+threads use gRPC, where they share a connection."""
 _REQUEST_BYTES = 16 * 1024
 """Larger lookups take so long that the time of a gRPC call does not matter."""
 _HEAD_BYTES = 64 * 1024

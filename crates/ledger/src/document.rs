@@ -3,8 +3,8 @@
 //!
 //! Plain hashes of data are stored here and not in a record. Otherwise a reader who knows all rows but one could guess
 //! values until the hash matches. The salt of the sealed text prevents this once it is erased. A salt for each hash
-//! would protect no better, and give a wide training set thousands of commitments. Plain hashes of data with noise
-//! would leave nothing to verify exactly.
+//! would protect no better, and give a wide training set thousands of commitments. Adding noise to the data instead
+//! of a salt would leave nothing to verify exactly.
 
 use lineate_types::{Hash, limits};
 use minicbor::{Decode, Encode};

@@ -47,7 +47,7 @@ pub struct Answered {
 pub struct Freshness {
     /// The answer may lack what was acknowledged less than this long before the request. Then a node of a cluster need
     /// not ask the leader each time, and can answer without one.
-    /// It has no upper limit: the client decides.
+    /// This time has no upper limit: the client decides.
     pub max_staleness: Duration,
     /// The greatest read point of a lookup that the caller has seen, from any node. The answer is never older.
     pub seen: TimestampUs,

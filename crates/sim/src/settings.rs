@@ -15,7 +15,7 @@ pub struct Settings {
 
 /// A mistake that an implementation could make.
 ///
-/// They are planted in the simulation's disk, state machine and callers, so the driver has no switches for them.
+/// Flaws are planted in the simulation's disk, state machine and callers, so the driver has no switches for them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
     /// A voter whose disk was lost comes back with its old peer id, with an empty log.

@@ -1,7 +1,7 @@
 //! The requests that changed something, as records keep them: written once, and read again for answers.
 //!
-//! MLflow asks for much that has no place in a ledger, such as the steps of a metric. Tables of experiments, runs and metrics would make
-//! searches quicker, but would be a second copy of the same facts, which could differ from the ledger.
+//! Requests are kept because MLflow asks for much that has no field in a record, such as the steps of a metric. Tables of experiments, runs
+//! and metrics would make searches quicker, but would be a second copy of the same facts, which could differ from the ledger.
 
 use std::collections::BTreeMap;
 

@@ -40,14 +40,14 @@ pub struct Genesis {
     /// their names.
     #[n(2)]
     pub secret: Commitment,
-    /// The log that this one was restored from, if any.
+    /// The log that this one was restored or upgraded from, if any.
     #[n(3)]
     pub previous: Option<PreviousLog>,
     /// The public Ed25519 key that signs checkpoints until a [`SigningKey`](super::SigningKey) names another one. `None` if the log had none
     /// when it began.
     ///
-    /// With the key in entry 1, a checkpoint of entry 0 alone would have no key. The bare key is enough: no key comes before it, no
-    /// principal exists yet, and the first checkpoint signs this record.
+    /// If the next record named the first key, a checkpoint of this record alone would have none. The other fields of a `SigningKey` are
+    /// not needed: no key comes before this one, no principal exists yet, and the first checkpoint signs this record.
     #[n(4)]
     pub signing_key: Option<ByteArray<32>>,
 }

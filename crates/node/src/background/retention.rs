@@ -11,7 +11,7 @@
 //!
 //! A segment that is lost on all nodes cannot be rewritten without its old rows. Until all of them are old, only rows from before its
 //! earliest one are removed. Then it is dropped without being read. Leaving it out of the command instead could remove a tombstone before
-//! the row that it deletes, and would need a new level, because all nodes must check the command alike.
+//! the row that it deletes, and would need a new level of the store, because all nodes must check the command alike.
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //! older rows, and bulk loads ([`coverage`]). A row that was replaced remains until no reader needs it ([`key_rows`]). In a large cluster,
 //! the tables of a node only have the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`).
 //!
-//! Packing rows when they are written slows large pushes to such a history, but spares the first lookup of a key the reading of segments.
+//! Packing rows when they are written slows large pushes to a history with a table, but the first lookup of a key need not read segments.
 //!
 //! Invariants:
 //! - an answer is the winner among all rows that are visible at its time, or `Unknown`. What is unknown is read from runs and

@@ -2,7 +2,8 @@
 //!
 //! Invariant: a value depends only on the inputs of its row, not on the rows that are computed together with it.
 //!
-//! Deliberately absent: storing the values of lookups. They follow from the request, which the application can log as labels.
+//! Deliberately absent: storing the values of lookups. They follow from the stored features and the request, which the application can log
+//! as labels.
 
 use std::sync::Arc;
 

@@ -171,7 +171,7 @@ fn cost(of_view: lineate_training::ViewCost) -> ViewCost {
     }
 }
 
-/// Streams a training set as one Parquet file. Clients do not copy it on the disk, because only an embedded one could.
+/// Streams a training set as one Parquet file. Clients do not take it from the data directory, because only an embedded one could.
 pub async fn download(app: &App, named: String) -> Result<Events<DownloadDatasetEvent>> {
     trace::about("dataset", &named);
     let permit = app.stream_permit()?;

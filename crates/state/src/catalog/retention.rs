@@ -58,7 +58,7 @@ pub(super) fn check(retention: Option<DurationUs>, ttl: Option<DurationUs>) -> R
 }
 
 /// If rows are kept longer than a new version of a view says, says why. Such a version is not refused, because a view without a
-/// `ttl` could then only get a retention in three steps.
+/// `ttl` could then only get a retention in three steps: add a `ttl`, retire the services of the old version, and add the retention.
 pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<String> {
     let retention = view.retention?;
     let needs_longer = |read: &&ViewDefinition| {

@@ -1,5 +1,6 @@
 //! What the planner is told about the rows of a view. It chooses with that which input of a join is kept in memory.
-//! It compares their bytes, including columns that only a condition needs, so it can keep the larger one. Comparing rows is no faster.
+//! It compares the bytes of the inputs, including columns that only a condition needs, so it may choose the larger input. Choosing by the
+//! number of rows makes queries no faster.
 //!
 //! Nothing is marked as exact, because rows that are hidden or newer than the query are counted too. But a range must contain all values
 //! that a scan returns: the planner omits a sort by a column if a condition leaves only one value of its range.

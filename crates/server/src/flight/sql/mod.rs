@@ -1,7 +1,8 @@
 //! Flight SQL, the protocol of database drivers. Statements only read, and there are no transactions. A driver can add rows to a view.
 //!
 //! Nothing is kept between two requests. Tickets and handles contain the statement, and what the caller may read is checked each time.
-//! Keeping a plan would need a bounded cache and a second check of the caller, and saves less than not planning selections by one key.
+//! Keeping a plan would need a bounded cache and a second check of the caller. It would not help selections by one key, which are not
+//! planned at all.
 
 pub(super) mod actions;
 mod ingest;
