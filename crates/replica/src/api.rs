@@ -46,8 +46,7 @@ pub struct Answered {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Freshness {
     /// The answer may lack what was acknowledged less than this long before the request. Then a node of a cluster need
-    /// not ask the leader each time, and can answer without one.
-    /// This time has no upper limit: the client decides.
+    /// not ask the leader each time, and can answer without one. This time has no upper limit: the client decides.
     pub max_staleness: Duration,
     /// The greatest read point of a lookup that the caller has seen, from any node. The answer is never older.
     pub seen: TimestampUs,

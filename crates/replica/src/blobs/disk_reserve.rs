@@ -4,8 +4,6 @@
 //! - new data gets a grant for its bytes before it is written. A grant never touches the reserve or the space of other
 //!   grants;
 //! - a grant is held until its bytes are written, so that concurrent writers cannot get the same space.
-//!
-//! A refusal does not make the store read-only until a restart, because freeing space should be all that an operator has to do.
 
 use std::{
     io::{self, Write},

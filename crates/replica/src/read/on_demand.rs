@@ -1,9 +1,6 @@
 //! The on-demand features of a service. Lookups and training sets compute them with the same code.
 //!
 //! Invariant: a value depends only on the inputs of its row, not on the rows that are computed together with it.
-//!
-//! Deliberately absent: storing the values of lookups. They follow from the stored features and the request, which the application can log
-//! as labels.
 
 use std::sync::Arc;
 

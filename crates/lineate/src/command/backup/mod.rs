@@ -264,6 +264,7 @@ impl Source for Server {
     }
 
     async fn problem_of(&mut self, file: Hash) -> Result<Option<String>, Error> {
+        // The server reads the file twice for this, so that an unreadable sector does not end the copy in the middle of it.
         Ok(if self.allows_missing { self.copy.problem_of(&file).await? } else { None })
     }
 

@@ -6,9 +6,6 @@
 //! - after [`KeptOutputs::forget`], there is no output that was read before that erasure.
 //!
 //! Deliberately absent: eviction. A training set that is begun again needs its first outputs first, and would evict the later ones.
-//!
-//! As blobs, outputs would outlive a restart, but every task would write its rows to the disk for a rare case, and erasures and garbage
-//! collection would have to find them.
 
 use std::{
     collections::BTreeMap,

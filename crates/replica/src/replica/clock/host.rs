@@ -12,8 +12,7 @@ pub trait HostClock: Send + Sync {
     /// How long the host has been running, including sleep. It cannot be set.
     fn uptime(&self) -> DurationUs;
 
-    /// Identifies the boot that the uptime counts from. `None` if the host does not provide it. Containers on one host
-    /// share it, so a jump of the clock is noticed from one container to the next.
+    /// Identifies the boot that the uptime counts from. `None` if the host does not provide it. Containers on one host share it.
     fn boot_id(&self) -> Option<String>;
 }
 

@@ -1,8 +1,6 @@
 //! Moves old ledger entries from the key-value store to ledger files, so that neither a checkpoint nor a start has to go through them.
 //!
 //! Every node does that by itself when it has stored the state. The files are the same on all nodes, so nothing about them is in the log.
-//! If a file were written when its last entry is applied, all later commands would wait for it.
-//!
 //! What a crash leaves behind:
 //! - a file that the stored state does not name is marked as pending, and removed by the next start;
 //! - as soon as the stored state names a file, it has no pairs of its entries. Both happen in one atomic batch.

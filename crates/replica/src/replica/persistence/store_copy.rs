@@ -131,9 +131,6 @@ impl StoreCopy {
     /// Reads a whole file, and returns why that is not possible; `None` if it is, or if the file is not [needed](Self::is_needed). Not for
     /// async tasks.
     ///
-    /// A backup that may lack files asks this first, so that an unreadable sector does not end its copy in the middle of a file. It reads
-    /// each file twice for that.
-    ///
     /// # Errors
     /// Returns an error if the copy is outdated.
     pub fn problem_of(&self, file: &Hash) -> Result<Option<String>> {

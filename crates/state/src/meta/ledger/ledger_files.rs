@@ -4,7 +4,8 @@
 //! decoding records. It depends only on the ledger up to its last entry, so all nodes write the same file. It can be written
 //! at any time: the state is the same before and after, only stored in another way.
 //!
-//! Deliberately absent: when files are written. The thread that stores the state does that (`lineate-replica`).
+//! Deliberately absent: when files are written. The thread that stores the state does that (`lineate-replica`). If a file were written
+//! when its last entry is applied, all later commands would wait for it.
 
 use std::{
     io::Write,
