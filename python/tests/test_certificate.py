@@ -5,6 +5,7 @@ import io
 import random
 import subprocess
 import sys
+import weakref
 from pathlib import Path
 
 import cbor2
@@ -89,6 +90,20 @@ def test_every_value_was_known_at_its_time(store, mode):
 def leaks(store):
     """The script as a module."""
     return module_of(store.directory / "known/leaks.py")
+
+
+def test_the_rows_of_a_view_leave_the_memory_after_its_last_feature(store, leaks, monkeypatch):
+    read, held, check_rows = [], [], leaks.check_rows
+
+    def watched(evidence, view, rows):
+        held.append(sum(earlier() is not None for earlier in read))
+        read.append(weakref.ref(rows))
+        return check_rows(evidence, view, rows)
+
+    monkeypatch.setattr(leaks, "check_rows", watched)
+    assert leaks.check(leaks.Evidence((store.directory / "known/evidence.cbor").read_bytes())) == 0
+    # Each of the two views is read once, and the first is gone by then.
+    assert held == [0, 0]
 
 
 def future_values(labels: pa.Table, rows: pa.Table) -> list[tuple[int, int]]:

@@ -277,6 +277,18 @@ class Expected:
             self.checked[name] = rows
         return self.checked[name]
 
+    def needed_by(self, alias: str) -> set[str]:
+        """The aliases whose rows the values of this one follow from, and the names of the files with these rows."""
+        view, keys = self.uses[alias]
+        name, version = (optional(view, 14) or view[1:])[:2]
+        sources = (self.needed_by(source[0]) for key in keys if (source := optional(key, 2)))
+        return {alias, f"{name}@v{version}"}.union(*sources)
+
+    def forget(self, names: set[str]) -> None:
+        """Frees the memory of these aliases and files."""
+        self.checked = {name: rows for name, rows in self.checked.items() if name not in names}
+        self.matched = {key: found for key, found in self.matched.items() if key[0] not in names}
+
     def certain(self, alias: str) -> str:
         """What is certain if all values of a column are right. Less may be certain of a view that its keys come from."""
         dataset, (view, keys) = self.evidence.dataset, self.uses[alias]
@@ -348,12 +360,15 @@ def check(evidence: Evidence) -> int:
             print(f"{name}: is not the recorded column")
             wrong += 1
     expected = Expected(evidence, labels, service)
-    for _, _, alias, feature, _ in service[3]:
+    # The rows of all views may not fit into memory together.
+    last_use = {name: place for place, feature in enumerate(service[3]) for name in expected.needed_by(feature[2])}
+    for place, (_, _, alias, feature, _) in enumerate(service[3]):
         column, values = f"{alias}__{feature}", expected.values(alias, feature)
         is_right = column_hash(types[column], values) == digests[column]
         print(f"{column}: {expected.certain(alias) if is_right else differing(labels[column], values, 'what was known then')}")
         unchecked.discard(column)
         wrong += not is_right
+        expected.forget({name for name in expected.needed_by(alias) if last_use[name] == place})
     for name, expression, _, inputs in service[4][1] if len(service) > 4 else ():
         kind, rows = getattr(labels[name].type, "storage_type", labels[name].type), numbered(labels.select(inputs), "__label")
         on_demand(rows[:0], expression, kind)
