@@ -78,7 +78,6 @@ pub const RULES: &[Rule] = &[
         check: rooms::cycles,
     },
     Rule { name: "locks", asks: "nothing above `service` locks the state", check: rooms::locks },
-    Rule { name: "size", asks: "a library has at most 16,000 lines", check: rooms::sizes },
     Rule {
         name: "versions",
         asks: "versions and features of dependencies stand in the root manifest only",

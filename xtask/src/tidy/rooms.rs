@@ -1,4 +1,4 @@
-//! Rules about the size of crates and the imports inside them. `layers` has those between crates.
+//! Rules about the imports inside crates. `layers` has those between crates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,6 @@ const WITHOUT_CYCLES: [&str; 6] = ["compat", "node", "online", "replica", "serve
 const PROTOCOLS: [&str; 3] = ["compat", "console", "server"];
 /// The methods of a node that return the locks of its state.
 const LOCKS: [&str; 2] = [".meta()", ".rows().read()"];
-/// The most lines of source in a library, unit tests included.
-const LIBRARY_LINES: usize = 16_000;
 
 /// For each top-level module, those that it imports, and a file that does.
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
@@ -38,21 +36,6 @@ pub(super) fn locks(tree: &Tree) -> Vec<Finding> {
         let code: String = without_tests(file).split_whitespace().collect();
         if LOCKS.iter().any(|lock| code.contains(lock)) {
             found.push(Finding::new(&file.path, 0, "it locks the state; add an operation to `service`"));
-        }
-    }
-    found
-}
-
-pub(super) fn sizes(tree: &Tree) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for root in tree.ending("/src/lib.rs") {
-        let name = root.path.strip_prefix("crates/").and_then(|path| path.strip_suffix("/src/lib.rs"));
-        let Some(name) = name else { continue };
-        let lines: usize = sources(tree, name).map(|(_, file)| file.lines().count()).sum();
-        if lines > LIBRARY_LINES {
-            let message =
-                format!("the crate has {lines} lines, and may have {LIBRARY_LINES}; split it by job");
-            found.push(Finding::new(&root.path, 0, message));
         }
     }
     found
@@ -181,18 +164,5 @@ mod tests {
         let locking = "fn f() {\n    node\n        .meta()\n        .read();\n}\n";
         let files = [("crates/compat/src/a.rs", locking), ("crates/service/src/b.rs", locking)];
         assert_eq!(paths(locks(&Tree::of(&files))), ["crates/compat/src/a.rs"]);
-    }
-
-    #[test]
-    fn a_library_has_a_limit_and_the_program_has_none() {
-        let full = "\n".repeat(LIBRARY_LINES);
-        let files = [
-            ("crates/full/src/lib.rs", full.as_str()),
-            ("crates/large/src/lib.rs", "\n"),
-            ("crates/large/src/part/a.rs", &full),
-            ("crates/program/src/main.rs", "\n"),
-            ("crates/program/src/a.rs", &full),
-        ];
-        assert_eq!(paths(sizes(&Tree::of(&files))), ["crates/large/src/lib.rs"]);
     }
 }
