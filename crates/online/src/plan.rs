@@ -315,6 +315,7 @@ fn service_of(
         version: 0,
         features: features.iter().map(resolve).collect::<Result<_>>()?,
         on_demand: None,
+        revision: lineate_types::Revision::FIRST,
     })
 }
 

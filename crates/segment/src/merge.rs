@@ -275,6 +275,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: vec![Feature::new(name("text"), "string".parse().expect("a type"))],
+            revision: lineate_types::Revision::FIRST,
         }
     }
 

@@ -61,6 +61,7 @@ fn weather(features: &[(&str, &str)]) -> ViewDefinition {
             .iter()
             .map(|(feature, text)| Feature::new(name(feature), text.parse().expect(text)))
             .collect(),
+        revision: lineate_types::Revision::FIRST,
     }
 }
 

@@ -211,6 +211,7 @@ mod tests {
             identity: None,
             computation: None,
             files: None,
+            revision: lineate_types::Revision::FIRST,
         }
     }
 

@@ -175,6 +175,7 @@ fn definition(view: v1::View) -> Option<ViewDefinition> {
         identity,
         computation: None,
         files: Some(lineate_proto::file_options(view.file_options.clone()).ok()?),
+        revision: lineate_types::Revision::FIRST,
     })
 }
 

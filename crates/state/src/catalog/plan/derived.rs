@@ -101,6 +101,7 @@ impl Planner<'_> {
             identity: None,
             computation: Some(Computation::Derived(Derived { sql: of.sql.clone(), inputs, schedule })),
             files: None,
+            revision: lineate_types::Revision::FIRST,
         })
     }
 

@@ -48,6 +48,7 @@ impl Planner<'_> {
             version,
             features,
             on_demand,
+            revision: lineate_types::Revision::FIRST,
         };
         let mut details = vec![self.describe(&service)];
         details.extend(key_features(&service));

@@ -139,6 +139,7 @@ impl Planner<'_> {
             identity: None,
             computation: None,
             files: authored.files.clone().filter(|options| !options.is_empty()),
+            revision: lineate_types::Revision::FIRST,
         })
     }
 

@@ -205,6 +205,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: vec![],
+            revision: lineate_types::Revision::FIRST,
         }
     }
 
