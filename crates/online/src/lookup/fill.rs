@@ -334,11 +334,17 @@ impl Online {
             let Some(key) = keys.keys().get(position) else { continue };
             let hash = self.hot().hash(key.bytes);
             let skyline = Skyline::around(now.at, |from| {
-                Skyline::of_run(keys, position, &visibility, from, limits::CACHED_ROWS_PER_KEY)
+                Skyline::of_run(keys, position, history.order, &visibility, from, limits::CACHED_ROWS_PER_KEY)
             });
             rows.extend(skyline.rows.iter().map(|row| {
                 let (rank, visible_at) = (row.rank, visibility.visible_at(&row.rank));
-                let header = RowHeader { key: key.bytes, rank, visible_at, deleted: row.deleted };
+                let header = RowHeader {
+                    key: key.bytes,
+                    rank,
+                    order: history.order,
+                    visible_at,
+                    deleted: row.deleted,
+                };
                 WantedRow { row: row.place, header, hash }
             }));
             if skyline.until < FOREVER {

@@ -12,6 +12,7 @@ use lineate_segment::{
     matcher::{Candidate, Visibility},
     run::{HashedKey, KeyRef, RowSource, RunKeys},
     segment::{Segment, SegmentInfo},
+    versions::RowOrder,
 };
 use lineate_state::rows::{History, StreamRun};
 use lineate_types::{Bucket, TimestampUs, limits};
@@ -37,6 +38,7 @@ struct WantedKey<'k> {
 /// What rows are read for.
 struct Reading<'a> {
     layout: Arc<RowLayout>,
+    order: RowOrder,
     visibility: &'a Visibility,
     moment: &'a Moment,
 }
@@ -97,7 +99,7 @@ impl Online {
             let rows = self.replica.rows();
             let of_history = rows.history(history.id);
             // After locking the rows, so that the layout has the columns of all of them.
-            let reading = Reading { layout: history.layout(), visibility, moment };
+            let reading = Reading { layout: history.layout(), order: history.order, visibility, moment };
             let segments = of_history.into_iter().flat_map(|history| history.sealed.values());
             let segments = segments.map(|sealed| sealed.segment.clone()).filter(|info| may_have(info, &refs));
             let segments: Vec<SegmentInfo> = segments.collect();
@@ -179,7 +181,7 @@ fn rows_in_memory(
         let key = HashedKey::of(key.bytes);
         reading.skyline(|from, most| {
             let parts = runs.iter().enumerate().map(|(number, run)| {
-                let rows = run.rows.descending(key);
+                let rows = reading.order.descending(run.rows.descending(key), |row| row.rank);
                 let rows = rows.filter(|row| visibility.includes(row.rank.commit_time));
                 let contender = |row: Candidate| Contender {
                     visible_at: visibility.visible_at(&row.rank),
@@ -189,7 +191,7 @@ fn rows_in_memory(
                 };
                 Skyline::of(rows.map(contender), from, FOREVER, most)
             });
-            Skyline::merge(parts.collect(), from, most)
+            Skyline::merge(parts.collect(), reading.order, from, most)
         })
     };
     let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
@@ -215,10 +217,10 @@ fn rows_in_segments(
         reading.skyline(|from, most| {
             let parts = runs.iter().enumerate().filter_map(|(number, run)| {
                 let position = run.keys().find(*key)?;
-                let rows = Skyline::of_run(run, position, reading.visibility, from, most);
+                let rows = Skyline::of_run(run, position, reading.order, reading.visibility, from, most);
                 Some(rows.map(|row| (number, row)))
             });
-            Skyline::merge(parts.collect(), from, most)
+            Skyline::merge(parts.collect(), reading.order, from, most)
         })
     };
     let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
@@ -257,7 +259,13 @@ impl Reading<'_> {
             for (number, (key, skyline)) in keys.iter().zip(&skylines).enumerate() {
                 for row in skyline.rows.iter().filter(|row| row.place.0 == source) {
                     let (rank, visible_at) = (row.rank, self.visibility.visible_at(&row.rank));
-                    let header = RowHeader { key: key.bytes, rank, visible_at, deleted: row.deleted };
+                    let header = RowHeader {
+                        key: key.bytes,
+                        rank,
+                        order: self.order,
+                        visible_at,
+                        deleted: row.deleted,
+                    };
                     match row.deleted {
                         true => add(number, PackedRow::tombstone(&header)),
                         false => rows.push((number, row.place.1, header)),

@@ -25,7 +25,7 @@ mod pack;
 use std::fmt;
 
 use bytes::Bytes;
-use lineate_segment::Rank;
+use lineate_segment::{Rank, versions::RowOrder};
 use lineate_types::TimestampUs;
 
 pub(crate) use layout::{Cell, CellKind, RowLayout};
@@ -47,6 +47,8 @@ const FLAGS: usize = 46;
 
 const HAS_CREATED_TIME: u8 = 1;
 const IS_DELETED: u8 = 2;
+/// Set in tables with [`RowOrder::Events`], which earlier releases never ask for.
+const IS_EVENT: u8 = 4;
 
 /// The processor fetches memory in lines of at least this size.
 const CACHE_LINE_BYTES: usize = 64;
@@ -63,6 +65,8 @@ pub(crate) struct RowHeader<'a> {
     /// The canonical bytes of the key.
     pub(crate) key: &'a [u8],
     pub(crate) rank: Rank,
+    /// The order of its table.
+    pub(crate) order: RowOrder,
     pub(crate) visible_at: TimestampUs,
     pub(crate) deleted: bool,
 }
@@ -84,7 +88,13 @@ impl PackedRow {
             commit_time: TimestampUs::MIN,
             ordinal: i64::MIN,
         };
-        Self::tombstone(&RowHeader { key, rank, visible_at: TimestampUs::MIN, deleted: true })
+        Self::tombstone(&RowHeader {
+            key,
+            rank,
+            order: RowOrder::Stored,
+            visible_at: TimestampUs::MIN,
+            deleted: true,
+        })
     }
 
     /// A row without values.
@@ -127,14 +137,19 @@ impl PackedRow {
         self.time(COMMIT_TIME)
     }
 
+    pub(crate) fn created_time(&self) -> Option<TimestampUs> {
+        (self.flags() & HAS_CREATED_TIME != 0).then(|| self.time(CREATED_TIME))
+    }
+
+    /// What the rows of its table are compared by.
     pub(crate) fn rank(&self) -> Rank {
-        let has_created_time = self.flags() & HAS_CREATED_TIME != 0;
-        Rank {
+        let order = if self.flags() & IS_EVENT == 0 { RowOrder::Stored } else { RowOrder::Events };
+        order.key(Rank {
             event_time: self.event_time(),
-            created_time: has_created_time.then(|| self.time(CREATED_TIME)),
+            created_time: self.created_time(),
             commit_time: self.commit_time(),
             ordinal: self.time(ORDINAL).0,
-        }
+        })
     }
 
     /// Whether the row is a tombstone.
@@ -192,6 +207,9 @@ impl RowHeader<'_> {
     fn begin(&self, cell_bytes: usize) -> Vec<u8> {
         let Rank { event_time, created_time, commit_time, ordinal } = self.rank;
         let mut flags = if created_time.is_some() { HAS_CREATED_TIME } else { 0 };
+        if self.order == RowOrder::Events {
+            flags |= IS_EVENT;
+        }
         if self.deleted {
             flags |= IS_DELETED;
         }

@@ -176,7 +176,7 @@ mod tests {
     use std::sync::Arc;
 
     use arrow::array::{BooleanArray, Float64Array, Int64Array, StringArray};
-    use lineate_segment::Rank;
+    use lineate_segment::{Rank, versions::RowOrder};
     use lineate_types::{
         DataType, Feature, HistoryId, KeyColumn, KeyType, Name, TimestampUs, ViewDefinition, ViewId,
     };
@@ -222,7 +222,7 @@ mod tests {
             commit_time: TimestampUs(3),
             ordinal: 4,
         };
-        RowHeader { key, rank, visible_at: TimestampUs(5), deleted: false }
+        RowHeader { key, rank, order: RowOrder::Stored, visible_at: TimestampUs(5), deleted: false }
     }
 
     #[test]

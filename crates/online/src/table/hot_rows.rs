@@ -135,7 +135,7 @@ impl HotRows {
     /// Whether a row would change an answer from `now` on.
     pub(crate) fn would_take(&self, row: &RowHeader<'_>, hash: u64, now: TimestampUs) -> bool {
         match self.entry(row.key, hash) {
-            Some(entry) => entry.rows.would_take(row.visible_at, row.rank, now),
+            Some(entry) => entry.rows.would_take(row.visible_at, row.order.key(row.rank), now),
             None => self.coverage.takes_new_keys(),
         }
     }
@@ -505,7 +505,7 @@ fn place(tag: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use lineate_segment::Rank;
+    use lineate_segment::{Rank, versions::RowOrder};
 
     use super::*;
 
@@ -519,7 +519,13 @@ mod tests {
     fn row_of(key: &[u8], time: i64) -> PackedRow {
         let time = TimestampUs(time);
         let rank = Rank { event_time: time, created_time: None, commit_time: time, ordinal: 0 };
-        PackedRow::tombstone(&RowHeader { key, rank, visible_at: time, deleted: true })
+        PackedRow::tombstone(&RowHeader {
+            key,
+            rank,
+            order: RowOrder::Stored,
+            visible_at: time,
+            deleted: true,
+        })
     }
 
     /// Adds a row that was read for `now`, and is known to win until some time.

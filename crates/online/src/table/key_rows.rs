@@ -274,6 +274,7 @@ impl KeyRows {
 
 #[cfg(test)]
 mod tests {
+    use lineate_segment::versions::RowOrder;
     use proptest::prelude::*;
 
     use super::*;
@@ -288,7 +289,13 @@ mod tests {
             ordinal: i64::try_from(number).expect("few"),
         };
         let visible_at = TimestampUs(visible_at);
-        PackedRow::tombstone(&RowHeader { key: b"key", rank, visible_at, deleted: true })
+        PackedRow::tombstone(&RowHeader {
+            key: b"key",
+            rank,
+            order: RowOrder::Stored,
+            visible_at,
+            deleted: true,
+        })
     }
 
     fn winner(rows: &KeyRows, at: i64) -> Option<Option<i64>> {

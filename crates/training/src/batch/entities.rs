@@ -12,7 +12,7 @@ use arrow::{
 };
 use lineate_node::{Error as NodeError, Node, ServicePlan, ViewPlan, ViewRows, WantedRows, WantedVersions};
 use lineate_segment::schema::arrow_field;
-use lineate_types::{BucketRange, EntityKey, Name, limits};
+use lineate_types::{BucketRange, EntityKey, Name, ViewDefinition, limits};
 
 use super::BatchTime;
 use crate::{Error, Result};
@@ -60,9 +60,7 @@ impl AllEntities {
                 Some(_) => WantedVersions::All,
                 None => WantedVersions::LatestAt(time.at),
             };
-            // Only keys are read, so aggregates can stand in for their events.
-            let mut read = (*view.view).clone();
-            read.history = read.read_history();
+            let read = with_rows(node, &view.view)?;
             let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
             let rows =
                 node.reads().open_rows(Arc::new(read), time.read_point, wanted, Arc::default()).await?;
@@ -136,6 +134,13 @@ impl SeenKeys {
             ))),
         }
     }
+}
+
+/// The view version whose rows have the keys of a view. For aggregates, it is that of their events or of the copy, whose keys can have
+/// other names.
+fn with_rows(node: &Node, view: &ViewDefinition) -> Result<ViewDefinition> {
+    let found = node.meta().read().catalog().view_with_rows(view).cloned();
+    Ok(found.ok_or_else(|| NodeError::NotFound(format!("the events of {view} were removed")))?)
 }
 
 /// The position of each key of the service among the keys of a view. `None` unless the view has exactly these keys.

@@ -11,8 +11,9 @@ use arrow::{
 };
 use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
-    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
+    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources_in},
     run::{RowSource, batch_bytes},
+    versions::RowOrder,
 };
 use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, TimestampUs, Withdrawals};
 
@@ -120,7 +121,8 @@ pub(super) fn match_runs(
         found.filled = labels.len() as u64;
         return Ok((vec![RunMatches { run, rows: (0..labels.len() as u32).collect(), labels }], found));
     }
-    let winners = match_sources(runs, part, visibility)?;
+    let order = RowOrder::of(&plan.view);
+    let winners = match_sources_in(order, runs, part, visibility)?;
     let of_run = |run: &Arc<dyn RowSource>| RunMatches {
         run: MatchedRun::Stored(run.clone()),
         rows: Vec::new(),
@@ -148,8 +150,8 @@ pub(super) fn match_runs(
         }
     }
     matches.retain(|matches| !matches.rows.is_empty());
-    // After a withdrawal, a later label can get an earlier row.
-    if !visibility.withdrawals.is_empty() {
+    // After a withdrawal, or in the order of events, a later label can get an earlier row.
+    if !visibility.withdrawals.is_empty() || order != RowOrder::Stored {
         matches.iter_mut().for_each(RunMatches::sort);
     }
     Ok((matches, found))
