@@ -16,7 +16,9 @@ use datafusion::{
 
 use super::{catalog::Schemas, derivation, functions, session::Session, table::Table, wildcard};
 use crate::{
-    Error, Result, plan_checks,
+    Error, Result,
+    corrections::warnings,
+    plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
 };
@@ -38,7 +40,7 @@ impl Planned {
     /// # Errors
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
     pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
-        let Parsed { statement, parameters } = statement::parse(sql)?;
+        let Parsed { statement, parameters } = statement::parse_in(sql, session.revision)?;
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas(session.clone())));
         functions::register(&mut state, &session)?;
@@ -107,6 +109,16 @@ impl Planned {
         }
         let plan = if values.is_empty() { self.plan } else { self.plan.with_param_values(values)? };
         Ok((self.state, plan))
+    }
+
+    /// What its author should know about its operators.
+    pub(super) fn warnings(&self) -> Result<BTreeSet<String>> {
+        let analyzed = self.state.analyzer().execute_and_check(
+            self.plan.clone(),
+            self.state.config_options(),
+            |_, _| {},
+        )?;
+        Ok(warnings::of_plan(&analyzed)?)
     }
 
     /// The numbers of the tables that it reads.

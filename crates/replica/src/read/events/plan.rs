@@ -94,6 +94,10 @@ impl EventPlan {
         self.inputs.is_compiled()
     }
 
+    pub(crate) fn failures(&self) -> impl Iterator<Item = lineate_intake::Notice> {
+        self.inputs.failures()
+    }
+
     /// Returns a column for each of [`Windows::inputs`], which is null where an event is skipped. Finds [`Self::columns`] in the rows
     /// by name; a missing one is null.
     ///

@@ -1,0 +1,122 @@
+//! Functions that need another implementation for some arguments. The engine converts the arguments of `ifnull` and `length` to text, and
+//! returns the instant of `from_unixtime` without a zone.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::{
+    common::{DFSchema, plan_err},
+    config::ConfigOptions,
+    error::Result as EngineResult,
+    functions::{core::coalesce, datetime::to_timestamp::ToTimestampSecondsFunc},
+    functions_nested::length::array_length_udf,
+    logical_expr::{
+        ColumnarValue, Documentation, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+        ScalarUDFImpl, Signature, Volatility, cast,
+        simplify::{ExprSimplifyResult, SimplifyContext},
+        type_coercion::functions::fields_with_udf,
+    },
+};
+
+const IFNULL: &str = "nvl";
+
+/// Returns the function that statements get in place of one of the engine.
+pub(in crate::corrections) fn overloaded(stock: Arc<ScalarUDF>, config: &ConfigOptions) -> Arc<ScalarUDF> {
+    let other = match stock.name() {
+        IFNULL => coalesce(),
+        "from_unixtime" => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
+        _ => return stock,
+    };
+    Arc::new(Overloaded { stock, other, signature: Signature::user_defined(Volatility::Immutable) }.into())
+}
+
+/// Replaces a call by the implementation for its arguments.
+pub(super) fn resolve(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+    let Expr::ScalarFunction(call) = part else { return Ok(part) };
+    let types =
+        || call.args.iter().map(|argument| argument.get_type(schema)).collect::<EngineResult<Vec<_>>>();
+    if let Some(function) = call.func.inner().downcast_ref::<Overloaded>() {
+        return Ok(function.chosen(&types()?).call(call.args));
+    }
+    if call.name() == "character_length" {
+        match types()?.as_slice() {
+            [DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..)] => {
+                return Ok(cast(array_length_udf().call(call.args), DataType::Int32));
+            }
+            [other] if other.is_nested() => {
+                return plan_err!("`length` takes a text or a list; for a map, write `cardinality`");
+            }
+            _ => {}
+        }
+    }
+    Ok(Expr::ScalarFunction(call))
+}
+
+/// Has the name of `stock`, so that columns keep theirs.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Overloaded {
+    stock: Arc<ScalarUDF>,
+    other: Arc<ScalarUDF>,
+    signature: Signature,
+}
+
+impl Overloaded {
+    fn chosen(&self, arguments: &[DataType]) -> &ScalarUDF {
+        let is_kept = |given: &DataType| {
+            given.is_integer()
+                || given.is_floating()
+                || given.is_string()
+                || matches!(given, DataType::Boolean | DataType::Null)
+        };
+        let is_wrong = match self.stock.name() {
+            IFNULL => arguments.len() == 2 && !arguments.iter().all(is_kept),
+            _ => arguments.len() == 1,
+        };
+        if is_wrong { &self.other } else { &self.stock }
+    }
+}
+
+impl ScalarUDFImpl for Overloaded {
+    fn name(&self) -> &str {
+        self.stock.name()
+    }
+
+    fn aliases(&self) -> &[String] {
+        self.stock.aliases()
+    }
+
+    fn documentation(&self) -> Option<&Documentation> {
+        self.stock.documentation()
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
+        let fields: Vec<FieldRef> =
+            arguments.iter().map(|given| Field::new("", given.clone(), true).into()).collect();
+        Ok(types_of(&fields_with_udf(&fields, self.chosen(arguments))?))
+    }
+
+    fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
+        self.chosen(arguments).return_type(arguments)
+    }
+
+    fn return_field_from_args(&self, arguments: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
+        self.chosen(&types_of(arguments.arg_fields)).return_field_from_args(arguments)
+    }
+
+    /// The arguments of table functions are computed without [`resolve`].
+    fn simplify(&self, arguments: Vec<Expr>, context: &SimplifyContext) -> EngineResult<ExprSimplifyResult> {
+        self.other.simplify(arguments, context)
+    }
+
+    fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
+        self.chosen(&types_of(&arguments.arg_fields)).invoke_with_args(arguments)
+    }
+}
+
+fn types_of(fields: &[FieldRef]) -> Vec<DataType> {
+    fields.iter().map(|field| field.data_type().clone()).collect()
+}

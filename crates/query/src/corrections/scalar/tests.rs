@@ -1,0 +1,92 @@
+//! Shows when a correction can be deleted, and that the first revision does without them.
+
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    util::display::array_value_to_string,
+};
+use datafusion::{
+    error::Result as EngineResult,
+    prelude::{SessionConfig, SessionContext},
+};
+use lineate_node::expressions::with_revision;
+use lineate_types::Revision;
+
+use crate::compile;
+
+/// The section, the SQL and the right value of each case.
+fn cases() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    let sections = include_str!("../../../tests/corrections.txt").split("\n[").skip(1);
+    sections.filter_map(|section| section.split_once(']')).flat_map(|(name, lines)| {
+        lines.lines().filter_map(|line| line.split_once(" => ")).map(move |(sql, right)| (name, sql, right))
+    })
+}
+
+async fn run(engine: &SessionContext, sql: &str) -> EngineResult<RecordBatch> {
+    Ok(engine
+        .sql(sql)
+        .await?
+        .collect()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| RecordBatch::new_empty(arrow::datatypes::Schema::empty().into())))
+}
+
+async fn row() -> RecordBatch {
+    let columns: Vec<String> =
+        cases().filter(|case| case.0 == "row").map(|(_, name, sql)| format!("{sql} AS {name}")).collect();
+    let engine = SessionContext::new_with_config(
+        SessionConfig::new().set_str("datafusion.execution.time_zone", "UTC"),
+    );
+    run(&engine, &format!("SELECT {}", columns.join(", "))).await.expect("a row")
+}
+
+fn text(values: &ArrayRef) -> String {
+    if values.is_null(0) { "NULL".to_owned() } else { array_value_to_string(values, 0).expect("a text") }
+}
+
+#[tokio::test]
+async fn the_engine_alone_still_needs_each_correction() {
+    let (stock, mut needless) = (SessionContext::new(), Vec::new());
+    stock.register_batch("v", row().await).expect("a table");
+    for (section, sql, right) in cases().filter(|case| !["row", "kept"].contains(&case.0)) {
+        let query = if sql.starts_with("SELECT") { sql.to_owned() } else { format!("SELECT {sql} FROM v") };
+        let is_right = match run(&stock, &query).await {
+            Ok(rows) => rows.columns().first().is_some_and(|values| text(values) == right),
+            Err(_) => right.starts_with('!'),
+        };
+        needless.extend(is_right.then_some((section, sql)));
+    }
+    assert!(needless.is_empty(), "delete the corrections for these, and move them to [kept]: {needless:#?}");
+}
+
+#[tokio::test]
+async fn the_first_revision_keeps_its_values() {
+    let row = row().await;
+    for (sql, value, is_corrected, warnings) in [
+        ("cents * cents", "-1794967296", true, 0),
+        ("t - signup < INTERVAL '7 days'", "true", true, 0),
+        ("t - signup > INTERVAL '1 year'", "false", true, 1),
+        ("single = 0.1", "false", true, 0),
+        ("nan <= 1", "true", true, 0),
+        ("x ^ 2", "0", true, 1),
+        ("ok IS DISTINCT FROM true AND n > 0", "true", true, 0),
+        ("extract(hour FROM to_timestamp(n) AT TIME ZONE 'Asia/Tokyo')", "0", true, 0),
+        ("s SIMILAR TO 'a'", "true", true, 0),
+        ("x * 2.0", "5.0", false, 0),
+        ("x / nullif(x, 0)", "1.0", false, 0),
+        ("s = 'DE'", "false", false, 0),
+        ("cents > 5 AND s IN ('a', 'b')", "false", false, 0),
+        ("cents / 7", "7142", false, 1),
+    ] {
+        let compiled = compile(sql, &with_revision(&row.schema(), Revision::FIRST)).expect(sql);
+        let values =
+            compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them")).expect(sql);
+        let review = compiled.expression.review();
+        assert_eq!(
+            (text(&values).as_str(), review.is_corrected, review.warnings.len()),
+            (value, is_corrected, warnings),
+            "{sql}"
+        );
+    }
+}
