@@ -42,7 +42,7 @@ Examples:
   lineate ingest weather 2013/ '2014/**/*.csv.gz'    many files, one atomic load
   lineate ingest weather weather.parquet --plan    what would change, and for which live models
   lineate ingest spend sales.csv --column amount='Total Amount'
-  lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__history GROUP BY id\"
+  lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__events GROUP BY id\"
 
 Columns are matched by name, also in directories such as city=Bonn: keys, times, every feature, and optionally the \
 boolean `__deleted`, which deletes the key and needs no features. Rows may be late and in any order. A null created time \
