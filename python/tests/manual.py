@@ -28,9 +28,13 @@ PYTHON_OUTPUT = re.compile(r"\n```text\n((?s:.*?))^```\n", re.M)
 SHOWN_PORT = "7401"
 SHOWN_DIRECTORY = "/data"
 SHOWN_USER = "ada"
+UNOPTIMISED = " (unoptimised build)"
+# Commands that change the machine, and not only the directory of the page.
+INSTALLS = re.compile(r"(sudo|sysctl|systemctl|apt-get|pip|cargo) ")
 USER = re.escape(getpass.getuser())
 # What differs from run to run. The data of examples is from before 2026, so its times are compared.
 MASKS = [
+    (re.escape(UNOPTIMISED), ""),
     (r"\b20(?:2[6-9]|[3-9]\d)-?\d\d-?\d\d(?:[T ]\d\d[:-]?\d\d[\d:.-]*(?:Z|\+00:00| UTC)?)?", "TIME"),
     (r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", "HASH"),
     (r"(?<![.\d])\b(?:[0-9a-f]{8}|[0-9a-f]{12}|[0-9a-f]{16,})\b", "HASH"),
@@ -157,12 +161,13 @@ class Terminal(contextlib.ExitStack):
             return ""
         code, printed = self.interpret(text) if step.language == "python" else self.shell(text)
         assert (code != 0) == ("# fails" in text), f"{step.text}ended with {code}:\n{printed}"
-        printed = printed.replace(f":{self.port}", f":{SHOWN_PORT}")
+        printed = printed.replace(f":{self.port}", f":{SHOWN_PORT}").replace(UNOPTIMISED, "")
         printed = re.sub(rf"{re.escape(str(self.directory.parent))}/[\w-]+", SHOWN_DIRECTORY, printed)
         printed = re.sub(rf"\b{USER}\b(?! +(?:hash|[0-9a-f]{{8}}))", SHOWN_USER, printed)
         return "".join(f"{line.rstrip()}\n" for line in printed.strip("\n").splitlines())
 
     def shell(self, command: str) -> tuple[int, str]:
+        assert not INSTALLS.match(command), f"put <!-- not run --> before the block with {command}"
         if server := re.match(r"(lineate serve .*?) &( |$)", command):
             self.server = self.start(shlex.split(server[1]), stderr=subprocess.DEVNULL)
             self.callback(self.server.terminate)

@@ -1,9 +1,14 @@
 """The manual shows what the program does."""
 
 import difflib
+import json
+import runpy
 
 import manual
 import pytest
+import yaml
+from jsonschema import Draft7Validator
+from program import ROOT, binary
 
 
 @pytest.fixture(scope="module")
@@ -41,3 +46,48 @@ def test_wrong_output_is_corrected_and_a_failing_command_is_noticed(reader, tmp_
     (tmp_path / "failing.md").write_text("<!-- tested -->\n```console\n$ false\n```\n")
     with pytest.raises(AssertionError, match="ended with 1"):
         reader.follow(tmp_path / "failing.md")
+
+
+def test_the_reference_is_current():
+    pages = runpy.run_path(str(ROOT / "python/docs/reference.py"))["pages"](str(binary()))
+    assert [path.name for path, text in pages.items() if path.read_text() != text] == [], "run `cargo xtask docs`"
+
+
+def validator(place, kind: str) -> Draft7Validator:
+    schema = place.json("schema", kind)
+    Draft7Validator.check_schema(schema)
+    return Draft7Validator(schema)
+
+
+def as_json(text: str):
+    """YAML as an editor validates it: dates and the keys of maps are strings."""
+    return json.loads(json.dumps(yaml.safe_load(text), default=str))
+
+
+@pytest.mark.parametrize(("kind", "implied"), [("definitions", {"project": "any"}), ("settings", {})])
+def test_the_yaml_of_the_manual_and_the_examples_fits_the_schema(place, kind, implied):
+    schema = validator(place, kind)
+    texts = [path.read_text() for path in [*ROOT.glob("examples/*/*.yaml"), *ROOT.glob("cluster/*node*.yaml")]]
+    for page in ROOT.glob("docs/*.md"):
+        texts += [block["body"] for block in manual.BLOCK.finditer(page.read_text()) if block["language"] == "yaml"]
+    files = [file for file in map(as_json, texts) if isinstance(file, dict)]
+    files = [file for file in files if file.keys() & schema.schema["properties"].keys()]
+    assert len(files) >= 4
+    for file in files:
+        schema.validate(implied | file)
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        "view: []",
+        "entities: [{name: Customer}]",
+        "views: [{name: a, event_time: t, features: [{name: x}]}]",
+        "views: [{name: a, event_time: t, identity: x, features: [{name: x, type: int64}]}]",
+        "services: [{name: a, features: [sales]}]",
+    ],
+)
+def test_the_schema_finds_mistakes_that_apply_refuses(place, mistake):
+    text = f"project: shop\n{mistake}\n"
+    assert not validator(place, "definitions").is_valid(as_json(text))
+    place.refused("apply", "-", stdin=text)
