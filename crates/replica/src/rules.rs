@@ -1,4 +1,4 @@
-//! The rules of a view, compiled for the canonical rows of one of its versions (`docs/checks.md#rules`).
+//! The rules of a view, compiled for the canonical rows of one of its versions (`docs/rules.md`).
 //!
 //! They run before a command exists, so replicas never evaluate them. Null passes, an error counts as broken, and deletions are not judged.
 
@@ -225,6 +225,15 @@ impl Rules {
     /// The view version that gets the held rows, if a rule holds any.
     pub fn held_view(&self) -> Option<&ViewDefinition> {
         self.holding.as_ref().map(|holding| &holding.view)
+    }
+
+    /// Converts canonical rows to those of [`Self::held_view`], with these values of `broken_rules`.
+    ///
+    /// # Errors
+    /// They have other columns.
+    #[doc(hidden)]
+    pub fn as_held(&self, rows: &RecordBatch, broken: ArrayRef) -> Result<Option<RecordBatch>> {
+        self.holding.as_ref().map(|holding| holding.rows(rows, broken)).transpose()
     }
 
     /// Judges canonical rows.

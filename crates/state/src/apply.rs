@@ -1,5 +1,7 @@
 //! Applies commands. Nothing else changes the state.
 
+mod release;
+
 use std::{
     collections::BTreeSet,
     ops::{DerefMut, Range},
@@ -387,7 +389,7 @@ fn execute(
             parts.meta().end_copy(copy, batch);
             Ok(Reply::Done)
         }
-        Command::RaiseLevel(raise) => parts.meta().raise_level(raise, batch),
+        Command::RaiseLevel(raise) => parts.meta().raise_level(at, raise, batch),
         Command::EraseRows(step) => erase_rows(parts, at, agent, step, batch),
         Command::ChangeObjects(change) => {
             change_objects(parts, change, batch);
@@ -433,6 +435,7 @@ fn withdraw(
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let Withdraw { rows, note, replacement } = withdraw;
+    release::check_withdrawal(&parts.meta(), &rows)?;
     let checked = parts.meta().check_withdrawal(at, agent, &rows, note)?;
     let loads = match replacement.map(|command| *command) {
         None => return parts.meta().record_withdrawal(checked, batch),
@@ -454,6 +457,7 @@ fn load_all(
     refresh: Option<RefreshPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
+    loads.iter().try_for_each(|load| release::check_is_current(parts, load))?;
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
     let loaded = parts.meta().load_files(at, agent, loads, refresh, batch)?;
     for (loaded, (segments, copies)) in loaded.iter().zip(segments) {

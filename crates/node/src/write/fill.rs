@@ -186,7 +186,7 @@ struct Reader {
     corrections: ClockCorrections,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
-    /// The view with the held rows of the new version. Those count as rows that it has.
+    /// The view with the held rows of the new version. Those that a fill has held count as rows that it has.
     held: Option<ViewDefinition>,
 }
 
@@ -220,7 +220,7 @@ impl Reader {
                 snapshot.withdrawn(view),
             )
         };
-        let present = [to].into_iter().chain(&self.held).map(present).collect::<Result<Vec<_>>>()?;
+        let (own, held) = (present(to)?, self.held.as_ref().map(present).transpose()?);
         let withdrawn = snapshot.withdrawn(from);
         let runs = snapshot.runs(from.history, range, TimestampUs::MAX)?;
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
@@ -234,8 +234,7 @@ impl Reader {
             if withdrawn.has(rank.commit_time) {
                 return false;
             }
-            let is_known = rank.commit_time <= up_to
-                && present.iter().any(|present| self.is_known(present, key, rank, up_to));
+            let is_known = rank.commit_time <= up_to && self.is_known(&own, held.as_ref(), key, rank, up_to);
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
         };
@@ -255,7 +254,14 @@ impl Reader {
     /// Whether the new version has a row already that must win over a row of the earlier one: a row with the same key
     /// and times that was not written earlier. Rows that came from the new version are known. Of other
     /// copied rows, those of the earlier version never win, and those of the new one count as written when their copy was read.
-    fn is_known(&self, present: &Present, key: KeyRef<'_>, rank: &Rank, up_to: TimestampUs) -> bool {
+    fn is_known(
+        &self,
+        own: &Present,
+        held: Option<&Present>,
+        key: KeyRef<'_>,
+        rank: &Rank,
+        up_to: TimestampUs,
+    ) -> bool {
         let Versions { from, to } = &self.versions;
         let written = match self.copied_from.0.get(&rank.commit_time) {
             Some(copied) if copied.history == to.history => return true,
@@ -265,7 +271,12 @@ impl Reader {
         // Otherwise, created times do not tell the same rows apart in both.
         let has_created = from.created_time.is_some() && to.created_time.is_some();
         let created_time = self.created_times.of_row(rank.event_time, rank.created_time);
-        present.of_event_time(key, rank).any(|(run, entry)| {
+        // Other held rows may never be released, so they replace nothing.
+        let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
+        let held_by_fills = held.filter(|(run, entry)| {
+            !run.is_deleted(*entry) && self.copied_to.0.contains_key(&run.commit_time(*entry))
+        });
+        own.of_event_time(key, rank).chain(held_by_fills).any(|(run, entry)| {
             let committed = run.commit_time(entry);
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
             committed <= up_to

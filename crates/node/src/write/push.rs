@@ -33,6 +33,7 @@ use tracing::Instrument;
 use super::{
     FairQueue,
     earlier_version::{EarlierVersion, Receiver},
+    pauses::{MAX_PAUSE, Pauses},
 };
 use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
 
@@ -63,6 +64,7 @@ pub enum InputRows {
 pub struct Pusher {
     replica: Replica,
     fair_queue: FairQueue,
+    pauses: Pauses,
     principal: Principal,
     history: HistoryId,
     /// The view version that was asked for, then those that get its rows, too.
@@ -106,6 +108,7 @@ impl Pusher {
     pub(crate) fn new(
         replica: Replica,
         fair_queue: FairQueue,
+        pauses: Pauses,
         principal: Principal,
         receivers: Vec<Receiver>,
         reading: &Reading,
@@ -113,7 +116,7 @@ impl Pusher {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
         let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading, &options)).collect();
-        Self { replica, fair_queue, principal, history, targets, breaches: Arc::default() }
+        Self { replica, fair_queue, pauses, principal, history, targets, breaches: Arc::default() }
     }
 
     /// Says how values that are text are read, and whether features that rows lack are null. The options of the view count for what is
@@ -205,6 +208,7 @@ impl Pusher {
             async move { answering.await? }.right_future()
         } else {
             self.wait_for_sealing().await?;
+            self.wait_for_release(Instant::now()).await;
             self.replica.commands.check_space()?;
             self.replica.commands.submit_write(command, write)?.left_future()
         };
@@ -225,17 +229,30 @@ impl Pusher {
         command: Bytes,
         write: PreparedWrite,
     ) -> Result<JoinHandle<Result<Answered>>> {
+        let since = Instant::now();
         let permit = loop {
             // Wait without a permit, so that pushes to other views continue.
             self.wait_for_sealing().await?;
+            self.wait_for_release(since).await;
             let permit = self.fair_queue.acquire(command.len()).await;
-            if self.has_room() {
+            if self.has_room() && !self.is_paused(since) {
                 break permit;
             }
         };
         self.replica.commands.check_space()?;
         let answered = self.replica.commands.submit_write(command, write)?;
         Ok(tokio::spawn(answered.inspect(move |_| drop(permit))))
+    }
+
+    /// Whether a push that has waited since some time must wait on for a release of held rows.
+    fn is_paused(&self, since: Instant) -> bool {
+        self.pauses.has(self.history) && since.elapsed() < MAX_PAUSE
+    }
+
+    async fn wait_for_release(&self, since: Instant) {
+        while self.is_paused(since) {
+            sleep(SEALING_POLL).await;
+        }
     }
 
     /// Whether there is room for more unsealed rows.

@@ -1,17 +1,17 @@
 //! Releases held rows that pass today's rules (`docs/design/checks.md#held-rows`).
 //!
-//! One command adds them to their view, and a tombstone with the same values to the view that held them. A held row counts until it has such
-//! a tombstone, so each is released once, also if events have the same key and times.
+//! One command adds them to their view, and a tombstone with the same values to the view that held them. The state refuses it if either view
+//! was written after the time that it names. So the release is prepared beside the pushes, and then catches up while they wait.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, BooleanArray, RecordBatch, new_null_array},
+    array::{ArrayRef, BooleanArray, RecordBatch, TimestampMicrosecondArray, new_null_array},
     compute::filter_record_batch,
     datatypes::DataType as ArrowType,
 };
 use lineate_bulk::{
-    Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target,
+    Fate, HeldRows, RangeWriter, ReadSet, SegmentPool, TakeRows, Target,
     copied::{self, CopiedLoad},
     with_side_rows,
 };
@@ -22,22 +22,32 @@ use lineate_replica::{
 };
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
 use lineate_state::{
-    command::{CopiedRows, FilledFrom},
+    Refusal,
+    command::{Command, CopiedRows, FilledFrom},
     level::Level,
 };
 use lineate_storage::blob::BlobStore;
-use lineate_types::{BucketRange, Principal, TimestampUs, ViewDefinition};
+use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition, limits};
+use tokio::task::spawn_blocking;
 
-use super::{Versions, receivers};
+use super::{
+    Versions,
+    pauses::{Pause, Pauses},
+    receivers,
+};
 use crate::{
     Error, Result,
     api::{FilledSource, OnProgress, Progress},
 };
 
+/// How often a release is prepared before it gives up.
+const ATTEMPTS: usize = 4;
+
 /// Reads held rows, and decides about each.
 struct Release {
     versions: Versions,
     held: HeldRows,
+    read: ReadSet,
     intake: Intake,
     rules: Option<Arc<Rules>>,
     erased: ErasedEntities,
@@ -47,51 +57,133 @@ struct Release {
     undecided: u64,
 }
 
-/// Releases the rows that were held up to a commit time, all or none.
-///
-/// # Errors
-/// A value does not fit, rows are being erased or released, the caller disconnected, or the disk is full.
-pub(crate) async fn release(
-    replica: &Replica,
-    principal: &Principal,
-    versions: Versions,
-    up_to: TimestampUs,
-    progress: &OnProgress,
-    cancellation: &Cancellation,
-) -> Result<(FilledSource, Vec<Notice>)> {
-    replica.require_level(Level::WATCHES).await?;
-    replica.commands.check_space()?;
-    let (erased, lease) = (replica.erased_keys().await?, replica.blobs.lease());
-    if erased.erasures().unfinished().next().is_some() {
-        let why = "nothing was released, because rows are being erased; repeat it when that is done";
-        return Err(lineate_state::Error::Conflict(why.to_owned()).into());
+/// A request to release the rows of one history.
+pub(crate) struct Releaser<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) pauses: &'a Pauses,
+    pub(crate) principal: &'a Principal,
+    pub(crate) versions: Versions,
+    pub(crate) progress: &'a OnProgress,
+    pub(crate) cancellation: &'a Cancellation,
+}
+
+type Released = (FilledSource, Vec<Notice>);
+
+impl Releaser<'_> {
+    /// Releases all rows that are due, or none. `seal` seals the held rows up to a commit time, so that the record can name them.
+    ///
+    /// # Errors
+    /// A value does not fit, rows are being erased, writes keep outdating it, the caller disconnected, or the disk is full.
+    pub(crate) async fn run<F>(self, seal: impl Fn(TimestampUs) -> F) -> Result<Released>
+    where
+        F: Future<Output = Result<()>>,
+    {
+        self.replica.require_level(Level::WATCHES).await?;
+        let mut pause = None;
+        for _ in 0..ATTEMPTS {
+            match self.attempt(&seal, &mut pause).await {
+                // The pause goes on, so that pushes do not outdate the next attempt, too.
+                Err(Error::Refused(Refusal::PositionChanged)) => {}
+                outcome => return outcome,
+            }
+            if pause.as_ref().is_some_and(|pause| pause.is_over()) {
+                break;
+            }
+        }
+        Err(conflict(&format!(
+            "{} kept getting writes that may correct held rows; repeat it when the corrections and loads are done",
+            self.versions.to.name
+        )))
     }
-    let (from, of_view) = (versions.from.to_string(), erased.of_view(replica, &versions.to));
-    let mut notices = earlier_versions(replica, &versions.to);
-    let (worker, blobs) = (replica.clone(), replica.blobs.new_blobs(&lease));
-    let (report, stop) = (progress.clone(), cancellation.clone());
-    let writing = tokio::task::spawn_blocking(move || {
-        let mut release = Release::open(&worker, versions, up_to, of_view)?;
-        let load = release.write(&worker, &blobs, up_to, &report, &stop)?;
-        Ok::<_, Error>((load, release))
-    });
-    let (load, release) = writing.await??;
-    let left_out = release.replaced;
-    let rows = load.segments.iter().map(|segment| segment.rows).sum();
-    notices.retain(|_| rows > 0);
-    notices.extend(release.notices());
-    let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
-    if load.side.is_none() {
-        return Ok((source, notices));
+
+    /// Prepares and commits the release. Returns [`Refusal::PositionChanged`] if a write has outdated it.
+    async fn attempt<F>(
+        &self,
+        seal: &impl Fn(TimestampUs) -> F,
+        pause: &mut Option<Arc<Pause>>,
+    ) -> Result<Released>
+    where
+        F: Future<Output = Result<()>>,
+    {
+        let Self { replica, principal, progress, cancellation, .. } = *self;
+        replica.commands.check_space()?;
+        let (erased, lease) = (replica.erased_keys().await?, replica.blobs.lease());
+        if erased.erasures().unfinished().next().is_some() {
+            return Err(conflict("rows are being erased; repeat it when that is done"));
+        }
+        let (up_to, histories) = (replica.commands.read().await?, self.histories());
+        let (versions, of_view) = (self.versions.clone(), erased.of_view(replica, &self.versions.to));
+        let (worker, blobs) = (replica.clone(), replica.blobs.new_blobs(&lease));
+        let (report, stop) = (progress.clone(), cancellation.clone());
+        let writing = spawn_blocking(move || {
+            let mut release = Release::open(&worker, versions, up_to, of_view)?;
+            let load = release.write(&worker, &blobs, up_to, &report, &stop)?;
+            Ok::<_, Error>((load, Arc::new(release)))
+        });
+        let (mut load, release) = writing.await??;
+        let rows = load.segments.iter().map(|segment| segment.rows).sum();
+        let mut notices = earlier_versions(replica, &self.versions.to);
+        notices.retain(|_| rows > 0);
+        notices.extend(release.notices());
+        let (from, left_out) = (self.versions.from.to_string(), release.replaced);
+        let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
+        let Some(side) = &load.side else { return Ok((source, notices)) };
+
+        // Copying to other nodes can take long, so pushes do not wait for it.
+        progress(Progress { phase: "committing", ..Progress::default() });
+        let copies = load.copies.iter().flat_map(|copy| &copy.segments);
+        let segments: Vec<_> = load.segments.iter().chain(&side.segments).chain(copies).cloned().collect();
+        replica.commands.copy_files(&lease, &segments).await?;
+        pause.get_or_insert_with(|| self.pauses.begin(histories.clone()));
+        let now = self.catch_up(release.clone(), &histories, up_to).await?;
+        seal(now).await?;
+        load.from.up_to = now;
+        cancellation.check()?;
+        let is_checked = replica.meta().level() >= Level::REVISIONS;
+        let (commit_time, record) = copied::commit(replica, principal, &lease, &erased, load).await?;
+        *pause = None;
+        if !is_checked {
+            let reader = replica.clone();
+            notices
+                .extend(spawn_blocking(move || release.held.overwritten(&reader, now, commit_time)).await?);
+        }
+        Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
     }
-    cancellation.check()?;
-    progress(Progress { phase: "committing", ..Progress::default() });
-    let (commit_time, record) = copied::commit(replica, principal, &lease, &erased, load).await?;
-    let reader = replica.clone();
-    notices.extend(
-        tokio::task::spawn_blocking(move || release.held.overwritten(&reader, up_to, commit_time)).await?,
-    );
-    Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
+
+    /// Returns the present commit time, if the release would be the same as of then.
+    async fn catch_up(
+        &self,
+        release: Arc<Release>,
+        histories: &BTreeSet<HistoryId>,
+        up_to: TimestampUs,
+    ) -> Result<TimestampUs> {
+        let replica = self.replica.clone();
+        // This changes nothing, but follows the pushes that are in the log already.
+        replica.commands.propose(self.principal, None, Command::Freeze(Default::default())).await?;
+        let now = replica.commands.read().await?;
+        if self.histories() != *histories {
+            return Err(conflict("the versions of the view changed meanwhile; repeat it"));
+        }
+        let has_lost_rows = {
+            let meta = replica.meta();
+            let later = meta.withdrawals().iter().rev().take_while(|withdrawal| withdrawal.at > up_to);
+            later.flat_map(|withdrawal| withdrawal.spans.keys()).any(|history| histories.contains(history))
+        };
+        let written =
+            spawn_blocking(move || release.read.written(&replica, &release.held, up_to, now)).await??;
+        if has_lost_rows || written > 0 { Err(Error::Refused(Refusal::PositionChanged)) } else { Ok(now) }
+    }
+
+    /// Those of the view and of its held rows.
+    fn histories(&self) -> BTreeSet<HistoryId> {
+        let (meta, to) = (self.replica.meta(), &self.versions.to);
+        let versions = meta.catalog().view_versions(&to.project, &to.name).into_iter();
+        versions.chain(meta.catalog().held_versions(to)).map(|view| view.history).collect()
+    }
+}
+
+fn conflict(why: &str) -> Error {
+    lineate_state::Error::Conflict(format!("nothing was released, because {why}")).into()
 }
 
 /// Says which versions that get new rows do not get released ones.
@@ -122,6 +214,7 @@ impl Release {
         let Versions { from, to } = &versions;
         Ok(Self {
             held: HeldRows::open(replica, from, to, up_to)?,
+            read: ReadSet::default(),
             intake: Intake::new(&ViewDefinition { sources: None, ..to.clone() }).with_rounding(false),
             rules: replica.rules_of(to)?,
             erased,
@@ -153,7 +246,7 @@ impl Release {
                     pools.iter().zip(&of_copies).map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
                 let mut writer = RangeWriter::new(pool, &target.schema).with_copies(writers.collect());
                 let mut hasher = TableHasher::new(target.schema.arrow())?;
-                for range in BucketRange::all() {
+                for range in self.held.steps(0..limits::BUCKETS)? {
                     self.read(range, mark, &mut |rows| {
                         hasher.update(rows)?;
                         writer.push(rows)?;
@@ -186,17 +279,20 @@ impl Release {
     }
 
     /// Passes the released rows of a range of buckets to `take`, and a tombstone for each row that is no longer held to `mark`.
-    fn read(&mut self, range: BucketRange, mark: &mut TakeRows<'_>, take: &mut TakeRows<'_>) -> Result<()> {
-        let (fates, mut read) = (self.held.fates(range)?, 0);
+    fn read(&mut self, range: Range<u16>, mark: &mut TakeRows<'_>, take: &mut TakeRows<'_>) -> Result<()> {
+        let (decisions, mut read) = (self.held.decide(range.clone(), &mut self.read)?, 0);
         let (held, schema) = (self.held.rows.clone(), ViewSchema::of(&self.versions.from));
-        held.read(range.buckets(), &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
-            let own = || fates.get(read..).unwrap_or_default().iter().take(rows.num_rows());
+        held.read(range, &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
+            let own = || decisions.get(read..).unwrap_or_default().iter().take(rows.num_rows());
             let with = |wanted| {
-                filter_record_batch(&rows, &own().map(|fate| Some(*fate == wanted)).collect::<BooleanArray>())
+                filter_record_batch(&rows, &own().map(|it| Some(it.fate == wanted)).collect::<BooleanArray>())
             };
-            let ((released, marked), replaced) = (self.judge(with(Fate::Due)?)?, with(Fate::Replaced)?);
+            let created = own().filter(|it| it.fate == Fate::Due).map(|it| Some(it.created_time?.0));
+            let created = Arc::new(created.collect::<TimestampMicrosecondArray>().with_timezone("UTC"));
+            let ((released, marked), replaced) =
+                (self.judge(with(Fate::Due)?, created)?, with(Fate::Replaced)?);
             self.replaced += replaced.num_rows() as u64;
-            self.undecided += own().filter(|fate| **fate == Fate::Undecided).count() as u64;
+            self.undecided += own().filter(|it| it.fate == Fate::Undecided).count() as u64;
             read += rows.num_rows();
             for rows in [replaced, marked].iter().filter(|rows| rows.num_rows() > 0) {
                 mark(&tombstones(rows, &schema)?)?;
@@ -213,7 +309,7 @@ impl Release {
                 self.replaced,
             ),
             (
-                "rows stay held, because others with the same keys and times may be later, such as in the same load; load the right ones",
+                "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these",
                 self.undecided,
             ),
         ];
@@ -225,7 +321,7 @@ impl Release {
     }
 
     /// Returns the held rows that pass, as rows of the view and as they are held.
-    fn judge(&mut self, held: RecordBatch) -> Result<(RecordBatch, RecordBatch)> {
+    fn judge(&mut self, held: RecordBatch, created: ArrayRef) -> Result<(RecordBatch, RecordBatch)> {
         let Versions { from, to } = &self.versions;
         if held.num_rows() == 0 {
             return Ok((RecordBatch::new_empty(self.intake.schema().arrow().clone()), held));
@@ -239,11 +335,11 @@ impl Release {
             .iter()
             .zip(&self.held.sources)
             .map(|(feature, source)| (&feature.name, source.as_ref()));
-        let times = [(&to.event_time, Some(&from.event_time))].into_iter();
-        let times = times.chain(to.created_time.iter().map(|created| (created, from.created_time.as_ref())));
+        let times = [(&to.event_time, Some(&from.event_time))];
         let named = to.keys.iter().map(|key| (&key.name, Some(&key.name))).chain(features).chain(times);
         let named =
             named.map(|(name, source)| (name.as_str(), column(source.map(|source| source.as_str())), true));
+        let named = named.chain(to.created_time.as_ref().map(|name| (name.as_str(), created, true)));
         let rows = self.intake.convert(&RecordBatch::try_from_iter_with_nullable(named)?, 0)?;
         let (kept, marked) = match &self.rules {
             None => (rows, held),

@@ -60,6 +60,8 @@ pub(super) const WATCH: u8 = b'W';
 pub(super) const EVALUATION: u8 = b'V';
 /// `L` → the level of the store, and a release that supports it.
 pub(super) const LEVEL: u8 = b'L';
+/// `H` → the commit time at which the store reached level 7.
+pub(super) const REVISIONS_SINCE: u8 = b'H';
 /// `E` → the log index of the last erasure or removal.
 pub(super) const ERASED: u8 = b'E';
 

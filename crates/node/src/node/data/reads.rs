@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lineate_bulk::HeldRows;
 use lineate_replica::{
     Cancellation,
     read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
@@ -72,6 +73,21 @@ impl ReadsHandle<'_> {
     ) -> Result<ViewRows> {
         let replica = self.node.inner.replica.clone();
         tokio::task::spawn_blocking(move || ViewRows::open(&replica, view, up_to, wanted, &reads)).await?
+    }
+
+    /// Opens the rows that `held` has for a view, up to a time as in [`Self::open_rows`].
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    #[doc(hidden)]
+    pub async fn open_held(
+        self,
+        held: ViewDefinition,
+        view: ViewDefinition,
+        up_to: TimestampUs,
+    ) -> Result<HeldRows> {
+        let replica = self.node.inner.replica.clone();
+        tokio::task::spawn_blocking(move || HeldRows::open(&replica, &held, &view, up_to)).await?
     }
 
     /// Opens all versions of the rows that were committed within the time of a range. It must end as in [`Self::open_rows`].

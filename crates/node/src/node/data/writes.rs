@@ -15,7 +15,8 @@ use crate::{
     api::{Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading},
     node::{Inner, Node},
     write::{
-        self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions, WithdrawRequest,
+        self, Pusher, Receiver, RecentNotices, Releaser, UploadSink, Uploads, ValueFill, Versions,
+        WithdrawRequest,
     },
 };
 
@@ -190,13 +191,18 @@ impl<'a> WritesHandle<'a> {
             let histories: Vec<_> = [from.history, to.history].into_iter().chain(held).collect();
             let snapshot = self.node.reads().snapshot(None, &histories).await?;
             let is_release = holds_rows_of(&from) == Some(to.name.as_str());
+            let held_history = [from.history];
             let versions = Versions { from, to: to.clone() };
             let (node, principal, progress) = (self.node.clone(), principal.clone(), progress.clone());
             let copying = |cancellation: Cancellation| async move {
                 let replica = &node.inner.replica;
                 match is_release {
                     true => {
-                        write::release(replica, &principal, versions, snapshot.at(), &progress, &cancellation)
+                        let Inner { pauses, background, .. } = node.inner.as_ref();
+                        let seal = |up_to| background.sealer.seal(&held_history, up_to);
+                        let (principal, progress, cancellation) = (&principal, &progress, &cancellation);
+                        Releaser { replica, pauses, principal, versions, progress, cancellation }
+                            .run(seal)
                             .await
                     }
                     false => {
@@ -243,10 +249,10 @@ impl<'a> WritesHandle<'a> {
 
     /// Writes rows of a view version.
     pub fn pusher(self, principal: &Principal, view: &ViewDefinition) -> Pusher {
-        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let receiver = Receiver { view: view.clone(), earlier: None, second_keys: Vec::new() };
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
-        Pusher::new(replica.clone(), fair_queue, principal.clone(), vec![receiver], &reading)
+        Pusher::new(replica.clone(), fair_queue, pauses.clone(), principal.clone(), vec![receiver], &reading)
     }
 
     /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still
@@ -261,8 +267,15 @@ impl<'a> WritesHandle<'a> {
         view: &VersionedName,
         reading: &Reading,
     ) -> Result<Pusher> {
-        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let receivers = write::receivers(replica, project, view)?;
-        Ok(Pusher::new(replica.clone(), fair_queue.clone(), principal.clone(), receivers, reading))
+        Ok(Pusher::new(
+            replica.clone(),
+            fair_queue.clone(),
+            pauses.clone(),
+            principal.clone(),
+            receivers,
+            reading,
+        ))
     }
 }
