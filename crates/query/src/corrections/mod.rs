@@ -10,6 +10,7 @@
 
 mod first_revision;
 pub(crate) mod optional_seconds;
+pub(crate) mod relational;
 mod scalar;
 pub(crate) mod separate_lists;
 pub(crate) mod syntax;
@@ -30,9 +31,10 @@ use datafusion::{
 };
 use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
+use relational::NullSubqueries;
 use separate_lists::{SeparateLists, separate_lists};
 
-use crate::{Result, executor::null_subqueries::NullSubqueries, type_limits::TypeLimits};
+use crate::{Result, type_limits::TypeLimits};
 
 /// An engine for statements, with these settings and functions.
 pub(crate) fn for_statements(
@@ -46,6 +48,7 @@ pub(crate) fn for_statements(
     if revision.is_first() {
         return first_revision::for_statements(engine);
     }
+    let engine = engine.with_aggregate_functions(relational::aggregate_functions());
     let own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),
         Arc::new(NullSubqueries),
@@ -55,8 +58,10 @@ pub(crate) fn for_statements(
     let rules = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
     engine.with_optimizer_rules(rules).with_analyzer_rules(vec![
         Arc::new(ResolveGroupingFunction::new()),
+        Arc::new(relational::BEFORE_COERCION),
         Arc::new(scalar::ChooseTypes),
         Arc::new(TypeCoercion::new()),
+        Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues),
     ])
 }

@@ -8,7 +8,6 @@ mod derivation;
 mod functions;
 mod host;
 mod memory;
-pub(crate) mod null_subqueries;
 mod plain;
 mod planned;
 mod result;

@@ -17,7 +17,7 @@ use datafusion::{
 use super::{catalog::Schemas, derivation, functions, session::Session, table::Table, wildcard};
 use crate::{
     Error, Result,
-    corrections::warnings,
+    corrections::{relational, warnings},
     plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
@@ -40,10 +40,13 @@ impl Planned {
     /// # Errors
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
     pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
-        let Parsed { statement, parameters } = statement::parse_in(sql, session.revision)?;
+        let Parsed { mut statement, parameters } = statement::parse_in(sql, session.revision)?;
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas(session.clone())));
         functions::register(&mut state, &session)?;
+        if !session.revision.is_first() {
+            relational::prepare(&mut state, &mut statement)?;
+        }
         state.mark_start_execution();
         // `now()` is in whole microseconds, like the times of labels.
         if let Some(now) = &mut state.execution_props_mut().query_execution_start_time {

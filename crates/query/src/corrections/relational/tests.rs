@@ -1,0 +1,75 @@
+//! Runs `cases.txt` with and without the corrections.
+
+use arrow::util::display::{ArrayFormatter, FormatOptions};
+use datafusion::{
+    execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
+    physical_plan::collect,
+    prelude::SessionConfig,
+    sql::parser::Statement,
+};
+use lineate_types::Revision;
+
+use super::prepare;
+use crate::{Result, corrections::for_statements, statement};
+
+const TABLES: &str = "WITH t(k) AS (VALUES (1), (2)), u(k) AS (VALUES (1), (3))";
+
+/// The module, the statement and the right result of each case.
+fn cases() -> impl Iterator<Item = (&'static str, Statement, &'static str)> {
+    include_str!("cases.txt").split("\n\n").skip(1).map(|case| {
+        let [module, sql, right] = case.lines().collect::<Vec<_>>().try_into().expect("three lines");
+        (module, statement::parse(&format!("{TABLES} {sql}")).expect(sql).statement, right)
+    })
+}
+
+fn config() -> SessionConfig {
+    statement::config().with_target_partitions(1)
+}
+
+/// The values of the first column.
+async fn run(state: &SessionState, statement: Statement) -> Result<String> {
+    let plan = state.create_physical_plan(&state.statement_to_plan(statement).await?).await?;
+    let mut values = Vec::new();
+    for batch in collect(plan, state.task_ctx()).await? {
+        let column = ArrayFormatter::try_new(batch.column(0), &FormatOptions::new().with_null("null"))?;
+        values.extend((0..batch.num_rows()).map(|row| column.value(row).to_string()));
+    }
+    Ok(format!("[{}]", values.join(", ")))
+}
+
+#[tokio::test]
+async fn each_correction_is_still_needed() {
+    let state = SessionStateBuilder::new().with_default_features().with_config(config()).build();
+    let mut fixed = Vec::new();
+    for (module, statement, right) in cases() {
+        let result = run(&state, statement.clone()).await;
+        // A case that is refused names the wrong result, because the engine could also learn to compute it.
+        let is_wrong = |values: &String| {
+            right.split_once(" instead of ").map_or(values != right, |(_, wrong)| values == wrong)
+        };
+        if !result.as_ref().is_ok_and(is_wrong) {
+            fixed.push(format!("{module}: {statement}: {result:?}"));
+        }
+    }
+    assert!(fixed.is_empty(), "the engine is no longer wrong here; delete the correction: {fixed:#?}");
+}
+
+#[tokio::test]
+async fn corrected_statements_are_right_or_refused() {
+    let engine = for_statements(Revision::LATEST, config(), SessionStateDefaults::default_scalar_functions());
+    let corrected = engine.with_table_function_list(SessionStateDefaults::default_table_functions()).build();
+    let mut wrong = Vec::new();
+    for (module, mut statement, right) in cases() {
+        let mut state = corrected.clone();
+        let result = async {
+            prepare(&mut state, &mut statement)?;
+            run(&state, statement.clone()).await
+        };
+        match (result.await, right.split_once(" instead of ")) {
+            (Ok(values), None) if values == right => {}
+            (Err(error), Some((why, _))) if error.to_string().contains(why) => {}
+            (other, _) => wrong.push(format!("{module}: {statement}: {other:?}")),
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
