@@ -381,6 +381,19 @@ class Store:
         report = self._client.connection.follow_again("Store.Refresh", request, on_progress, Retry.PATIENT_ATTEMPTS)
         return [Refresh.of(one) for one in report.refreshes]
 
+    def refresh_outdated(self, view: str | View | None = None, *, on_progress: Progress | None = None) -> list[Refresh]:
+        """Computes the refreshes again that a withdrawal or late rows have outdated. Returns them, inputs first.
+
+        It takes all derived views of the project. With `view`, it takes only that view, the derived views that read it,
+        and their inputs. After an interruption, another call does what is left.
+        """
+        name = "" if view is None else self._client.reference(_name(view))
+        request = _wire.RefreshOutdatedRequest(project=self._client.project or "", view=name)
+        connection = self._client.connection
+        report = connection.follow_again("Store.RefreshOutdated", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        warn(report.notices)
+        return [Refresh.of(one) for one in report.refreshes]
+
     def withdraw(
         self,
         node: str,

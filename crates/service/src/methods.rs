@@ -96,6 +96,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Store/PlanIngest",
     "/lineate.v1.Store/Push",
     "/lineate.v1.Store/Refresh",
+    "/lineate.v1.Store/RefreshOutdated",
     "/lineate.v1.Store/Upload",
     "/lineate.v1.Store/Withdraw",
 ];

@@ -2,25 +2,34 @@
 //!
 //! A refresh is a bulk load whose rows come from a query. Invariants:
 //! - it reads only what was visible at its time, and its derived inputs are refreshed before it;
-//! - its one command expects the position that was read before the query, so no refresh is committed twice.
+//! - its one command expects the position that was read before the query, so no refresh is committed twice;
+//! - a label gets the result of one refresh for all keys, in any order of refreshes and withdrawals (`change`).
 //!
 //! Deliberately absent: incremental maintenance, which would be a second query engine.
 
+mod change;
 mod load;
+mod outdated;
 mod queries;
 mod rows;
 mod steps;
+mod timeline;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use lineate_state::{Refusal, meta::Meta};
-use lineate_types::{ErrorKind, HasKind, HistoryId, TimestampUs, ViewDefinition};
+use lineate_state::{Refusal, command::WithdrawnRows, level::Level, meta::Meta};
+use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 
-use crate::{Error, Node, Result, api::Freshness};
+use crate::{
+    Error, Node, Result, WithdrawRequest,
+    api::{Freshness, Notice, Progress},
+};
+use change::HistoryChange;
 pub use load::{RefreshContext, Refreshed};
 pub use queries::plan_queries;
 use steps::{KnownFrom, Step, is_refreshed, next_period};
@@ -107,6 +116,73 @@ impl Refresher {
         Ok(refreshing.done)
     }
 
+    /// Computes the refreshes of a project again that a withdrawal or late rows have outdated, inputs first. With a view, only those of the
+    /// derived views that are this view or read it, and of their inputs. Returns what was committed, in order.
+    ///
+    /// # Errors
+    /// A node runs an earlier release, or a refresh fails. Those before it stay.
+    #[doc(hidden)]
+    pub async fn refresh_outdated(
+        &self,
+        context: &RefreshContext,
+        project: &Name,
+        view: Option<&Name>,
+    ) -> Result<(Vec<Refreshed>, Vec<Notice>)> {
+        let node = &context.node;
+        node.replica().require_level(Level::REVISIONS).await?;
+        let views = outdated::derived_views(node.meta().read().catalog(), project, view);
+        let quiet = RefreshContext { progress: Arc::new(|_| {}), ..context.clone() };
+        let mut refreshing =
+            Refreshing { refresher: self, context: &quiet, now: node.time().now(), done: Vec::new() };
+        let mut notices = Vec::new();
+        for view in views {
+            (context.progress)(Progress { phase: "finding outdated refreshes", ..Progress::default() });
+            let (steps, of_view) = outdated::steps(node, view).await?;
+            notices.extend(of_view);
+            let total = Some(steps.len() as u64);
+            for (done, step) in (0..).zip(steps) {
+                (context.progress)(Progress { phase: "refreshing", done, total, ..Progress::default() });
+                refreshing.run_alone(step).await?;
+            }
+        }
+        Ok((refreshing.done, notices))
+    }
+
+    /// Withdraws rows, and returns the record of that. If they are a refresh, later refreshes first get the tombstones that they need
+    /// without it.
+    ///
+    /// # Errors
+    /// They do not exist or are withdrawn already, or a node runs an earlier release.
+    #[doc(hidden)]
+    pub async fn withdraw(
+        &self,
+        node: &Node,
+        principal: &Principal,
+        request: &WithdrawRequest,
+    ) -> Result<Hash> {
+        let refresh = |meta: &Meta| {
+            let WithdrawnRows::Load(load) = request.rows else { return None };
+            let history = meta.load(load)?.history;
+            let view = meta.catalog().views().filter(|view| view.history == history).last()?;
+            (view.derived().is_some() && meta.level() >= Level::REVISIONS).then(|| (load, view.clone()))
+        };
+        let refresh = refresh(&node.meta().read());
+        let Some((load, view)) = refresh else { return node.writes().withdraw(principal, request).await };
+        let _alone = self.lock_of(view.history).lock_owned().await;
+        let mut attempt = 1;
+        loop {
+            let withdrawal = Some((load, request.reason.clone()));
+            let change = HistoryChange::begin(node, principal, &view, withdrawal, Arc::new(|_| {})).await?;
+            let withdrawing = move |cancellation| async move {
+                spawn_blocking(move || change.withdraw(load, &cancellation)).await?
+            };
+            match node.tasks().work(withdrawing).await {
+                Err(error) if is_overtaken(&error) && attempt < ATTEMPTS => attempt += 1,
+                outcome => return outcome,
+            }
+        }
+    }
+
     fn lock_of(&self, history: HistoryId) -> Arc<tokio::sync::Mutex<()>> {
         self.locks.lock().entry(history).or_default().clone()
     }
@@ -132,18 +208,19 @@ impl Refreshing<'_> {
         self.run_alone(step).await
     }
 
-    async fn run_alone(&mut self, step: Step) -> Result<()> {
+    async fn run_alone(&mut self, mut step: Step) -> Result<()> {
         let _alone = self.refresher.lock_of(step.view.history).lock_owned().await;
         let mut attempt = 1;
         while !self.read(|meta| step.is_done(meta)) {
             match load::run(self.context, step.clone(), self.now).await {
-                Ok(refreshed) => {
+                Ok(None) => break,
+                Ok(Some((refreshed, hidden_from))) => {
                     self.done.push(refreshed);
-                    break;
+                    // Such tombstones cannot be withdrawn alone, so a repetition outranks them. Each one is known later than the last.
+                    let Some(known) = hidden_from else { break };
+                    step.known = KnownFrom::Time { known, replaces: None };
                 }
-                Err(Error::Refused(Refusal::PositionChanged | Refusal::RowsErased)) if attempt < ATTEMPTS => {
-                    attempt += 1
-                }
+                Err(error) if is_overtaken(&error) && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(explain(&step, error)),
             }
         }
@@ -164,6 +241,11 @@ fn repeated_steps(meta: &Meta, view: &ViewDefinition, at: TimestampUs) -> Vec<St
         false => (read.id == view.id).then(|| Step { view: read.clone(), at, known: KnownFrom::EventTime }),
     };
     views.filter_map(step).collect()
+}
+
+/// Whether a command was refused because of a change since its snapshot.
+fn is_overtaken(error: &Error) -> bool {
+    matches!(error, Error::Refused(Refusal::PositionChanged | Refusal::RowsErased))
 }
 
 /// Names the refresh in an error that its query or its result has caused.

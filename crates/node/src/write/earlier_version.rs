@@ -4,7 +4,7 @@
 use lineate_intake::Reading;
 use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::Catalog;
+use lineate_state::{catalog::Catalog, level::Level};
 use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, ViewDefinition};
 
 use crate::{Error, Result};
@@ -40,7 +40,11 @@ pub(crate) fn receivers(
 ) -> Result<Vec<Receiver>> {
     let mut receivers: Vec<Receiver> = {
         let meta = replica.meta();
-        let receivers = meta.catalog().receivers(&meta.catalog().project(project)?, view)?;
+        let mut receivers = meta.catalog().receivers(&meta.catalog().project(project)?, view)?;
+        if meta.level() < Level::REVISIONS {
+            receivers
+                .retain(|one| one.read_by.is_none() || meta.catalog().is_served_directly(one.view.history));
+        }
         let receiver = |receiver: lineate_state::catalog::Receiver<'_>| Receiver {
             earlier: receiver.read_by.map(|service| EarlierVersion {
                 view: receiver.view.to_string(),

@@ -17,16 +17,17 @@ use lineate_proto::v1::{
     ListErasedRequest, ListModelsRequest, ListRunsRequest, Model, ModelListing, NodeDetail,
     OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PromoteModelRequest, Promotion,
     ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
-    RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest,
-    RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest,
-    Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunChecksEvent, RunChecksRequest,
-    RunEventRequest, RunListing, SearchReply, SearchRequest, Session, SetDefaultProjectRequest,
-    ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead, StartRunRequest,
-    StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply, UploadRequest,
-    VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest,
-    Writer, access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
-    checks_server::Checks, datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage,
-    models_server::Models, online_server::Online, runs_server::Runs, store_server::Store,
+    RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent,
+    RemoveNodeReply, RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
+    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run,
+    RunChecksEvent, RunChecksRequest, RunEventRequest, RunListing, SearchReply, SearchRequest, Session,
+    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
+    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
+    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
+    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
+    catalog_server::Catalog, checks_server::Checks, datasets_server::Datasets, ledger_server::Ledger,
+    lineage_server::Lineage, models_server::Models, online_server::Online, runs_server::Runs,
+    store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -74,6 +75,7 @@ grpc_service! {
         type FillValuesStream = Events<FillValuesEvent>;
         type FillStream = Events<FillEvent>;
         type RefreshStream = Events<RefreshEvent>;
+        type RefreshOutdatedStream = Events<RefreshOutdatedEvent>;
         type WithdrawStream = Events<WithdrawEvent>;
         type PushStream = Events<PushAck>;
 
@@ -90,6 +92,8 @@ grpc_service! {
             loads::fill_values(app, request.into_inner())?;
         fn fill(FillRequest) -> Events<FillEvent> = loads::fill(app, request.into_inner())?;
         fn refresh(RefreshRequest) -> Events<RefreshEvent> = refreshes::refresh(app, request.into_inner())?;
+        fn refresh_outdated(RefreshOutdatedRequest) -> Events<RefreshOutdatedEvent> =
+            refreshes::refresh_outdated(app, &request.into_inner())?;
         fn withdraw(WithdrawRequest) -> Events<WithdrawEvent> =
             withdrawals::withdraw(app, request.into_inner())?;
         fn open_session(OpenSessionRequest) -> Session =

@@ -137,6 +137,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Store/PlanIngest", WRITE),
     ("/lineate.v1.Store/Push", WRITE),
     ("/lineate.v1.Store/Refresh", WRITE),
+    ("/lineate.v1.Store/RefreshOutdated", WRITE),
     ("/lineate.v1.Store/Upload", WRITE),
     ("/lineate.v1.Store/Withdraw", WRITE),
     ("/lookup", READ),

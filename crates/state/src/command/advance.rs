@@ -4,6 +4,7 @@ use lineate_types::{TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
 use super::Command;
+use crate::LoadId;
 
 /// Carries out a command only if the history of a view has a position, and moves it to the next one. So retries and former leaders change
 /// nothing, and a backup has the position that belongs to its rows.
@@ -18,7 +19,7 @@ pub struct Advance {
     /// The position afterwards.
     #[n(2)]
     pub next: ViewPosition,
-    /// The command that adds the rows up to there: a load into the view version.
+    /// The command that adds the rows up to there: a load into the view version. Since level 7, also the withdrawal of a refresh.
     #[n(3)]
     pub command: Box<Command>,
 }
@@ -30,6 +31,46 @@ pub enum ViewPosition {
     /// The last refresh of a derived view.
     #[n(0)]
     Refresh(#[n(0)] RefreshPosition),
+    /// Like [`Self::Refresh`], with what the command does. Only for [`Advance::next`]. Since level 7.
+    #[doc(hidden)]
+    #[n(1)]
+    Changed(#[n(0)] RefreshPosition, #[n(1)] RefreshChange),
+}
+
+/// What a command does to the refreshes of a derived view.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub enum RefreshChange {
+    /// Adds the result of a query, possibly in place of a refresh that it withdraws.
+    #[n(0)]
+    Result {
+        /// The created time of the rows.
+        #[n(0)]
+        created: Option<TimestampUs>,
+    },
+    /// Adds tombstones for keys that a refresh did not return. They are withdrawn with it.
+    #[n(1)]
+    Tombstones {
+        /// The load with its result.
+        #[n(0)]
+        of: LoadId,
+    },
+    /// Only withdraws a refresh.
+    #[n(2)]
+    Withdrawal,
+}
+
+impl ViewPosition {
+    /// The position that is stored.
+    pub(crate) fn refresh(&self) -> RefreshPosition {
+        let (Self::Refresh(position) | Self::Changed(position, _)) = self;
+        *position
+    }
+
+    pub(crate) fn change(&self) -> Option<RefreshChange> {
+        if let Self::Changed(_, change) = self { Some(*change) } else { None }
+    }
 }
 
 /// A refresh of a derived view.

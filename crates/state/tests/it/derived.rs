@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use expect_test::expect;
 use lineate_state::{
-    Refusal,
+    LoadId, Refusal,
     catalog::{
         Catalog, QueryOutcome,
         authored::{QueryColumn, QueryPlan},
     },
-    command::{Advance, Command, Define, Load, RefreshPosition, Reply, ViewPosition},
+    command::{Advance, Command, Define, Load, RefreshChange, RefreshPosition, Reply, ViewPosition},
     level::{Level, RaiseLevel},
 };
 use lineate_storage::kv::OrderedKv;
@@ -96,6 +96,30 @@ fn golden_bytes_of_a_derived_view() {
         049003036170616401657468696e6781826269648202806a6576656e745f74696d656c637265617465645f74696d65f6f4818361788202806178f6f6f6820281837553454c4543542069642c20782046524f4d206f6e6581820182826269646269648261786178821b000000141dd760001b0006474846204000
         04820382008184010a181e0a
         0482030a
+    "#]]
+    .assert_eq(&values.concat());
+}
+
+#[test]
+fn golden_bytes_of_changes_to_refreshes_which_need_level_7() {
+    let changed = |expected, number, change| {
+        let Command::Advance(step) = refresh(expected, number) else { unreachable!() };
+        let ViewPosition::Refresh(next) = step.next else { unreachable!() };
+        Command::Advance(Advance { next: ViewPosition::Changed(next, change), ..step })
+    };
+    let result = changed(None, 1, RefreshChange::Result { created: Some(TimestampUs(11)) });
+    let (mut host, level) = (with_derived_view(), Level::REVISIONS);
+    assert!(refusal(host.apply(result.clone())).to_string().contains("level"));
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    host.apply(result);
+    host.apply(changed(Some(1), 2, RefreshChange::Tombstones { of: LoadId(1) }));
+    host.restart();
+    assert_eq!(host.store.meta.loads_with(LoadId(1)).expect("loaded").len(), 2);
+    let keys = [b"D\0\0\0\0\0\0\0\x01", b"D\0\0\0\0\0\0\0\x02"];
+    let values = keys.map(|key| hex::encode(host.kv.get(TREE, key).expect("reads").expect("stored")) + "\n");
+    expect![[r#"
+        04830184010a181e0a8200810b
+        048302840214181e1482018101
     "#]]
     .assert_eq(&values.concat());
 }

@@ -293,6 +293,11 @@ fn planned(
         let is_moved = |change: &&mut Change| change.what == "view" && change.name == moved.to;
         if let Some(change) = plan.changes.iter_mut().find(is_moved) {
             change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
+            if rows.history(moved.from_history).is_some() {
+                change
+                    .breaks
+                    .extend(catalog.effects_on_derived_views(moved.from_history, &plan.resolved.views));
+            }
         }
     }
     drop(rows);

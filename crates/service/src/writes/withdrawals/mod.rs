@@ -113,7 +113,7 @@ pub(super) async fn carry_out(
         return Err(no_rows());
     }
     if is_new && !is_plan {
-        let outcome = app.node().writes().withdraw(app.principal(), wanted).await;
+        let outcome = app.refreshes().refresher.withdraw(app.node(), app.principal(), wanted).await;
         // Also after an error: a copy of this request may have been faster.
         withdrawal = match (committed(app, &wanted.rows), outcome) {
             (Some(committed), _) => committed,
