@@ -94,7 +94,8 @@ pub(super) async fn run(
     }
     let period = next_period(&node.meta().read(), view.history, now).filter(|period| *period == at);
     let inputs = inputs(&node.meta().read(), view);
-    let query = Query::of_derived_view(&view.project, &derived.sql, Derivation::new(inputs, at));
+    let query =
+        Query::of_derived_view(&view.project, &derived.sql, Derivation::revised(inputs, at, view.revision));
     let scanned = query.scanned.clone();
     let result = engine.run(Query { up_to: Some(change.snapshot.at()), ..query }).await?;
     let running = RunningRefresh { step, change, result, scanned, period };
