@@ -20,6 +20,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from .._local import local_path
 from .._names import name as _name
 from .._types import of_arrow
 from .._yaml import definitions_yaml
@@ -78,7 +79,8 @@ def read(path: str | os.PathLike[str]) -> Repository:
         NotFoundError: There is none, or Feast is not installed.
         InvalidError: Feast cannot read it.
     """
-    places = [root for root in (Path(path), Path(path, "feature_repo")) if (root / "feature_store.yaml").exists()]
+    given = local_path(path)
+    places = [root for root in (given, given / "feature_repo") if (root / "feature_store.yaml").exists()]
     if not places:
         raise NotFoundError(f"there is no feature_store.yaml in `{path}`; name the directory of a Feast repository")
     with _quietly(places[0]):
