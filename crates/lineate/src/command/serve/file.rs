@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::size::ByteSize;
-use crate::error::Error;
+use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
@@ -271,7 +271,15 @@ fn parse(text: &str) -> Result<File, String> {
             check(section, inner.keys(), known)?;
         }
     }
-    serde_saphyr::from_str(text).map_err(|cause| cause.to_string())
+    let file: File = serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
+    paths(&file).try_for_each(local_path::check)?;
+    Ok(file)
+}
+
+/// The settings that name files or directories.
+fn paths(File { data_dir, tls, signing, alerts, .. }: &File) -> impl Iterator<Item = &PathBuf> {
+    let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
+    single.into_iter().flatten().chain(&signing.keys).chain(alerts.iter().map(|alert| &alert.secret_file))
 }
 
 /// Rejects an unknown setting and suggests the nearest one.
