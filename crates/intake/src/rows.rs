@@ -15,12 +15,10 @@ use lineate_segment::{
     run::column_bytes,
     schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
-use lineate_types::{
-    DataType, EventIdentity, KeyType, KnownAfter, Name, TimestampUs, ViewDefinition, limits,
-};
+use lineate_types::{DataType, EventIdentity, KeyType, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
-    Error, Notices, Reading, Result,
+    Calendar, CreatedTimeRule, Error, Notices, Reading, Result,
     arrow_columns::{ConversionOptions, convert},
     conversion_error::{ConversionError, RowNumbers},
     dialect::{Dialect, Tolerance},
@@ -41,7 +39,7 @@ pub struct Intake {
     naive_times_are_utc: bool,
     may_round: bool,
     /// How long after its event time a row is known that has no created time.
-    known_after: Option<KnownAfter>,
+    known_after: Option<CreatedTimeRule>,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
@@ -69,7 +67,7 @@ pub(crate) struct Column {
 impl Intake {
     /// Creates an intake for a view version.
     pub fn new(view: &ViewDefinition) -> Self {
-        let known_after = view.known_after();
+        let known_after = CreatedTimeRule::of(view, Calendar::Local);
         let column = |name: &Name, data_type, nullable| Column {
             name: name.to_string(),
             data_type,
@@ -127,6 +125,20 @@ impl Intake {
     #[must_use]
     pub fn with_rounding(self, may_round: bool) -> Self {
         Self { may_round, ..self }
+    }
+
+    /// Returns the same intake, which derives created times in this calendar.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_calendar(self, calendar: Calendar) -> Self {
+        Self { known_after: self.known_after.map(|rule| rule.with_calendar(calendar)), ..self }
+    }
+
+    /// Returns the same intake for a client. It leaves missing created times to the server, which knows their calendar.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_deriving_created_times(self) -> Self {
+        Self { known_after: None, ..self }
     }
 
     /// Returns the same intake for events that are also kept by the keys in some stored columns.
@@ -390,12 +402,24 @@ impl Intake {
         let (Some(events), Some(created)) = (times(self.schema.event_time()), times(position)) else {
             return;
         };
-        let follows = |event: i64| after.created_time(TimestampUs(event)).0;
+        let (mut is_delayed, in_stated_zone) =
+            (false, self.dialect.zone.map(|zone| after.with_zone(Some(zone))));
+        let mut follows = |event: i64| {
+            let by_view = after.created_time(TimestampUs(event));
+            let stated = in_stated_zone.map_or(by_view, |rule| rule.created_time(TimestampUs(event)));
+            is_delayed |= stated > by_view;
+            by_view.max(stated).0
+        };
         let completed: TimestampMicrosecondArray = events
             .iter()
             .zip(created)
-            .map(|(event, created)| created.or_else(|| event.map(follows)))
+            .map(|(event, created)| created.or_else(|| event.map(&mut follows)))
             .collect();
+        if is_delayed {
+            let why = "some rows count as known later than the view says, because their period ends later in the stated time zone; set \
+                       `time_zone` in the view's `files`, so that corrections and fills count alike";
+            self.notices.add(crate::NoticeKind::Converted, "", why);
+        }
         if let Some(column) = columns.get_mut(position) {
             *column = Arc::new(completed.with_timezone("UTC"));
         }

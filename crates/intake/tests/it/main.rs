@@ -18,6 +18,7 @@ mod packed_labels;
 mod parquet_types;
 mod spines;
 mod stored_rows;
+mod table_identity;
 mod text;
 mod typed;
 

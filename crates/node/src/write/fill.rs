@@ -22,7 +22,7 @@ use lineate_bulk::{
     copied::{self, CopiedLoad},
     same_feature, with_side_rows,
 };
-use lineate_intake::Intake;
+use lineate_intake::{CreatedTimeRule, Intake};
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
     read::{HistoryRuns, Snapshot},
@@ -39,11 +39,10 @@ use lineate_segment::{
 use lineate_state::{command::FilledFrom, meta::Meta};
 use lineate_storage::blob::Lease;
 use lineate_types::{
-    BucketRange, ClockCorrections, Hash, HistoryId, KnownAfter, Principal, TimestampUs, ViewDefinition,
-    Withdrawals,
+    BucketRange, ClockCorrections, Hash, HistoryId, Principal, TimestampUs, ViewDefinition, Withdrawals,
 };
 
-use super::ingest::without_created_time;
+use super::{earlier_version::calendar_of, ingest::without_created_time};
 use crate::{
     Error, Result,
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
@@ -198,8 +197,8 @@ impl Reader {
         };
         let intake =
             Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
-        let created_times =
-            CreatedTimes { before: versions.from.known_after(), now: versions.to.known_after() };
+        let rule = |view| CreatedTimeRule::of(view, calendar_of(&replica.meta(), view));
+        let created_times = CreatedTimes { before: rule(&versions.from), now: rule(&versions.to) };
         let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
         Self { versions, copied_from, copied_to, intake, created_times, corrections, erased, held }
@@ -281,7 +280,8 @@ impl Reader {
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
             committed <= up_to
                 && rewritten >= written
-                && (!has_created || run.created_time(entry) == created_time)
+                && (!has_created
+                    || self.created_times.are_same(rank.event_time, run.created_time(entry), created_time))
         })
     }
 
@@ -400,16 +400,24 @@ impl Reader {
 /// definition does not say it.
 #[derive(Debug, Clone, Copy)]
 struct CreatedTimes {
-    before: Option<KnownAfter>,
-    now: Option<KnownAfter>,
+    before: Option<CreatedTimeRule>,
+    now: Option<CreatedTimeRule>,
 }
 
 impl CreatedTimes {
     /// The created time that a row of the earlier version has in the new one. One that was derived is derived again.
     fn of_row(self, event_time: TimestampUs, created_time: Option<TimestampUs>) -> Option<TimestampUs> {
         let Some(now) = self.now else { return created_time };
-        let derived = self.before.map(|before| before.created_time(event_time));
-        created_time.filter(|_| created_time != derived).or_else(|| Some(now.created_time(event_time)))
+        let is_derived =
+            |time| self.before.is_some_and(|before| before.in_each_calendar(event_time).contains(&time));
+        created_time.filter(|time| !is_derived(*time)).or_else(|| Some(now.created_time(event_time)))
+    }
+
+    /// Whether two created times of the new version are equal, or were both derived, in different calendars.
+    fn are_same(self, event_time: TimestampUs, one: Option<TimestampUs>, other: Option<TimestampUs>) -> bool {
+        let is_derived =
+            |time| self.now.is_some_and(|now| now.in_each_calendar(event_time).map(Some).contains(&time));
+        one == other || is_derived(one) && is_derived(other)
     }
 
     /// Like [`Self::of_row`], for whole columns.

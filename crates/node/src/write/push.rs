@@ -32,7 +32,7 @@ use tracing::Instrument;
 
 use super::{
     FairQueue,
-    earlier_version::{EarlierVersion, Receiver},
+    earlier_version::{EarlierVersion, Receiver, calendar_of},
     pauses::{MAX_PAUSE, Pauses},
 };
 use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
@@ -115,7 +115,8 @@ impl Pusher {
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
-        let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading, &options)).collect();
+        let targets =
+            receivers.into_iter().map(|receiver| Target::of(&replica, receiver, reading, &options)).collect();
         Self { replica, fair_queue, pauses, principal, history, targets, breaches: Arc::default() }
     }
 
@@ -285,13 +286,14 @@ impl Pusher {
 }
 
 impl Target {
-    fn of(receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
+    fn of(replica: &Replica, receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view)
             .with_reading(reading)
             .with_rounding(earlier.is_none())
             .with_file_options(options.clone())
+            .with_calendar(calendar_of(&replica.meta(), &view))
             .for_pushes()
             .with_second_keys(&second_keys);
         Self { view, intake, earlier }
