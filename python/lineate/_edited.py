@@ -48,7 +48,7 @@ class EditCheck:
             return
         if differences := self._differences(definitions):
             found = f"the object `{given.name}` differs from the stored definition, which is used instead"
-            warn((), [f"{found} ({'; '.join(differences)}); pass the object to `store.apply` first"])
+            warn((), [f"{found} ({'; '.join(differences)}); apply the object, or pass only its name"])
         if len(self._compared) >= _MOST_REMEMBERED:
             self.forget()
         # Its dictionaries can be edited in place, except for read-only ones, which cannot be copied.

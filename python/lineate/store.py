@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import itertools
+import logging
 import os
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -147,7 +148,7 @@ class Store:
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
         A definition keeps the rules of the release that created it. If a later correction could change its values, the
-        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are `DataWarning`s.
+        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged.
 
         Raises:
             ConflictError: It was not confirmed.
@@ -159,7 +160,8 @@ class Store:
         if not quiet or (plan.confirmations and not yes):
             print(plan)
         else:
-            warn((), plan.warnings)
+            for warning in plan.warnings:
+                logging.getLogger("lineate").warning("%s", warning)
         request = _wire.ApplyRequest(files=files)
         if upgrade:
             request.upgrade = True
