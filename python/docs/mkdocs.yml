@@ -14,7 +14,7 @@ extra_css: [assets/manual.css]
 extra: {polyfills: [assets/iframe-worker.js]}
 plugins: [search, offline]
 markdown_extensions:
-  - pymdownx.highlight
+  - pymdownx.highlight: {pygments_lang_class: true}
   - pymdownx.superfences
   # The anchors of GitHub, so that links work in the checkout, too.
   - toc: {permalink: true, toc_depth: 3, slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}}
