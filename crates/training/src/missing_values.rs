@@ -83,7 +83,7 @@ pub(crate) fn empty_windows(
              expected more, check that the events are loaded, have the keys of the labels, and were known at their times",
             found.empty
         );
-        Notice { rows: found.empty, ..notice(message) }
+        notice(message)
     });
     notices.collect()
 }
@@ -94,7 +94,7 @@ pub(crate) fn labels_ahead(ahead: u64, labels: u64, snapshot: TimestampUs) -> Op
         "{ahead} of {labels} labels lie after the snapshot of {snapshot}, so their features and windows lack the rows that arrive \
          until their times; leave these labels out, or create the training set with a later snapshot"
     );
-    (ahead > 0).then(|| Notice { rows: ahead, ..notice(message) })
+    (ahead > 0).then(|| notice(message))
 }
 
 fn notice(message: String) -> Notice {
