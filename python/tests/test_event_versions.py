@@ -192,7 +192,7 @@ services: [{name: s, features: ["stats.*"]}]
 
 
 def test_both_revisions_read_one_history(place):
-    with tarfile.open(ROOT / "crates/lineate/tests/fixtures/level-6.tar.gz") as archive:
+    with tarfile.open(ROOT / "crates/lineate/tests/fixtures/level-2.tar.gz") as archive:
         archive.extractall(place.directory, filter="data")
     views = """
 views:
