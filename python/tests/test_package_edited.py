@@ -5,7 +5,7 @@ import dataclasses
 import lineate
 import pytest
 
-pytestmark = pytest.mark.filterwarnings("error:the object")
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning", "error:the object")
 USER = lineate.Entity("user", {"id": "int64"})
 EVENTS = lineate.View("events", USER, {"x": "int64"}, event_time="ts", identity="row")
 LABELS = [{"id": 1, "ts": "2024-01-02T00:00:00Z"}]

@@ -178,13 +178,13 @@ impl Recognition {
             let Some(found) = possible.max_by_key(|earlier| earlier.values == file.values) else { continue };
             let load = found.load;
             let advice = format!(
-                "load all files of load:{load} with their partition directories and `--replace load:{load}` first"
+                "load all files of load:l{load} with their partition directories and `--replace load:l{load}` first"
             );
             if let Some(other) =
                 taken.insert(found.identity, file.clone()).filter(|other| differ(&other.values, &file.values))
             {
                 return Err(Error::Invalid(format!(
-                    "`{}` and `{}` both have the bytes of a file of load:{load}, whose partition is unknown; {advice}",
+                    "`{}` and `{}` both have the bytes of a file of load:l{load}, whose partition is unknown; {advice}",
                     other.path, file.path
                 )));
             }
@@ -199,7 +199,7 @@ impl Recognition {
                     file: file.path.clone(),
                     column: String::new(),
                     message: format!(
-                        "skipped, since load:{load} has a file with the same bytes, and only one of their paths names the partition; if \
+                        "skipped, since load:l{load} has a file with the same bytes, and only one of their paths names the partition; if \
                          this is another file, {advice}"
                     ),
                     rows: 0,
