@@ -3,11 +3,10 @@
 import re
 import urllib.request
 
+import lineate as ln
 import pyarrow as pa
 import pytest
 from program import ROOT, serving
-
-import lineate as ln
 
 TABLE = (ROOT / "crates/query/tests/corrections.txt").read_text()
 ROW, *SECTIONS = (re.findall(r"(.+) => (.+)", section) for section in TABLE.split("\n[")[1:])
@@ -69,7 +68,9 @@ def test_on_demand_features(store):
 
 
 def test_filters_of_windows(store):
-    counts = {f"f{n}": ln.Count(over="1d", where=f"{as_text(sql)} = '{right}'") for n, (sql, right) in enumerate(VALUES)}
+    counts = {
+        f"f{n}": ln.Count(over="1d", where=f"{as_text(sql)} = '{right}'") for n, (sql, right) in enumerate(VALUES)
+    }
     store.apply(ln.Aggregates("w", THING, EVENTS, counts), ln.Service("counted", ["w.*"]), quiet=True)
     found = joined(store, "counted")
     assert [sql for n, (sql, _) in enumerate(VALUES) if found[f"w__f{n}_1d"] != 1] == []
@@ -77,7 +78,9 @@ def test_filters_of_windows(store):
 
 @pytest.mark.parametrize("start", range(0, len(VALUES), 30))
 def test_rules(store, start):
-    rules = [ln.Rule(f"r{n}", f"{as_text(sql)} = '{right}'", otherwise="reject") for n, (sql, right) in enumerate(VALUES)]
+    rules = [
+        ln.Rule(f"r{n}", f"{as_text(sql)} = '{right}'", otherwise="reject") for n, (sql, right) in enumerate(VALUES)
+    ]
     view = ln.View(f"judged{start}", THING, TYPES, event_time="t", rules=rules[start : start + 30])
     store.apply(view, quiet=True)
     assert store.ingest(view, store.sql(SELECT_ROW).to_arrow()).rows == 1
@@ -102,7 +105,13 @@ def test_overflow_in_a_feature_is_null_and_counted(server, store):
 
 def test_columns_keep_their_names(store):
     rows = store.sql("SELECT cents * cents, price / 2, ifnull(d, d), length([n]), x > 1 FROM v").to_arrow()
-    assert rows.schema.names == ["v.cents * v.cents", "v.price / Int64(2)", "ifnull(v.d,v.d)", "length(make_array(v.n))", "v.x > Int64(1)"]
+    assert rows.schema.names == [
+        "v.cents * v.cents",
+        "v.price / Int64(2)",
+        "ifnull(v.d,v.d)",
+        "length(make_array(v.n))",
+        "v.x > Int64(1)",
+    ]
     assert rows.schema.types == [pa.int64(), pa.float64(), pa.date32(), pa.int32(), pa.bool_()]
 
 

@@ -143,7 +143,8 @@ async fn make(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let plan = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
+    let shared = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
+    let plan = node.reads().unshared_plan(&shared)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
     let files = LabelFiles::take(node, &request, &labels).await?;
@@ -214,6 +215,7 @@ async fn make_of(
     let texts: Vec<Vec<u8>> = [hashes.encode()].into_iter().chain(of_sources).collect();
     let mut noticed = notices.of_file(&spine_path);
     noticed.extend(chosen_time);
+    noticed.extend(worker.plan.failure_notices());
     noticed.extend(notice_of_erased(&spine_path, left_out));
     noticed.extend(removed_rows(&worker.node.rows().read(), &worker.plan, earliest));
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lineate_bulk::HeldRows;
 use lineate_replica::{
     Cancellation,
-    read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
+    read::{RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
 };
 use lineate_segment::segment::ReadCounts;
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition, Withdrawals};
@@ -23,6 +23,13 @@ pub struct ReadsHandle<'a> {
 }
 
 impl ReadsHandle<'_> {
+    /// Resolves a plan again, so that it counts only the failed expressions of one caller.
+    #[doc(hidden)]
+    pub fn unshared_plan(self, shared: &ServicePlan) -> Result<Arc<ServicePlan>> {
+        let replica = &self.node.inner.replica;
+        Ok(Arc::new(ServicePlan::of(replica.meta().catalog(), &shared.service, replica.expressions)?))
+    }
+
     /// Returns a snapshot of some histories at a commit time, or at the current time if `at` is `None`. Seals their
     /// streamed rows up to that time first, so that the lineage of what is read is recorded. That of a copy of events is recorded
     /// for its original, which is sealed with it.

@@ -10,7 +10,7 @@ use arrow::{
     error::ArrowError,
 };
 use datafusion::{
-    common::{DFSchema, ScalarValue, plan_err, utils::take_function_args},
+    common::{DFSchema, ScalarValue, plan_err},
     error::Result as EngineResult,
     logical_expr::{
         BinaryExpr, ColumnarValue, Expr, ExprSchemable,
@@ -96,8 +96,6 @@ pub(super) fn widened(left: Expr, operator: Operator, right: Expr, schema: &DFSc
 /// Makes an operator fail if its result does not fit.
 pub(super) fn checked(part: Expr, first: &DataType) -> Expr {
     let is_decimal = matches!(first, DataType::Decimal128(..));
-    let call =
-        |both: BinaryExpr| ScalarUDF::new_from_impl(Checked(both.op)).call(vec![*both.left, *both.right]);
     match part {
         Expr::BinaryExpr(both @ BinaryExpr { op: Plus | Minus | Multiply, .. })
             if first.is_integer() || is_decimal =>
@@ -198,19 +196,52 @@ impl Kernel for Negate {
     }
 }
 
-/// `+`, `-`, `*`, `%`, or `/` of doubles that were exact numbers.
+/// Extends the chain on the left, if there is one.
+fn call(both: BinaryExpr) -> Expr {
+    let (mut operators, mut operands) = match (chain_of(&both.left).map(<[_]>::to_vec), *both.left) {
+        (Some(operators), Expr::ScalarFunction(chain)) => (operators, chain.args),
+        (_, left) => (Vec::new(), vec![left]),
+    };
+    operators.push(both.op);
+    operands.push(*both.right);
+    ScalarUDF::new_from_impl(Checked(operators)).call(operands)
+}
+
+fn chain_of(value: &Expr) -> Option<&[Operator]> {
+    let Expr::ScalarFunction(call) = value else { return None };
+    call.func.inner().downcast_ref::<Checked>().map(|chain| chain.0.as_slice())
+}
+
+/// Whether a value is an integer as it was written, or checked arithmetic. Only meant for expressions that are being planned.
+pub(super) fn is_integer_constant(value: &Expr) -> bool {
+    matches!(value, Expr::Literal(ScalarValue::Int64(_), _)) || chain_of(value).is_some()
+}
+
+/// Applies `+`, `-`, `*`, `%`, or `/` of doubles that were exact numbers, from left to right. A long sum is one call, because the engine
+/// plans nested calls slowly.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Checked(Operator);
+struct Checked(Vec<Operator>);
+
+impl Checked {
+    fn reduce<T>(
+        &self,
+        operands: impl IntoIterator<Item = T>,
+        step: impl Fn(T, Operator, T) -> EngineResult<T>,
+    ) -> EngineResult<T> {
+        let mut operands = operands.into_iter();
+        let first = operands.next().expect("invariant: `call` passes one more operand than operators");
+        self.0.iter().zip(operands).try_fold(first, |left, (operator, right)| step(left, *operator, right))
+    }
+}
 
 impl ScalarUDFImpl for Checked {
     fn name(&self) -> &str {
-        match self.0 {
-            Plus => "checked_add",
-            Minus => "checked_subtract",
-            Multiply => "checked_multiply",
-            Divide => "checked_divide",
-            _ => "checked_remainder",
-        }
+        "checked_arithmetic"
+    }
+
+    fn schema_name(&self, arguments: &[Expr]) -> EngineResult<String> {
+        let names = arguments.iter().map(|argument| argument.schema_name().to_string());
+        self.reduce(names, |left, operator, right| Ok(left + &format!(" {operator} {right}")))
     }
 
     fn signature(&self) -> &Signature {
@@ -222,34 +253,38 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
-        let [left, right] = take_function_args(self.name(), arguments)?;
-        BinaryTypeCoercer::new(left, &self.0, right).get_result_type()
+        self.reduce(arguments.iter().cloned(), |left, operator, right| {
+            BinaryTypeCoercer::new(&left, &operator, &right).get_result_type()
+        })
     }
 
     fn return_field_from_args(&self, arguments: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
-        let [left, right] = take_function_args(self.name(), arguments.arg_fields)?;
-        let result = self.return_type(&[left.data_type().clone(), right.data_type().clone()])?;
-        Ok(Arc::new(Field::new(self.name(), result, left.is_nullable() || right.is_nullable())))
+        let types: Vec<DataType> =
+            arguments.arg_fields.iter().map(|field| field.data_type().clone()).collect();
+        let is_nullable = arguments.arg_fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), self.return_type(&types)?, is_nullable)))
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
-        let [left, right] = take_function_args(self.name(), arguments.args)?;
-        let kernel = match self.0 {
-            Plus => numeric::add,
-            Minus => numeric::sub,
-            Multiply => numeric::mul,
-            Divide => divide,
-            _ => numeric::rem,
-        };
-        datum::apply(&left, &right, |left, right| {
-            let results = kernel(left, right).map_err(with_advice)?;
-            // 128 bits hold some numbers of 39 digits, whose last digit would not be shown.
-            if let DataType::Decimal128(digits @ DECIMAL128_MAX_PRECISION, _) = results.data_type() {
-                results.as_primitive::<Decimal128Type>().validate_decimal_precision(*digits)?;
-            }
-            Ok(results)
+        self.reduce(arguments.args, |left, operator, right| {
+            datum::apply(&left, &right, |left, right| compute(left, operator, right).map_err(with_advice))
         })
     }
+}
+
+fn compute(left: &dyn Datum, operator: Operator, right: &dyn Datum) -> Result<ArrayRef, ArrowError> {
+    let results = match operator {
+        Plus => numeric::add(left, right),
+        Minus => numeric::sub(left, right),
+        Multiply => numeric::mul(left, right),
+        Divide => divide(left, right),
+        _ => numeric::rem(left, right),
+    }?;
+    // 128 bits hold some numbers of 39 digits, whose last digit would not be shown.
+    if let DataType::Decimal128(digits @ DECIMAL128_MAX_PRECISION, _) = results.data_type() {
+        results.as_primitive::<Decimal128Type>().validate_decimal_precision(*digits)?;
+    }
+    Ok(results)
 }
 
 fn divide(dividends: &dyn Datum, divisors: &dyn Datum) -> Result<ArrayRef, ArrowError> {

@@ -23,7 +23,7 @@ use datafusion::{
     config::ConfigOptions,
     error::Result as EngineResult,
     logical_expr::{
-        Expr, ExprSchemable, LogicalPlan, Operator,
+        Expr, ExprSchemable, LogicalPlan, Operator, binary_expr,
         expr_rewriter::NamePreserver,
         planner::{ExprPlanner, PlannerResult, RawBinaryExpr},
         utils::merge_schema,
@@ -64,6 +64,15 @@ impl ExprPlanner for ChooseTypes {
             }
             _ => return Ok(PlannerResult::Original(written)),
         };
+        // The arguments of table functions are computed while the statement is planned.
+        if schema.fields().is_empty()
+            && [&written.left, &written.right].into_iter().all(arithmetic::is_integer_constant)
+        {
+            return Ok(PlannerResult::Planned(arithmetic::checked(
+                binary_expr(written.left, operator, written.right),
+                &DataType::Int64,
+            )));
+        }
         let (left, right) = arithmetic::widened(written.left, operator, written.right, schema);
         Ok(PlannerResult::Original(RawBinaryExpr { op: written.op, left, right }))
     }
@@ -147,7 +156,10 @@ impl TreeNodeRewriter for Corrector<'_> {
 
     fn f_down(&mut self, part: Expr) -> Rewritten {
         let mut first = None;
-        if !matches!(&part, Expr::BinaryExpr(both) if both.op.is_logic_operator()) {
+        if let Expr::BinaryExpr(both) = &part {
+            // Both operands are of one kind by now, and the right one is the short one in a chain.
+            first = Some(both.right.get_type(self.schema)?);
+        } else {
             part.apply_children(|operand| {
                 first = Some(operand.get_type(self.schema)?);
                 Ok(TreeNodeRecursion::Stop)

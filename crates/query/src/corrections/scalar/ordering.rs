@@ -63,12 +63,12 @@ const COMPARING: [&str; 23] = [
     "array_except",
 ];
 
-/// Gives all NaNs the same bits, and turns each 24 hours of an interval into a day.
+/// Gives all NaNs the same bits, drops the sign of zero, and turns each 24 hours of an interval into a day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Canonical {
     /// For values that can be in the result.
     Value,
-    /// For values that are only compared. It also drops the sign of zero, and turns months into days.
+    /// For values that are only compared. It also turns months into days.
     Key,
 }
 
@@ -96,7 +96,6 @@ pub(super) fn correct(mut part: Expr, first: &DataType, schema: &DFSchema) -> En
             let Some(choice) = Choice::named(call.name()) else { return Ok(part) };
             call.func = Arc::new(ScalarUDF::new_from_impl(choice));
         }
-        Expr::ScalarFunction(call) if call.name() == "nullif" && call.args.iter().any(is_number) => {}
         Expr::ScalarFunction(call) if COMPARING.contains(&call.name()) => {
             Canonical::for_function(call.name(), first).apply(&mut call.args, schema)?;
         }
@@ -260,15 +259,14 @@ impl Kernel for Canonical {
     }
 
     fn compute(&self, values: &ArrayRef) -> EngineResult<ArrayRef> {
-        // Adding 0.0 changes only -0.0, and adding -0.0 changes nothing.
-        let zero: f32 = if *self == Self::Key { 0.0 } else { -0.0 };
+        // Adding 0.0 changes only -0.0.
         Ok(match values.data_type() {
             DataType::Float32 => {
-                let canonical = |value: f32| if value.is_nan() { f32::NAN } else { value + zero };
+                let canonical = |value: f32| if value.is_nan() { f32::NAN } else { value + 0.0 };
                 Arc::new(values.as_primitive::<Float32Type>().unary::<_, Float32Type>(canonical))
             }
             DataType::Float64 => {
-                let canonical = |value: f64| if value.is_nan() { f64::NAN } else { value + f64::from(zero) };
+                let canonical = |value: f64| if value.is_nan() { f64::NAN } else { value + 0.0 };
                 Arc::new(values.as_primitive::<Float64Type>().unary::<_, Float64Type>(canonical))
             }
             DataType::Duration(unit) => {

@@ -36,7 +36,10 @@ pub(super) fn resolve(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
     let types =
         || call.args.iter().map(|argument| argument.get_type(schema)).collect::<EngineResult<Vec<_>>>();
     if let Some(function) = call.func.inner().downcast_ref::<Overloaded>() {
-        return Ok(function.chosen(&types()?).call(call.args));
+        let types = function.coerce_types(&types()?)?;
+        let arguments =
+            call.args.into_iter().zip(&types).map(|(argument, wanted)| argument.cast_to(wanted, schema));
+        return Ok(function.chosen(&types).call(arguments.collect::<EngineResult<_>>()?));
     }
     if call.name() == "character_length" {
         match types()?.as_slice() {
@@ -94,6 +97,9 @@ impl ScalarUDFImpl for Overloaded {
     }
 
     fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
+        if let (IFNULL, [time @ DataType::Timestamp(..), DataType::Utf8]) = (self.name(), arguments) {
+            return Ok(vec![time.clone(); 2]);
+        }
         let fields: Vec<FieldRef> =
             arguments.iter().map(|given| Field::new("", given.clone(), true).into()).collect();
         Ok(types_of(&fields_with_udf(&fields, self.chosen(arguments))?))

@@ -74,7 +74,7 @@ async fn the_first_revision_keeps_its_values() {
         ("extract(hour FROM to_timestamp(n) AT TIME ZONE 'Asia/Tokyo')", "0", true, 0),
         ("s SIMILAR TO 'a'", "true", true, 0),
         ("x * 2.0", "5.0", false, 0),
-        ("x / nullif(x, 0)", "1.0", false, 0),
+        ("x / nullif(id, 0)", "2.5", false, 0),
         ("s = 'DE'", "false", false, 0),
         ("cents > 5 AND s IN ('a', 'b')", "false", false, 0),
         ("cents / 7", "7142", false, 1),

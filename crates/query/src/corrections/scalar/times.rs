@@ -17,6 +17,7 @@ use super::{
     kernel::Kernel,
     ordering::{Canonical, is_duration},
     replace,
+    simplifier::Opaque,
 };
 
 /// The zone of all times that name no other.
@@ -123,6 +124,9 @@ fn is_local(time: &Expr, schema: &DFSchema) -> bool {
     match time {
         Expr::Cast(cast) => is_instant(&cast.expr, schema),
         Expr::BinaryExpr(sum) => is_local(&sum.left, schema) || is_local(&sum.right, schema),
+        Expr::ScalarFunction(call) if [Opaque::NAME, "date_trunc", "date_bin"].contains(&call.name()) => {
+            call.args.iter().any(|argument| is_local(argument, schema))
+        }
         // A parameter.
         Expr::Literal(..) => false,
         other => {
