@@ -136,8 +136,14 @@ impl HeldRows {
             (view.clone(), to.features.iter().map(|it| Some(source(it)?.name.clone())).collect::<Vec<_>>())
         };
         let versions = catalog.view_versions(&to.project, &to.name);
-        let has_stored_order =
-            versions.iter().any(|it| it.history == to.history && RowOrder::of(it) == RowOrder::Stored);
+        let is_in_use = |id| {
+            id == to.id
+                || catalog.live_services().any(|it| it.features.iter().any(|feature| feature.view == id))
+                || catalog.views().any(|it| it.derived().is_some() && it.inputs().contains(&id))
+        };
+        let has_stored_order = versions
+            .iter()
+            .any(|it| it.history == to.history && RowOrder::of(it) == RowOrder::Stored && is_in_use(it.id));
         let others = newest_of_histories(catalog.held_versions(to)).filter(|it| it.history != from.history);
         let of_held: Vec<_> = [from].into_iter().chain(others).map(with_sources).collect();
         let can_replace =
