@@ -39,7 +39,7 @@ def rows(table: pa.Table) -> list[tuple]:
 
 @pytest.fixture(scope="module")
 def check(shared):
-    """Compares a statement over `TABLES` and the view `t`. DuckDB can get another text."""
+    """Compares a statement over `TABLES` and the view `t`."""
     chosen = random.Random(1)
     values = {name: chosen.choices(among, k=60) for name, (_, among) in COLUMNS.items()}
     table = pa.table({"i": range(60), "event_timestamp": [START] * 60} | values)
@@ -48,8 +48,8 @@ def check(shared):
     with duckdb.connect() as other:
         other.from_arrow(table).create("t")
 
-        def compare(statement: str, reference: str | None = None) -> None:
-            expected = other.sql(TABLES + (reference or statement)).to_arrow_table()
+        def compare(statement: str) -> None:
+            expected = other.sql(TABLES + statement).to_arrow_table()
             assert rows(shared.sql(TABLES + statement).to_arrow()) == rows(expected), statement
 
         yield compare
@@ -125,14 +125,15 @@ def test_aggregates_of_all_rows_of_groups_and_of_frames(check, call):
 @pytest.mark.parametrize("name", ["corr", "regr_slope", "regr_intercept", "regr_r2", "regr_sxy"])
 def test_regressions_over_large_numbers(check, name):
     call = f"{name}(i * i, 1704067200 + 6000 * i)"
-    check(f"SELECT g, CAST({call} AS REAL) FROM t GROUP BY g")
-    check(f"SELECT i, CAST({call} OVER (ORDER BY i ROWS BETWEEN 2 PRECEDING AND 2 FOLLOWING) AS REAL) FROM t")
+    check(f"SELECT g, {call} FROM t GROUP BY g")
+    check(f"SELECT i, {call} OVER (ORDER BY i ROWS BETWEEN 2 PRECEDING AND 2 FOLLOWING) FROM t")
 
 
 @pytest.mark.parametrize(
     "statement",
     [
         "SELECT i FROM t ORDER BY odd, i LIMIT 22",
+        "SELECT n, (i + g) % n FROM t WHERE n <> 0",
         "SELECT odd, count(*) FROM t GROUP BY odd",
         "SELECT odd, -x, count(*) FROM t GROUP BY ROLLUP (odd, -x)",
         "SELECT DISTINCT odd FROM t ORDER BY odd",

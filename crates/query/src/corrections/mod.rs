@@ -48,7 +48,9 @@ pub(crate) fn for_statements(
     if revision.is_first() {
         return first_revision::for_statements(engine);
     }
-    let engine = engine.with_aggregate_functions(relational::aggregate_functions());
+    let engine = engine
+        .with_aggregate_functions(relational::aggregate_functions())
+        .with_physical_optimizer_rules(relational::physical_rules());
     let own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),
         Arc::new(NullSubqueries),

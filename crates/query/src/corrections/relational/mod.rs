@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod correlated;
+mod filters_first;
 mod frames;
 mod null_subqueries;
 mod set_operations;
@@ -26,6 +27,7 @@ use datafusion::{
     optimizer::AnalyzerRule,
     sql::parser::Statement,
 };
+pub(super) use filters_first::physical_rules;
 pub(super) use null_subqueries::NullSubqueries;
 
 use crate::{Error, Result, error::passed_on};

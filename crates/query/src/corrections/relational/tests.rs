@@ -47,7 +47,7 @@ async fn each_correction_is_still_needed() {
         let is_wrong = |values: &String| {
             right.split_once(" instead of ").map_or(values != right, |(_, wrong)| values == wrong)
         };
-        if !result.as_ref().is_ok_and(is_wrong) {
+        if !result.as_ref().map_or_else(|error| error.to_string().contains("Divide by zero"), is_wrong) {
             fixed.push(format!("{module}: {statement}: {result:?}"));
         }
     }
