@@ -139,6 +139,7 @@ FORMS = {
         "<time> - <time> <than> <length>",
         "<span> BETWEEN <length> AND <length>",
         "<time> <is> <date>",
+        "<time> - CAST(<date> AS TIMESTAMPTZ) <than> <span>",
         "<time> <than> <date> <plus> <length>",
         "<time> <than> TIMESTAMPTZ '2024-01-01 09:00:00+09:00'",
         "<date> <than> DATE '2024-01-01'",
@@ -156,7 +157,6 @@ FORMS = {
         "<time> <plus> INTERVAL '1 month'",
         "<time> <plus> span_1",
         "date_trunc('day', <time>)",
-        "CAST(<date> AS TIMESTAMPTZ)",
     ],
     "span": ["<time> - <time>", "<time> - <time>"],
     "overflowing": [

@@ -156,6 +156,8 @@ def test_regressions_over_large_numbers(check, name):
             rank() OVER (ORDER BY d), count(*) OVER (ORDER BY d DESC RANGE INTERVAL '36 hours' PRECEDING) FROM t""",
         "SELECT k, (SELECT max(of_b) FROM b WHERE b.k = a.k HAVING count(*) < 2) FROM a",
         "SELECT k, (SELECT count(*) FROM b WHERE b.k = a.k HAVING count(*) > 1) FROM a",
+        "SELECT k FROM a GROUP BY k HAVING count(*) - 1 IN (SELECT count(*) FROM b WHERE b.k = a.k)",
+        "SELECT k FROM c WHERE EXISTS (SELECT 1 FROM a FULL JOIN b USING (k) WHERE of_b + 1 = of_c)",
         "SELECT k, m, rank() OVER (ORDER BY m) FROM a, LATERAL (SELECT count(*) AS m FROM b WHERE b.k = a.k) AS s",
     ],
 )
@@ -191,6 +193,7 @@ def test_correlated_subqueries_count_no_rows_too(check, condition):
 @pytest.mark.parametrize(
     ("statement", "why"),
     [
+        (TABLES + "SELECT k FROM c WHERE EXISTS (SELECT 1 FROM a NATURAL JOIN b WHERE k = 1)", "with its table"),
         ("SELECT * FROM t TABLESAMPLE BERNOULLI (10) WHERE i = 1", "TABLESAMPLE"),
         ("SELECT count(*) OVER (ORDER BY event_timestamp RANGE 30 PRECEDING) FROM t", "needs a unit"),
         ("SELECT i FROM t WHERE n > ANY (SELECT u.n FROM t AS u WHERE u.g = t.g LIMIT 1)", "LIMIT"),

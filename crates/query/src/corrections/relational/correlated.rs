@@ -139,7 +139,8 @@ fn moved_out(expression: &Expr, columns: &DFSchema, values: &[Expr]) -> EngineRe
 fn aggregate_of(rows: &Arc<LogicalPlan>, call: Expr) -> EngineResult<Expr> {
     check_rows(rows)?;
     let aggregate = LogicalPlanBuilder::from(rows.clone()).aggregate(Vec::<Expr>::new(), [call])?;
-    let value = aggregate.schema().columns().into_iter().map(Expr::Column);
+    // The query around it can have an aggregate of the same name.
+    let value = aggregate.schema().columns().into_iter().map(|column| Expr::Column(column).alias("#value"));
     Ok(scalar_subquery(Arc::new(aggregate.project(value)?.build()?)))
 }
 

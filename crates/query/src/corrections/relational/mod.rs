@@ -49,8 +49,8 @@ pub(super) const AFTER_COERCION: Rewrites = Rewrites {
 /// # Errors
 /// It has a clause that the engine would ignore.
 pub(crate) fn prepare(state: &mut SessionState, statement: &mut Statement) -> Result<()> {
-    syntax::prepare(statement)?;
-    Ok(state.register_relation_planner(Arc::new(using::UsingJoins::default()))?)
+    let scopes = syntax::prepare(statement)?;
+    Ok(state.register_relation_planner(Arc::new(using::UsingJoins::new(scopes)))?)
 }
 
 type Rewritten<T> = EngineResult<Transformed<T>>;

@@ -33,9 +33,17 @@ use super::{Rewritten, refused};
 const ADDED: &str = "#using";
 
 /// Plans the joins of one statement, after [`nest`].
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct UsingJoins {
+    scopes: Vec<Scope>,
     planned: AtomicU16,
+}
+
+/// These joins in one `SELECT`, and the columns that it names without a table.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    pub(super) joins: Vec<ast::Join>,
+    pub(super) bare_names: Vec<ast::Ident>,
 }
 
 impl RelationPlanner for UsingJoins {
@@ -50,7 +58,11 @@ impl RelationPlanner for UsingJoins {
                 PlannedRelation::new(with_each_key_once(plan)?, alias)
             }
             TableFactor::NestedJoin { table_with_joins: tables, .. } if nested_join(&tables).is_some() => {
-                let keeps_all_rows = nested_join(&tables).is_some_and(is_outer);
+                let written = nested_join(&tables);
+                let keeps_all_rows = written.is_some_and(is_outer);
+                let scopes =
+                    self.scopes.iter().filter(|scope| written.is_some_and(|join| scope.joins.contains(join)));
+                let bare_names: Vec<_> = scopes.flat_map(|scope| &scope.bare_names).collect();
                 let plan = match planner.plan(tables.relation)? {
                     LogicalPlan::Join(join) if !join.on.is_empty() => self.with_keys(join)?,
                     // The engine has made it an inner join.
@@ -59,6 +71,7 @@ impl RelationPlanner for UsingJoins {
                     }
                     inner => inner,
                 };
+                check_names(&bare_names, &plan, planner)?;
                 PlannedRelation::new(plan, None)
             }
             other => return Ok(RelationPlanning::Original(Box::new(other))),
@@ -68,6 +81,10 @@ impl RelationPlanner for UsingJoins {
 }
 
 impl UsingJoins {
+    pub(super) fn new(scopes: Vec<Scope>) -> Self {
+        Self { scopes, planned: AtomicU16::new(0) }
+    }
+
     /// Adds the columns and the marker that a join needs.
     fn with_keys(&self, join: Join) -> EngineResult<LogicalPlan> {
         // The name of a later join sorts first.
@@ -110,12 +127,13 @@ impl UsingJoins {
 
 /// Puts two pairs of parentheses around each of these joins. The engine lets others plan relations, but not joins: it plans the inner
 /// pair, and [`UsingJoins`] the outer one.
-pub(super) fn nest(tables: &mut TableWithJoins) {
+pub(super) fn nest(tables: &mut TableWithJoins, scope: &mut Scope) {
     let alone = |relation| TableWithJoins { relation, joins: Vec::new() };
     for join in mem::take(&mut tables.joins) {
         let is_complete = is_inner(&join) || is_outer(&join);
         tables.joins.push(join);
         if is_complete {
+            scope.joins.extend(tables.joins.last().cloned());
             *tables = alone(parenthesized(alone(parenthesized(tables.clone()))));
         }
     }
@@ -157,6 +175,25 @@ fn nested_join(tables: &TableWithJoins) -> Option<&ast::Join> {
         return None;
     };
     inner.joins.last().filter(|join| tables.joins.is_empty() && (is_inner(join) || is_outer(join)))
+}
+
+/// Refuses the bare name of a key in a subquery, if the engine would take it for a column of the outer query.
+fn check_names(
+    names: &[&ast::Ident],
+    joined: &LogicalPlan,
+    planner: &mut dyn RelationPlannerContext,
+) -> EngineResult<()> {
+    for &name in names {
+        let meaning = planner.sql_to_expr(ast::Expr::Identifier(name.clone()), joined.schema());
+        if let Ok(Expr::OuterReferenceColumn(_, column)) = meaning
+            && joined.schema().has_column_with_unqualified_name(&column.name)
+        {
+            return Err(refused(format!(
+                "`{name}` is a column of a join and of the outer query; write it with its table"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn marker(rows: LogicalPlan, equal: Vec<(Expr, Expr)>) -> EngineResult<LogicalPlan> {
