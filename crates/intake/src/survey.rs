@@ -188,13 +188,16 @@ impl Survey {
         of_file.or_else(|| self.of_load().of(column).mark).or_else(|| self.of_load().common_mark()).only()
     }
 
-    /// Like [`Self::mark`], but returns `None` after the first rows if the other columns have decimal points there.
+    /// The decimal mark that a column shows in this file, or else a comma if the other columns have one. If these have points in the
+    /// first rows, no more are read.
     pub(crate) fn first_mark(&self, column: &str) -> Option<DecimalMark> {
-        let first = self.own(column, FIRST_ROWS, |found| found.mark != Shown::Neither);
-        match (first.of(column).mark, first.common_mark()) {
-            (Shown::Neither, Shown::Only(DecimalMark::Point)) => None,
-            (Shown::Neither, _) => self.mark(column),
-            (own, _) => own.only(),
+        let up_to = |rows| self.own(column, rows, |found| found.mark != Shown::Neither);
+        let first = up_to(FIRST_ROWS);
+        let has_points = first.common_mark() == Shown::Only(DecimalMark::Point);
+        let found = if has_points { first } else { up_to(u64::MAX) };
+        match found.of(column).mark {
+            Shown::Neither => found.common_mark().only().filter(|mark| *mark == DecimalMark::Comma),
+            own => own.only(),
         }
     }
 
