@@ -59,9 +59,6 @@ impl VisitorMut for Clauses {
     }
 
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Self::Break> {
-        if select.prewhere.is_some() {
-            return ControlFlow::Break(("PREWHERE", "write `WHERE`"));
-        }
         if !select.connect_by.is_empty() {
             return ControlFlow::Break(("CONNECT BY", "write `WITH RECURSIVE`"));
         }
