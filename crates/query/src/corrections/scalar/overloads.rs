@@ -19,12 +19,16 @@ use datafusion::{
 };
 
 const IFNULL: &str = "nvl";
+const FROM_UNIXTIME: &str = "from_unixtime";
 
 /// Returns the function that statements get in place of one of the engine.
 pub(in crate::corrections) fn overloaded(stock: Arc<ScalarUDF>, config: &ConfigOptions) -> Arc<ScalarUDF> {
     let other = match stock.name() {
         IFNULL => coalesce(),
-        "from_unixtime" => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
+        FROM_UNIXTIME => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
+        name if name.starts_with("to_timestamp") => {
+            stock.inner().with_updated_config(config).map_or_else(|| stock.clone(), Arc::new)
+        }
         _ => return stock,
     };
     Arc::new(Overloaded { stock, other, signature: Signature::user_defined(Volatility::Immutable) }.into())
@@ -35,7 +39,9 @@ pub(super) fn resolve(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
     let Expr::ScalarFunction(call) = part else { return Ok(part) };
     let types =
         || call.args.iter().map(|argument| argument.get_type(schema)).collect::<EngineResult<Vec<_>>>();
-    if let Some(function) = call.func.inner().downcast_ref::<Overloaded>() {
+    if let Some(function) = call.func.inner().downcast_ref::<Overloaded>()
+        && function.name() == IFNULL
+    {
         let types = function.coerce_types(&types()?)?;
         let arguments =
             call.args.into_iter().zip(&types).map(|(argument, wanted)| argument.cast_to(wanted, schema));
@@ -73,7 +79,8 @@ impl Overloaded {
         };
         let is_wrong = match self.stock.name() {
             IFNULL => arguments.len() == 2 && !arguments.iter().all(is_kept),
-            _ => arguments.len() == 1,
+            FROM_UNIXTIME => arguments.len() == 1,
+            _ => true,
         };
         if is_wrong { &self.other } else { &self.stock }
     }
@@ -119,7 +126,12 @@ impl ScalarUDFImpl for Overloaded {
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
-        self.chosen(&types_of(&arguments.arg_fields)).invoke_with_args(arguments)
+        // For a column of texts, `to_timestamp` returns times without the zone of its return type.
+        let promised = arguments.return_field.data_type().clone();
+        self.chosen(&types_of(&arguments.arg_fields))
+            .inner()
+            .invoke_with_args(arguments)?
+            .cast_to(&promised, None)
     }
 }
 
