@@ -90,3 +90,19 @@ async fn the_first_revision_keeps_its_values() {
         );
     }
 }
+
+#[tokio::test]
+async fn single_expressions_are_right_or_fail_with_the_reason() {
+    let (row, mut wrong) = (row().await, Vec::new());
+    for (_, sql, right) in cases().filter(|case| case.0 != "row" && !case.1.starts_with("SELECT")) {
+        let found = compile(&format!("CAST(({sql}) AS TEXT)"), &row.schema()).and_then(|compiled| {
+            compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them"))
+        });
+        match (found.map(|values| text(&values)), right.strip_prefix('!')) {
+            (Ok(value), None) if value == right => {}
+            (Err(error), Some(reason)) if error.to_string().contains(reason) => {}
+            (other, _) => wrong.push((sql, other)),
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
