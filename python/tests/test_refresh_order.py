@@ -31,8 +31,8 @@ def values(store, service: str, cards=(1,), **when) -> list:
 
 
 def last_load(store) -> str:
-    [row] = store.sql("SELECT max(load_id) AS id FROM system.loads").to_arrow().to_pylist()
-    return f"load:l{row['id']}"
+    [row] = store.sql("SELECT record FROM system.loads ORDER BY committed DESC LIMIT 1").to_arrow().to_pylist()
+    return row["record"]
 
 
 @pytest.mark.parametrize("seed", [1, 2])
