@@ -34,7 +34,7 @@ impl Level {
     /// The level with revisions of definitions, and with the corrections to writes that `docs/upgrading.md` lists.
     pub const REVISIONS: Self = Self(7);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::WATCHES;
+    pub const SUPPORTED: Self = Self::REVISIONS;
 }
 
 impl fmt::Display for Level {

@@ -31,7 +31,7 @@ use crate::{
 };
 use change::HistoryChange;
 pub use load::{RefreshContext, Refreshed};
-pub use queries::plan_queries;
+pub use queries::{plan_queries, plan_queries_revising};
 use steps::{KnownFrom, Step, is_refreshed, next_period};
 
 /// How often a refresh is computed before giving up, if keys are erased or it is refreshed elsewhere in the meantime.

@@ -86,6 +86,7 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         files: old.files.clone(),
         retention: old.retention,
         identity: old.identity.clone(),
+        revision: old.revision,
         ..new.clone()
     };
     old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
@@ -97,20 +98,32 @@ pub(super) fn earlier<'a>(
     present: &ViewDefinition,
     authored: &authored::View,
     view: &ViewDefinition,
+    is_wanted: impl Fn(&ViewDefinition, &ViewDefinition) -> bool,
 ) -> Option<(&'a ViewDefinition, ViewDefinition)> {
     let mut seen = BTreeSet::from([present.history]);
-    let mut versions: Vec<&ViewDefinition> = catalog
-        .views()
-        .filter(|other| (&other.project, &other.name) == (&view.project, &view.name))
-        .collect();
+    let mut versions = catalog.view_versions(&view.project, &view.name);
     versions.reverse();
     versions.into_iter().filter(|base| seen.insert(base.history)).find_map(|base| {
         let (id, version, history) = (base.id, base.version, base.history);
         let mut reused = ViewDefinition { id, version, history, ..view.clone() };
         keep_columns(catalog, base, authored, &mut reused).ok()?;
-        reads_the_same_rows(base, &reused)
+        (reads_the_same_rows(base, &reused) && is_wanted(base, &reused))
             .then_some((base, ViewDefinition { id: view.id, version: view.version, ..reused }))
     })
+}
+
+/// Whether a view undoes the removal of a feature: it adds one to `present` that `base` has, and `base` has all the others.
+pub(super) fn restores_feature(
+    base: &ViewDefinition,
+    present: &ViewDefinition,
+    view: &ViewDefinition,
+) -> bool {
+    let is_stored_in = |view: &ViewDefinition, feature: &Feature| {
+        view.features.iter().any(|other| other.column == feature.column)
+    };
+    let mut added = view.features.iter().filter(|feature| !is_stored_in(present, feature));
+    added.any(|feature| base.feature(feature.name.as_str()).is_some())
+        && present.features.iter().all(|feature| is_stored_in(base, feature))
 }
 
 /// A feature that was renamed without `was`, so that it began without values. Now the definition says `was`.

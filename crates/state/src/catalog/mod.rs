@@ -11,6 +11,7 @@ mod on_demand;
 mod plan;
 mod retention;
 mod retired;
+mod revisions;
 mod service_change;
 pub mod watches;
 
@@ -30,6 +31,7 @@ pub use history::{AlsoWritten, MovedWrites};
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
+pub use revisions::{ExpressionEngine, Reviewer, Revising};
 
 /// Names that no project can have: in SQL, a project is a schema, and these schemas are about the store itself.
 pub const RESERVED_PROJECTS: [&str; 2] = ["information_schema", "system"];

@@ -20,8 +20,6 @@ use crate::{
 const RULES: usize = 64;
 const EXPECTATIONS: usize = 16;
 const SLICES: usize = 8;
-/// The most checks and monitors of a file.
-const WATCHES: usize = 1_000;
 const SECOND: DurationUs = DurationUs(1_000_000);
 const HOUR: DurationUs = DurationUs(3_600 * SECOND.0);
 const DAY: DurationUs = DurationUs(24 * HOUR.0);
@@ -33,7 +31,6 @@ impl Planner<'_> {
         for view in views {
             self.view_watch(view).map_err(|error| error.within(&format!("view `{}`", view.name)))?;
         }
-        check_limit("checks and monitors", checks.len() + monitors.len(), WATCHES)?;
         check_unique("check", checks.iter().map(|check| &check.name))?;
         for authored::Check { name, every, fails } in checks {
             let check = period("every", every.as_deref()).and_then(|every| {
@@ -100,21 +97,24 @@ impl Planner<'_> {
         let (rules, fresh) = (authored.rules.clone(), period("fresh", authored.fresh.as_deref())?);
         check_limit("rules", rules.len(), RULES)?;
         check_unique("rule", rules.iter().map(|rule| &rule.name))?;
+        let mut warnings = Vec::new();
         for rule in &rules {
-            self.check_rule(&view, rule)
+            let doubts = self
+                .check_rule(&view, rule)
                 .map_err(|why| Error::Invalid(format!("rule `{}`: {why}", rule.name)))?;
+            warnings.extend(doubts.iter().map(|doubt| format!("warning: rule {}: {doubt}", rule.name)));
         }
         let holds = rules.iter().any(|rule| rule.otherwise == Action::Hold);
         let watch = (!rules.is_empty() || fresh.is_some())
             .then(|| Watch::View(ViewWatch { view: view.name.clone(), rules, fresh }));
         let (kind, details) = self.set_watch(format!("view:{}", view.name), watch);
-        if kind != ChangeKind::Unchanged {
+        if kind != ChangeKind::Unchanged || !warnings.is_empty() {
             let shown = view.to_string();
             for change in
                 self.changes.iter_mut().filter(|change| change.what == "view" && change.name == shown)
             {
-                change.details.extend(details.iter().cloned());
-                if change.kind == ChangeKind::Unchanged {
+                change.details.extend(details.iter().chain(&warnings).cloned());
+                if kind != ChangeKind::Unchanged && change.kind == ChangeKind::Unchanged {
                     change.kind = ChangeKind::Changed;
                 }
             }
@@ -127,7 +127,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<(), String> {
+    /// Returns what a valid rule probably does not mean as it is written.
+    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<Vec<String>, String> {
         if rule.check.len() > limits::EXPRESSION_BYTES {
             return Err(format!(
                 "it has {} bytes; at most {} are allowed",
@@ -139,9 +140,12 @@ impl Planner<'_> {
         let times =
             [&view.event_time].into_iter().chain(&view.created_time).map(|time| (time, DataType::Timestamp));
         let features = view.features.iter().map(|feature| (&feature.name, feature.data_type.clone()));
-        let columns =
-            keys.chain(times).chain(features).map(|(name, data_type)| (name.to_string(), data_type));
-        let checked = (self.check)(&rule.check, &columns.collect::<Vec<_>>()).map_err(|why| {
+        let columns: Vec<_> = keys
+            .chain(times)
+            .chain(features)
+            .map(|(name, data_type)| (name.to_string(), data_type))
+            .collect();
+        let checked = self.engine.check(self.revising.latest, &rule.check, &columns).map_err(|why| {
             // The advice for the expressions of services does not apply.
             let why = why
                 .split('\n')
@@ -155,7 +159,7 @@ impl Planner<'_> {
         })?;
         match checked.data_type {
             DataType::Bool if checked.inputs.is_empty() => Err("it uses no column of the view".to_owned()),
-            DataType::Bool => Ok(()),
+            DataType::Bool => Ok(self.engine.warnings(&rule.check, &columns)),
             other => {
                 Err(format!("its values are {other}, but it must be a condition, such as `amount >= 0`"))
             }
