@@ -97,8 +97,7 @@ async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Re
     let project = app.project(project)?;
     let (plan, shown) = request.plan(app, project)?;
     trace::about("service", plan.name());
-    let entities = request.columns(&plan)?;
-    let (rows, columns) = (entities.num_rows(), shown.len());
+    let (rows, columns) = (request.entities.values().map(Vec::len).max().unwrap_or(1), shown.len());
     if rows > limits::LOOKUP_ENTITIES || rows * columns > limits::FEAST_VALUES {
         return Err(Error::Invalid(format!(
             "{rows} entities with {columns} features are too many; one request can have {} entities and \
@@ -107,7 +106,7 @@ async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Re
             limits::FEAST_VALUES
         )));
     }
-    let keys = plan.keys_of(&entities)?;
+    let keys = plan.keys_of(&request.columns(&plan)?)?;
     let planned = plan.clone();
     let reply = move |rows: &FoundRows<'_>, features| {
         let times_of = |view| (0..rows.entities()).map(|entity| rows.event_time(view, entity)).collect();

@@ -11,13 +11,16 @@ use axum::{
 use lineate_intake::{Intake, TYPED_LINE};
 use lineate_node::{InputRows, api::Reading};
 use lineate_service::{App, Error, Result, blocking, catalog, http::HttpError, trace, writes::push};
-use lineate_types::{Name, VersionedName, ViewDefinition};
+use lineate_types::{Name, VersionedName, ViewDefinition, limits};
 use serde::Deserialize;
 
 use super::{
     name, project, read,
     values::{self, Encoding, Raw},
 };
+
+/// The most bytes of the rows of one request, as lines.
+const LINES_BYTES: usize = 8 * limits::PUSH_BYTES;
 
 /// Columns of values.
 type Columns = BTreeMap<String, Vec<Raw>>;
@@ -97,6 +100,12 @@ fn lines(columns: &[(&str, Vec<String>)]) -> Result<Vec<u8>> {
         // In JSON, a line break can only be space between values.
         lines.push_str(&values::object(fields).replace('\n', " "));
         lines.push('\n');
+        // Each line repeats the names of the columns.
+        if lines.len() > LINES_BYTES || row >= limits::BATCH_ROWS {
+            return Err(Error::Invalid(format!(
+                "{rows} rows are too many for one request; send at most {row} of them at a time"
+            )));
+        }
     }
     Ok(lines.into_bytes())
 }
