@@ -54,7 +54,9 @@ impl Client {
     ) -> Result<Plan> {
         let planned = self.follow_plan(&files, true, on_progress).await?;
         planned.filter(|plan| plan.latest_revision > 0).ok_or_else(|| {
-            Error::Invalid("the server knows no revisions; upgrade all nodes before the definitions".into())
+            Error::from(tonic::Status::failed_precondition(
+                "the server knows no revisions; upgrade all nodes before the definitions",
+            ))
         })
     }
 
