@@ -197,14 +197,6 @@ impl Query {
 }
 
 impl Derivation {
-    pub(crate) fn new(views: Vec<ViewDefinition>, at: TimestampUs) -> Arc<Self> {
-        Self::revised(views, at, Revision::FIRST)
-    }
-
-    pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
-        Arc::new(Self { views, at, revision, found: Mutex::default(), warnings: Mutex::default() })
-    }
-
     /// The rules by which the query is read.
     #[doc(hidden)]
     pub fn revision(&self) -> Revision {
