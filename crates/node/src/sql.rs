@@ -197,6 +197,10 @@ impl Query {
 }
 
 impl Derivation {
+    pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
+        Arc::new(Self { views, at, revision, found: Mutex::default(), warnings: Mutex::default() })
+    }
+
     /// The rules by which the query is read.
     #[doc(hidden)]
     pub fn revision(&self) -> Revision {
