@@ -180,4 +180,4 @@ def test_erasing_a_shop_keeps_the_labels_of_cards_and_holds_none_of_its_rows(pla
     for way in ("push", "ingest"):
         said = str(place.json(way, "pay", late)["notices"])
         assert "erased" in said and "held in" not in said
-    assert place.rows() == 6, "three events, by card and by shop"
+    assert place.rows() == 3, "three events, and no held row"
