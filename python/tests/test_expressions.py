@@ -83,7 +83,7 @@ def test_rules(store, start):
     ]
     view = ln.View(f"judged{start}", THING, TYPES, event_time="t", rules=rules[start : start + 30])
     store.apply(view, quiet=True)
-    assert store.ingest(view, store.sql(SELECT_ROW).to_arrow()).rows == 1
+    assert store.ingest(view, store.sql(SELECT_ROW).to_arrow()) == 1
 
 
 def test_overflow_in_a_feature_is_null_and_counted(server, store):

@@ -543,7 +543,8 @@ def _refreshed(session: Session, reports: list, view: View, at: int, known: int 
     """Takes the report of a refresh out of `reports`, and makes the refresh in the model."""
     report = next((one for one in reports if (one.view, one.at_us) == (view.reference, at)), None)
     if report is None:
-        raise Difference("refresh", f"{view.reference} at {session.time(at)}", "not refreshed", "refreshed")
+        found = f"refreshed only {[one.view for one in reports]}"
+        raise Difference("refresh", f"{view.reference} at {session.time(at)}", found, "refreshed")
     reports.remove(report)
     commit = report.commit_time_us
     refresh = session.model.refresh(view, at, known or commit, commit)
