@@ -13,28 +13,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node leads, so nothing is written, and only lookups that may be old are answered
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatestopped
+          runbook_url: docs/runbook.md#lineatestopped
       - alert: LineateNodeDown
         expr: up{job="lineate"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatenodedown
+          runbook_url: docs/runbook.md#lineatenodedown
       - alert: LineateNodeCutOff
         expr: lineate_follower_reached == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The leader does not hear node {{ $labels.node }}"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatenodecutoff
+          runbook_url: docs/runbook.md#lineatenodecutoff
       - alert: LineateNodeBehind
         expr: lineate_replication_lag_seconds > 30
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} is {{ $value | humanizeDuration }} behind the leader"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatenodebehind
+          runbook_url: docs/runbook.md#lineatenodebehind
       - alert: LineateNodeSlow
         # From there on it answers no requests itself.
         expr: lineate_unapplied_entries > 16384
@@ -42,26 +42,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not applied {{ $value }} committed changes"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatenodeslow
+          runbook_url: docs/runbook.md#lineatenodeslow
       - alert: LineateFilesMissing
         expr: lineate_missing_files > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} still lacks {{ $value }} files"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatefilesmissing
+          runbook_url: docs/runbook.md#lineatefilesmissing
       - alert: LineateManyElections
         expr: sum by (job) (increase(lineate_elections_won_total[1h])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Another node became the leader {{ $value | humanize }} times in an hour"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatemanyelections
+          runbook_url: docs/runbook.md#lineatemanyelections
       - alert: LineateStatesDiffer
         expr: lineate_differing_nodes > 0
         labels: {severity: critical}
         annotations:
           summary: The nodes have different data
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatestatesdiffer
+          runbook_url: docs/runbook.md#lineatestatesdiffer
 
   - name: lineate-node
     rules:
@@ -70,26 +70,26 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged files"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatefilesdamaged
+          runbook_url: docs/runbook.md#lineatefilesdamaged
       - alert: LineateObjectStoreFault
         expr: lineate_object_store_fault > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the object store"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineateobjectstorefault
+          runbook_url: docs/runbook.md#lineateobjectstorefault
       - alert: LineateDiskFailing
         expr: increase(lineate_repaired_files_total[7d]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} replaced {{ $value | humanize }} damaged files within a week"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatediskfailing
+          runbook_url: docs/runbook.md#lineatediskfailing
       - alert: LineateClockFault
         expr: lineate_clock_fault == 1
         labels: {severity: critical}
         annotations:
           summary: "The system clock of {{ $labels.instance }} cannot be trusted"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineateclockfault
+          runbook_url: docs/runbook.md#lineateclockfault
       - alert: LineateDiskLow
         # Writes are refused below 64 MiB.
         expr: lineate_disk_available_bytes < 5 * 1024 ^ 3
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk left"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatedisklow
+          runbook_url: docs/runbook.md#lineatedisklow
       - alert: LineateCertificateExpires
         # Lower the limit for certificates that are valid for less than three months.
         expr: lineate_certificate_expiry_seconds < 21 * 24 * 3600
@@ -105,14 +105,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.of }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatecertificateexpires
+          runbook_url: docs/runbook.md#lineatecertificateexpires
       - alert: LineateRequestsFail
         expr: sum by (instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} fails requests that it should answer"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineaterequestsfail
+          runbook_url: docs/runbook.md#lineaterequestsfail
       - alert: LineateLookupsSlow
         expr: >-
           histogram_quantile(0.99, sum by (le) (
@@ -121,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One lookup in a hundred takes more than {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatelookupsslow
+          runbook_url: docs/runbook.md#lineatelookupsslow
 
   - name: lineate-data
     rules:
@@ -132,14 +132,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "View {{ $labels.view }} has got no rows for {{ $value | humanizeDuration }}"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineateviewstale
+          runbook_url: docs/runbook.md#lineateviewstale
       - alert: LineateChecksFailing
         expr: max by (job) (lineate_checks_failing) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} checks fail or are unknown"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatechecksfailing
+          runbook_url: docs/runbook.md#lineatechecksfailing
       - alert: LineateValuesExpired
         expr: >-
           sum by (service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
@@ -148,7 +148,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the values of {{ $labels.service }} are expired"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatevaluesexpired
+          runbook_url: docs/runbook.md#lineatevaluesexpired
       - alert: LineateValuesMissing
         expr: >-
           sum by (service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
@@ -157,4 +157,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the values of {{ $labels.service }} are null or absent"
-          runbook_url: https://github.com/lineate/lineate/blob/main/docs/runbook.md#lineatevaluesmissing
+          runbook_url: docs/runbook.md#lineatevaluesmissing

@@ -1,5 +1,5 @@
 # One server with every setting at its default: `lineate serve --config single-node.yaml`.
-# docs/configuration.md explains them. Options take precedence over the environment, and both over this file.
+# docs/reference/settings.md explains them. Options take precedence over the environment, and both over this file.
 
 data_dir: /var/lib/lineate
 listen: 127.0.0.1:7401        # an address that other machines can reach also needs `tls`

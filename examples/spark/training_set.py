@@ -27,12 +27,14 @@ def with_features(
     features: Sequence[str],
     mode: str | None = None,
     time: str = "event_timestamp",
+    has_identity: bool = False,
 ) -> DataFrame:
     """The labels with the columns `view__feature`.
 
     `keys` maps the keys of the view to columns of the labels. `ttl` is an interval, such as "3 HOURS". `mode` is that
     of `lineate dataset create`, and by default that of the view. For a `--snapshot`, leave out the rows with a later
     `__commit_time` first. For a service with several views, add the features of one after the other.
+    Set `has_identity` if the view has an `identity`, unless its version has revision 1.
 
     Aggregates over windows are not computed here: only `lineate dataset create` has their exact values.
     """
@@ -51,6 +53,8 @@ def with_features(
     if "__load_time" in rows.columns:
         # A table in place has the commit times of loads in a column of their own.
         rows = rows.withColumn("__commit_time", F.coalesce("__commit_time", "__load_time"))
+    if has_identity and created_time:
+        rows = rows.withColumn(created_time, F.coalesce(created_time, "__commit_time"))
     # When a row counts: it happened, its producer knew it, and in mode `served` it was also in the store.
     moments = [F.col(event_time)]
     if created_time and mode != "event":

@@ -17,7 +17,6 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -25,6 +24,7 @@ import grpc
 
 from . import _fork, _wire
 from ._http import LOOKUP, HttpLookups
+from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
@@ -41,8 +41,9 @@ _OPTIONS = [
     ("grpc.max_send_message_length", _MESSAGE_BYTES),
     # Retries have their own pauses, so a server that is back is found at once.
     ("grpc.initial_reconnect_backoff_ms", 50),
-    ("grpc.min_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 500),
+    # Despite its name, this is no pause, but the time that connecting and the handshakes may take.
+    ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.enable_http_proxy", 0),
 ]
 _LOOKUP_TIMEOUT_S = 30.0
@@ -76,6 +77,11 @@ class Access:
     """The authority that signed the certificates of the servers. Without it, there is no TLS."""
     tls_cert: str | None = None
     tls_key: str | None = None
+
+    def check_paths(self) -> None:
+        """Refuses URLs, also for files that this connection would not read."""
+        for path in filter(None, (self.tls_ca, self.tls_cert, self.tls_key)):
+            local_path(path)
 
     @classmethod
     def of_environment(cls) -> Access:
@@ -252,6 +258,7 @@ class Connection:
         timeout_s: float | None = None,
         address_now: Callable[[], str] | None = None,
     ) -> None:
+        access.check_paths()
         self._access = access
         self._timeout_s = timeout_s
         self._address_now = address_now
@@ -497,7 +504,7 @@ class Connection:
 
 def _read(path: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        return local_path(path).read_bytes()
     except OSError as error:
         raise InvalidError(f"cannot read {path}: {error.strerror}") from error
 

@@ -30,7 +30,7 @@ def _advise(error: InvalidError, data: pandas.DataFrame) -> None:
     if isinstance(error, MissingColumnError) and "(timestamp)" in error.message and has_unnamed_times(data):
         error._add(f"the index has times, but no name; {named_index(column)}")
     elif isinstance(error, WrongTypeError) and re.search("expected (int|float|decimal)", error.message):
-        found = _text_among_numbers(data, column)
+        found = _durations_for_numbers(data, column) or _text_among_numbers(data, column)
         if found:
             error._add(found)
 
@@ -63,12 +63,28 @@ def _is_frame(data: Any) -> bool:
     return pandas is not None and isinstance(data, pandas.DataFrame)
 
 
+def _durations_for_numbers(frame: pandas.DataFrame, name: str) -> str | None:
+    """How to count the durations of a column in a unit."""
+    import pandas
+
+    column = frame.get(name)
+    if not isinstance(column, pandas.Series):
+        return None
+    if column.dtype.kind != "m" and not pandas.api.types.infer_dtype(column).startswith("timedelta"):
+        return None
+    seconds = f'`df["{name}"] = df["{name}"] / pd.Timedelta(seconds=1)`'
+    return f"give the feature the type `duration`, or choose a unit: {seconds} counts seconds"
+
+
 def _text_among_numbers(frame: pandas.DataFrame, name: str) -> str | None:
     """The first value of a column that is not a number, and what to do about it."""
     import pandas
 
     column = frame.get(name)
     if not isinstance(column, pandas.Series) or pandas.api.types.is_numeric_dtype(column):
+        return None
+    if not any(isinstance(value, str) for value in column):
+        # `to_numeric` would turn times and durations into counts of whichever unit pandas stores.
         return None
     numbers = pandas.to_numeric(column, errors="coerce")
     others = (numbers.isna() & column.notna()).to_numpy()

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from ._local import local_path
 from ._model_files import _sha256
-from ._upload import local_path
 from .errors import InvalidError, NotFoundError, ResourceExhaustedError, unexpected
 
 _MOST_ENTRIES = 20_000

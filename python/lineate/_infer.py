@@ -74,7 +74,8 @@ def infer(
         sources=view.get("from", {}),
         files=FileOptions(**view["files"]) if "files" in view else None,
     )
-    return found, Service(service["name"], [found])
+    # By name, so that applying the service does not undo changes to the view.
+    return found, Service(service["name"], [f"{found.name}.*"])
 
 
 def _readable(path: str | os.PathLike[str], copy: Path) -> str:

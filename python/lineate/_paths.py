@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import fnmatch
 import os
+import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TypeGuard
 
+from ._local import local_path
 from ._upload import BytesSource, FileSource, Source, file_source
 from .errors import InvalidError, NotFoundError
 
@@ -33,14 +35,36 @@ def sources_of(paths: Paths) -> list[Source]:
     """The files of paths, directories and patterns, in order. `-` and open pipes are read into memory."""
     sources: list[Source] = []
     for given in paths:
-        path = Path(given)
+        path = local_path(given)
         if not os.fspath(given):
             raise NotFoundError("the path is empty; name a file or a directory")
         if is_stream(given):
             sources.append(read_stream(given))
         else:
-            sources += [FileSource(file) for file in _Walk(path).files()]
+            sources += [FileSource(_with_partitions(file)) for file in _Walk(path).files()]
     return sources
+
+
+def refuse_parts_of_tables(paths: Sequence[Path]) -> None:
+    """Refuses paths in a table whose log says which files count, also if a link leads into it or out of it."""
+    checked: set[Path] = set()
+    for path in paths:
+        for real in (path.resolve(),) if path.is_dir() else (path.resolve().parent, path.parent.resolve()):
+            for directory in (real, *real.parents):
+                if directory in checked:
+                    break
+                checked.add(directory)
+                if found := _table_format(directory):
+                    inside = "" if directory == path.resolve() else f"in `{directory}`, which is "
+                    raise InvalidError(
+                        f"`{path}` is {inside}a table of {found}, and can have files whose rows were deleted or "
+                        "replaced; read it with its library, and pass the rows"
+                    )
+
+
+def _with_partitions(file: Path) -> Path:
+    """The absolute path if the working directory is in a partition, such as `city=Berlin`, so that its value counts."""
+    return file.absolute() if not file.is_absolute() and "=" in os.getcwd() else file
 
 
 def is_stream(given: str | os.PathLike[str]) -> bool:
@@ -76,7 +100,9 @@ class _Walk:
             why = f"the directory `{path}` has no files, except those whose names begin with `_` or `.`"
         if not self._files:
             raise NotFoundError(why)
-        return sorted(self._files, key=lambda file: file.parts)
+        files = sorted(self._files, key=lambda file: file.parts)
+        refuse_parts_of_tables(files)
+        return files
 
     def _add(self, path: Path, above: tuple[Path, ...]) -> None:
         """Adds a file, or all files below a directory. `above` has the real paths of those that led to it."""
@@ -86,11 +112,8 @@ class _Walk:
         real = path.resolve()
         if real in above:
             raise InvalidError(f"`{path}` links to a directory that it is in; remove the link")
-        if found := _table_format(path):
-            raise InvalidError(
-                f"`{path}` is a table of {found}, and can have files whose rows were deleted or replaced; "
-                "read it with its library, and pass the rows"
-            )
+        if _table_format(path):
+            refuse_parts_of_tables([path])
         for entry in self._listed(path):
             if _is_hidden(entry):
                 continue
@@ -154,4 +177,6 @@ def _table_format(directory: Path) -> str | None:
         return "Delta Lake"
     if (directory / ".hoodie").is_dir():
         return "Hudi"
-    return "Iceberg" if any(directory.glob("metadata/*.metadata.json")) else None
+    # Iceberg numbers these files. Other tools describe a document in one, such as `report.pdf.metadata.json`.
+    names = (file.name for file in directory.glob("metadata/*.metadata.json"))
+    return "Iceberg" if any(re.match("v?[0-9]", name) for name in names) else None

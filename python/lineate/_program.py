@@ -27,6 +27,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from . import _fork
+from ._local import local_path
 from .errors import LineateError, NotFoundError, UnavailableError, UnsupportedError, closed, of_kind
 
 _IS_WINDOWS = sys.platform == "win32"
@@ -60,6 +61,8 @@ rmdir "$0"
 def program() -> str:
     """The path of the program: `LINEATE_BIN`, or the one installed beside this package, or the one on the `PATH`."""
     named = os.environ.get("LINEATE_BIN")
+    if named:
+        local_path(named)
     beside = Path(sysconfig.get_path("scripts"), "lineate.exe" if _IS_WINDOWS else "lineate")
     found = named or (str(beside) if beside.is_file() else shutil.which("lineate"))
     if not found:

@@ -11,8 +11,9 @@ from typing import Any, Protocol
 
 from . import _wire
 from ._connection import Connection, Retry
+from ._local import local_path
 from ._progress import Progress, shown
-from .errors import ConflictError, InvalidError, LineateError, NotFoundError, ResourceExhaustedError, unexpected
+from .errors import ConflictError, InvalidError, LineateError, NotFoundError, ResourceExhaustedError
 
 CHUNK_BYTES = 1024 * 1024
 LOAD_FILES = 4096
@@ -83,13 +84,6 @@ class Uploaded:
     source: Source
     upload_id: str
     hash: str
-
-
-def local_path(path: str | os.PathLike[str]) -> Path:
-    """The path of a file or directory."""
-    if not isinstance(path, str | os.PathLike):
-        raise unexpected(path, "the path of a file")
-    return Path(path)
 
 
 def file_source(path: str | os.PathLike[str]) -> FileSource:

@@ -252,6 +252,7 @@ class AsyncStore(_Async[Store]):
     promote = _awaited(Store.promote)
     push = _awaited(Store.push)
     refresh = _awaited(Store.refresh)
+    refresh_outdated = _awaited(Store.refresh_outdated)
     withdraw = _awaited(Store.withdraw)
     register_model = _awaited(Store.register_model)
     remove = _awaited(Store.remove)

@@ -80,6 +80,12 @@ class Rule:
         return {"name": self.name, "check": self.check, "else": self.otherwise}
 
 
+class _Use(dict[str, Any]):
+    """Some features of a view, as in a YAML file. It keeps the view, which is applied with the service."""
+
+    view: _Usable
+
+
 class _Usable:
     """Has features that a service can use."""
 
@@ -102,7 +108,9 @@ class _Usable:
             "as": alias,
             "keys": dict(keys or {}),
         }
-        return _without_empty(fields)
+        used = _Use(_without_empty(fields))
+        used.view = self
+        return used
 
 
 @dataclass(frozen=True)
@@ -347,7 +355,8 @@ class Service:
 
     name: str
     features: Sequence[View | Aggregates | str | Mapping[str, Any]]
-    """Views with all their features, `view.feature`, or what `View.use` returns."""
+    """Views with all their features, `view.feature`, or what `View.use` returns. Views that are given as objects are
+    applied with the service."""
     request: Mapping[str, str] = field(default_factory=dict)
     """What requests and labels have beside the keys, with their types: `{"amount": "float64"}`."""
     on_demand: Mapping[str, str] = field(default_factory=dict)
@@ -366,6 +375,7 @@ class Service:
     def document(self) -> dict[str, Any]:
         """The service as in a YAML file."""
         features = [f"{used.name}.*" if isinstance(used, _Usable) else used for used in self.features]
+        features = [dict(used) if isinstance(used, _Use) else used for used in features]
         fields = {
             "request": [{"name": name, "type": data_type} for name, data_type in self.request.items()],
             "on_demand": [{"name": name, "expression": text} for name, text in self.on_demand.items()],
@@ -401,6 +411,25 @@ def _yaml_text(definition: Definition) -> str:
     from ._yaml import definition_yaml  # It imports this module.
 
     return definition_yaml(definition)
+
+
+def _held_views(definitions: Sequence[Definition]) -> list[View | Aggregates]:
+    """The views that the services among some definitions hold as objects."""
+    lists = (one.features for one in definitions if isinstance(one, Service))
+    views = (getattr(used, "view", used) for features in lists for used in features)
+    return [view for view in views if isinstance(view, View | Aggregates)]
+
+
+def _with_views(definitions: Sequence[Definition]) -> list[Definition]:
+    """The definitions, after the views that their services hold. A view that is given itself takes precedence."""
+    given = {one.name for one in definitions if isinstance(one, _Usable)}
+    held: dict[str, View | Aggregates] = {}
+    for view in _held_views(definitions):
+        if view.name not in given:
+            first = held.setdefault(view.name, view)
+            if first is not view and first.document() != view.document():
+                raise InvalidError(f"services hold two different views that are called `{view.name}`; use one of them")
+    return [*held.values(), *definitions]
 
 
 def definitions_document(definitions: Iterable[Definition], project: str) -> dict[str, Any]:

@@ -211,6 +211,8 @@ _IN_PYTHON = [
     (re.compile(r"`lineate (ingest|push)`"), r"`store.\1`"),
     (re.compile(r"`--from VIEW`"), "`from_view`"),
     (re.compile(r"`--mode (\w+)`"), r'`mode="\1"`'),
+    (re.compile(r"`(lineate )?(apply )?(FILE )?--upgrade( FILE)?`"), "`store.apply(..., upgrade=True)`"),
+    (re.compile(r"`--replace (load:\w+)`"), r'`replace="\1"`'),
     (re.compile(r"`--cascade`"), "`cascade=True`"),
     (re.compile(r"`--again`"), "`again=True`"),
     (re.compile(r"`lineate dataset create`"), "`store.training_set`"),

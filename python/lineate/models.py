@@ -11,6 +11,7 @@ from typing import Any
 
 from . import _html, _model_files
 from ._client import Client
+from ._local import local_path
 from .errors import InvalidError, unexpected
 
 
@@ -69,7 +70,7 @@ class Model(_InStore):
             raise InvalidError(f'this copy of the model has no store; use `store.model("{self.name}").download()`')
         if not isinstance(directory, str | os.PathLike | None) or directory == "":
             raise unexpected(directory, "the path of a directory")
-        target = Path(tempfile.mkdtemp(prefix="lineate-model-") if directory is None else directory)
+        target = local_path(tempfile.mkdtemp(prefix="lineate-model-") if directory is None else directory)
         try:
             _model_files.download(client, self.name, self.files, target, force)
         except BaseException:

@@ -10,6 +10,7 @@ from .definitions import duration_text
 from .errors import in_python
 
 _MARKS = {1: ("+", "new"), 2: ("~", "changed"), 3: ("=", "unchanged")}
+_WARNING = "warning: "
 
 
 @dataclass(frozen=True)
@@ -41,7 +42,7 @@ class Plan:
             Change(
                 _MARKS.get(change.kind, ("?", "unknown"))[1],
                 f"{change.what} {change.name}",
-                list(change.details),
+                [in_python(line) if line.startswith(_WARNING) else line for line in change.details],
                 [in_python(consequence) for consequence in change.consequences],
             )
             for change in message.changes
@@ -50,9 +51,15 @@ class Plan:
         confirmations += [_old_rows(old) for old in message.old_rows]
         return cls(changes, message.applied, confirmations, message.catalog_version)
 
+    @property
+    def warnings(self) -> list[str]:
+        """What may be wrong with the definitions, also with unchanged ones. Each begins with the definition's name."""
+        lines = ((change.name, line) for change in self.changes for line in change.details)
+        return [f"{name}: {line.removeprefix(_WARNING)}" for name, line in lines if line.startswith(_WARNING)]
+
     def __str__(self) -> str:
         if all(change.kind == "unchanged" for change in self.changes):
-            return "nothing to change"
+            return "\n".join(["nothing to change", *(_WARNING + warning for warning in self.warnings)])
         marks = {word: mark for mark, word in _MARKS.values()}
         lines = []
         for change in self.changes:

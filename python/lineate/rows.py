@@ -17,6 +17,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from . import _parquet
+from ._local import is_url_of_pyarrow, local_path
 from ._times import outside_of_calendar
 from .errors import InvalidError, LineateError, needing, unexpected
 
@@ -78,9 +79,9 @@ class Rows(ABC):
         return found
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Writes a Parquet file."""
+        """Writes a Parquet file, to a local path or to a URL that PyArrow supports, such as `s3://bucket/a.parquet`."""
         schema = _parquet.writable(self.schema.empty_table()).schema
-        with writing(path), pq.ParquetWriter(path, schema) as writer:
+        with writing(path, with_pyarrow=True), pq.ParquetWriter(path, schema) as writer:
             try:
                 for batch in self.batches():
                     writer.write_table(_parquet.writable(pa.Table.from_batches([batch])))
@@ -92,10 +93,10 @@ class Rows(ABC):
 
 
 @contextlib.contextmanager
-def writing(path: str | os.PathLike[str]) -> Iterator[None]:
+def writing(path: str | os.PathLike[str], *, with_pyarrow: bool = False) -> Iterator[None]:
     """Says which file cannot be written."""
-    if not isinstance(path, str | os.PathLike):
-        raise unexpected(path, "the path of a file")
+    if not (with_pyarrow and is_url_of_pyarrow(path)):
+        local_path(path)
     try:
         yield
     except OSError as error:

@@ -22,7 +22,8 @@ from typing import TYPE_CHECKING, Any
 
 from . import _base_models, _queries, _wire
 from ._connection import Retry
-from ._upload import BytesSource, Source, Uploaded, file_source, local_path
+from ._local import local_path
+from ._upload import BytesSource, Source, Uploaded, file_source
 from .errors import InvalidError, LineateError, unexpected
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import itertools
-import json
+import logging
 import os
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -18,7 +18,9 @@ from . import _large_lookup, _queries, _wire, checks, documents, evaluations, fl
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
 from ._described import aggregates_of, view_of
+from ._edited import EditCheck, definitions_file
 from ._frames import advising
+from ._local import local_path
 from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
 from ._paths import paths_of, sources_of
@@ -31,7 +33,7 @@ from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
 from ._yaml import read_yaml
 from .batch import FeatureBatch
-from .definitions import Aggregates, Definition, Duration, Service, View, definitions_document, duration_s, duration_us
+from .definitions import Aggregates, Definition, Duration, Service, View, _with_views, duration_s, duration_us
 from .errors import (
     ConflictError,
     InvalidError,
@@ -85,6 +87,7 @@ class Store:
         self._client = client
         self._server = server
         self._is_open = True
+        self._edits = EditCheck(client)
         self._schemas: dict[str, tuple[int, pa.Schema, OneRowReader]] = {}
         self._typed: set[tuple[str, str]] = set()
         self._prediction_logs: weakref.WeakSet[PredictionLog] = weakref.WeakSet()
@@ -114,16 +117,25 @@ class Store:
 
     # Definitions.
 
-    def plan(self, *definitions: Definition | str | os.PathLike[str]) -> Plan:
+    def plan(self, *definitions: Definition | str | os.PathLike[str], upgrade: bool = False) -> Plan:
         """What definitions would change. Takes the same as `apply`."""
-        request = _wire.ApplyRequest(files=self._definition_files(definitions), plan_only=True)
-        return Plan.of(self._client.connection.read("Catalog.Apply", request))
+        return Plan.of(self._planned(self._definition_files(definitions), upgrade))
+
+    def _planned(self, files: list[Any], upgrade: bool) -> Any:
+        request = _wire.ApplyRequest(files=files, plan_only=True)
+        if upgrade:
+            request.upgrade = True
+        planned = self._client.connection.read("Catalog.Apply", request)
+        if upgrade and not planned.latest_revision:
+            raise ServerTooOldError("the server is too old for `upgrade=True`; upgrade the server first")
+        return planned
 
     def apply(
         self,
         *definitions: Definition | str | os.PathLike[str],
         yes: bool = False,
         quiet: bool = False,
+        upgrade: bool = False,
         on_progress: Progress | None = None,
     ) -> Plan:
         """Applies definitions as one change, after printing what they change.
@@ -133,16 +145,26 @@ class Store:
         confirms it before. `quiet` prints only a plan that has to be confirmed. New aggregates by another entity than
         that of their events take until the store has copied the events. Checks and monitors are written in YAML.
 
+        The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
+
+        A definition keeps the rules of the release that created it. If a later correction could change its values, the
+        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged.
+
         Raises:
             ConflictError: It was not confirmed.
             InvalidError: A definition is wrong.
         """
         files = self._definition_files(definitions)
-        planned = self._client.connection.read("Catalog.Apply", _wire.ApplyRequest(files=files, plan_only=True))
+        planned = self._planned(files, upgrade)
         plan = Plan.of(planned)
         if not quiet or (plan.confirmations and not yes):
             print(plan)
+        else:
+            for warning in plan.warnings:
+                logging.getLogger("lineate").warning("%s", warning)
         request = _wire.ApplyRequest(files=files)
+        if upgrade:
+            request.upgrade = True
         if plan.confirmations and (yes or is_confirmed("Apply this?")):
             request.confirmed_version = plan.catalog_version
         # Without a confirmation the server refuses, and says why.
@@ -150,6 +172,7 @@ class Store:
             applied = self._client.change("Catalog.ApplyWithProgress", request, on_progress=on_progress)
         except ServerTooOldError:
             applied = self._client.change("Catalog.Apply", request)
+        self._edits.forget()
         if applied.repeated:
             applied.changes.extend(planned.changes)
         return Plan.of(applied)
@@ -159,12 +182,8 @@ class Store:
         files = [_definition_file(one) for one in definitions if not isinstance(one, Definition)]
         if objects:
             project = self._client.project or self._default_project()
-            try:
-                # JSON is YAML.
-                text = json.dumps(definitions_document(objects, project), ensure_ascii=False, indent=1)
-            except (AttributeError, TypeError, ValueError) as error:
-                raise WrongTypeError(f"a definition has a value of a wrong type: {error}") from error
-            files.append(_wire.DefinitionFile(name="definitions in Python", yaml=text))
+            # The files may define the views of these services, and nothing can be defined twice.
+            files.append(definitions_file(objects if files else _with_views(objects), project))
         return files
 
     def _default_project(self) -> str:
@@ -242,6 +261,7 @@ class Store:
         check_texts(name=name, replace=replace, reason=reason)
         _check_columns(columns)
         sources = _sources(data, name)
+        self._edits.warn_if_edited(view)
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),
             again=bool(again),
@@ -264,7 +284,8 @@ class Store:
                 report = self._client.change(
                     "Store.Ingest", request, uploads=uploads, fill=fill, on_progress=on_progress
                 )
-        skipped = f"nothing was loaded: {report.view} has these rows already; `again=True` loads them again"
+        skipped = f"nothing was loaded: {report.view} has these rows already; "
+        skipped += '`again=True` loads them again, unless the view has `identity="row"`'
         warn(report.notices, [skipped] if report.already_loaded else report.warnings)
         _log_readers(report.view, report.live_models)
         return 0 if report.already_loaded else int(report.rows)
@@ -288,6 +309,7 @@ class Store:
             view=reference, again=bool(again), columns=columns, strict=bool(strict), file_options=options
         )
         sources = _sources(data, None)
+        self._edits.warn_if_edited(view)
         with advising(data):
             plan = _send_files(self._client, "Store.PlanIngest", request, sources, on_progress)
         warn(plan.notices, plan.warnings)
@@ -311,6 +333,7 @@ class Store:
         has its other values. `files` says how times are read that are text.
         """
         _check_columns(columns)
+        self._edits.warn_if_edited(view)
         opening = _wire.PushOpen(
             view=self._client.reference(_name(view)),
             columns=columns,
@@ -344,6 +367,7 @@ class Store:
         for `ingest`, with `columns`, `strict`, `name` and `files`, but has only keys, event time and these features.
         Rows with equal keys and times get its values, and a warning reports those without a match.
         """
+        self._edits.warn_if_edited(view)
         if values is not None:
             if from_view:
                 raise InvalidError("`values` and `from_view` exclude each other; pass one of them")
@@ -377,8 +401,22 @@ class Store:
 
         If the view already has rows for `at`, nothing happens, unless `again` is set, for inputs that came late.
         """
+        self._edits.warn_if_edited(view)
         request = _wire.RefreshRequest(view=self._client.reference(_name(view)), at_us=to_us(at), again=bool(again))
         report = self._client.connection.follow_again("Store.Refresh", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        return [Refresh.of(one) for one in report.refreshes]
+
+    def refresh_outdated(self, view: str | View | None = None, *, on_progress: Progress | None = None) -> list[Refresh]:
+        """Computes the refreshes again that a withdrawal or late rows have outdated. Returns them, inputs first.
+
+        It takes all derived views of the project. With `view`, it takes only that view, the derived views that read it,
+        and their inputs. After an interruption, another call does what is left.
+        """
+        name = "" if view is None else self._client.reference(_name(view))
+        request = _wire.RefreshOutdatedRequest(project=self._client.project or "", view=name)
+        connection = self._client.connection
+        report = connection.follow_again("DerivedViews.RefreshOutdated", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        warn(report.notices)
         return [Refresh.of(one) for one in report.refreshes]
 
     def withdraw(
@@ -429,6 +467,8 @@ class Store:
             check_texts(mode=mode)
         at_us = to_us(at)
         max_staleness_us = 0 if stale is None else min(duration_us(stale), _LONGEST_STALENESS_US)
+        if not max_staleness_us:  # Otherwise, the lookup must not wait for a leader.
+            self._edits.warn_if_edited(service)
         name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
         request, looked_up = features_request(name, entities, at_us, mode, self._typed)
         request.known_schema, schema, reader = self._schemas.get(name, (0, None, None))
@@ -467,6 +507,7 @@ class Store:
             check_texts(mode=mode)
         at_us = to_us(at)
         name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
+        self._edits.warn_if_edited(service)
         request = _wire.GetBatchRequest(service=name, at_us=at_us, mode=mode or "")
         return FeatureBatch(self._client, request, entities)
 
@@ -495,6 +536,7 @@ class Store:
         one key. With one time or two percentages, there is no validation. `TrainingSet.split` returns a part.
         """
         check_texts(time=time, mode=mode, split=split)
+        self._edits.warn_if_edited(service)
         describe = functools.cache(lambda: self._describe("service", _name(service)).service)
         is_converted, is_bytes = converted_labels(describe, time), bytes_labels(describe)
         source_of = functools.partial(labels_source, is_converted=is_converted, is_bytes=is_bytes)
@@ -626,7 +668,9 @@ class Store:
         uploads = runs.uploads(self, files)
         request = _wire.RegisterModelRequest(
             name=self._client.reference(name),
-            datasets=[one.name if isinstance(one, TrainingSetFacts) else self._client.reference(one) for one in datasets],
+            datasets=[
+                one.name if isinstance(one, TrainingSetFacts) else self._client.reference(one) for one in datasets
+            ],
             files=[_wire.ModelUpload(path=path, upload_id=sent.hash) for path, sent in uploads.items()],
             code="" if run else runs.code_revision(),
             parameters=runs._texts(parameters or {}),
@@ -806,6 +850,7 @@ def open_store(directory: str | os.PathLike[str], *, project: str | None = None)
         raise unexpected(directory, "the path of a directory")
     if not os.fspath(directory):
         raise InvalidError("the path of the store is empty; name a directory")
+    local_path(directory)
     server = Server(os.fspath(directory))
     if not server.is_of_package:
         return connect(server.address, project=project)

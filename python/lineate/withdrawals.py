@@ -52,6 +52,8 @@ class Withdrawal:
             "models": self.models,
             "computed loads, which stay": [f"{load} (`{command}`)" for load, command in self.computed.items()],
         }
+        if any("lineate refresh" in command for command in self.computed.values()):
+            lists["to replace all refreshes among them"] = ["`store.refresh_outdated()`"]
         first = f"{'withdrawn' if self.at else 'to be withdrawn'}: {self.title}, {self.rows:,} rows"
         return "\n".join([first, *(f"  {what}: {', '.join(names)}" for what, names in lists.items() if names)])
 
@@ -70,7 +72,8 @@ def withdraw(
         if report.HasField("until_us"):
             request.until_us = report.until_us
         report = _send(client, request)
-    warn(report.notices)
+    # The result says this itself.
+    warn([notice for notice in report.notices if "refresh --outdated" not in notice.message])
     return Withdrawal.of(report)
 
 

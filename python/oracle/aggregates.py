@@ -2,7 +2,8 @@
 
 At time T, the rows that the mode admits are grouped into events: by the keys of both views, the event time and the
 identity. A row with a null id is an event of its own. The row of greatest rank stands for its event, which counts if
-that row is no tombstone and `T - window <= event_time < T`.
+that row is no tombstone and `T - window <= event_time < T`. Lists are by falling event time, then ids, then
+the values of all `last_k` of the view, with nulls lowest.
 
 DuckDB evaluates expressions, so they must mean the same there as in DataFusion. Its integer literals are narrower, and
 it takes -0.0 for 0.0 in comparisons.
@@ -37,6 +38,7 @@ class Windows:
         self._created_us, self._commit_us = log.created_us.to_pylist(), log.commit_us.to_pylist()
         self._deleted = log.deleted.to_pylist()
         self._identities = self._identify()
+        self._places = self._places_in_lists()
         ordinals = log.ordinal.to_pylist()
 
         def rank(row: int) -> tuple[int, ...]:
@@ -78,13 +80,21 @@ class Windows:
         parts = zip(self._event_us, *(self._columns[name].to_pylist() for name in names), strict=True)
         return [row if None in part else tuple(map(_ordered, part)) for row, part in enumerate(parts)]
 
+    def _places_in_lists(self) -> list[tuple[Any, ...]]:
+        """For each row, what `last_k` sorts it by."""
+        listed = [one.value for one in self._view.features if isinstance(one, Aggregate) and one.function == "last_k"]
+        columns = [self._evaluate(value).to_pylist() for value in (*(self._events.identity or ()), *listed)]
+        rows = zip(self._event_us, *columns, strict=True)
+        return [tuple((value is not None, _ordered(value)) for value in row) for row in rows]
+
     def _standing(self, rows: list[int], time_us: int, mode: str) -> list[int]:
-        """The rows that stand for the events before a time, by falling rank."""
+        """The rows that stand for the events before a time, in the order of lists."""
         winners: dict[object, int] = {}
         for row in rows:
             if self._event_us[row] < time_us and self._is_admitted(row, time_us, mode):
                 winners.setdefault(self._identities[row], row)
-        return [row for row in winners.values() if not self._deleted[row]]
+        live = [row for row in winners.values() if not self._deleted[row]]
+        return sorted(live, key=self._places.__getitem__, reverse=True)
 
     def _is_admitted(self, row: int, time_us: int, mode: str) -> bool:
         created, commit = self._created_us[row], self._commit_us[row]

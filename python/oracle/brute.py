@@ -6,6 +6,7 @@ A row is a candidate at time T if its keys are equal, field by field, and
     mode `served`: as the view's default mode, and commit_time <= T.
 The winner has the greatest (event_time, created_time with null lowest, commit_time, ordinal); a winner that is a
 tombstone, no candidate, or a null key give nothing. Python's integers have no end, so `T - L` needs no care.
+In a view with an identity, a null created_time ranks as the commit time.
 """
 
 from collections import defaultdict
@@ -39,6 +40,8 @@ def winners(view: View, log: Log, keys: list[list], times_us: list[int], mode: s
                 event, created_us, commit, ordinal, _ = rows[number]
                 if not _is_candidate(view, event, created_us, commit, time_us, mode, snapshot_us):
                     continue
+                if created_us is None and view.has_identity:
+                    created_us = commit
                 rank = (event, created_us is not None, created_us or 0, commit, ordinal)
                 if best_rank is None or rank > best_rank:
                     best, best_rank = number, rank

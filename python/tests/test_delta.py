@@ -16,10 +16,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from deltalake import DeltaTable
-from program import ROOT, Lineate, environment, serving
-
 from oracle.compare import compare
 from oracle.tables import plain
+from program import ROOT, Lineate, environment, serving
 
 DEFINITIONS = """
 project: flights
@@ -187,7 +186,7 @@ def test_duckdb_makes_the_same_training_set(kind: str, request: pytest.FixtureRe
     if not DUCKDB.exists():
         pytest.skip("skip[no-duckdb-delta]: `cargo xtask python` did not make this environment")
     store: Lineate = request.getfixturevalue(kind)
-    statements, in_place = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/delta.md").read_text(), re.DOTALL)
+    statements, in_place = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/reference/delta.md").read_text(), re.DOTALL)
     if kind == "linked":
         statements = in_place + statements.split("\n", 1)[1]
     script = """

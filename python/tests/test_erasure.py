@@ -12,6 +12,7 @@ from program import Lineate, clustered, serving
 
 START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 LATER = datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC)
+pytestmark = pytest.mark.filterwarnings("ignore:.*labels lie after the snapshot")
 ADA, BOB = "zq.heliotrope@17", "wv.marigold@44"
 SECRET = "jxw-umbrella-4"
 """A feature of Ada."""

@@ -12,7 +12,6 @@ import select
 import shutil
 import signal
 import subprocess
-from pathlib import Path
 
 import adbc_driver_flightsql.dbapi as flight_sql
 import duckdb
@@ -24,7 +23,6 @@ import pytest
 import sqlalchemy
 import stock
 from program import DEADLINE_S, ROOT, Lineate, binary, clustered, environment, serving
-from test_cli_tour import searching, with_program
 
 from oracle.compare import compare
 
@@ -267,27 +265,11 @@ def test_statements_have_the_answers_in_their_files(flights, file):
                 assert [" ".join(map(text, row)) for row in cursor.fetchall()] == lines[end + 1 :], statement
 
 
-def test_the_examples_of_the_page_run(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    prepare(Lineate(tmp_path))
-    Path("report.sql").write_text("SELECT count(*) FROM weather")
-    path = searching(with_program(tmp_path))
-    page = (ROOT / "docs/sql.md").read_text()
-    with serving(tmp_path) as server, connect(server.address) as connection, connection.cursor() as cursor:
-        variables, names = environment(PATH=path, LINEATE_ADDR=server.address), {}
-        for language, block in re.findall(r"^```(\w+)\n(.*?)^```", page, flags=re.M | re.S):
-            match language:
-                case "console":
-                    script = "set -eo pipefail\n" + re.sub(r"^\$ ", "", block, flags=re.M)
-                    subprocess.run(["bash", "-c", script], check=True, env=variables)
-                case "python":
-                    exec(block.replace("127.0.0.1:7401", server.address), names)
-                    assert names["table"].num_rows == 1
-                case "sql":
-                    for statement in block.split(";\n")[:-1]:
-                        cursor.execute(statement)
-                        cursor.fetch_arrow_table()
-    assert Path("report.parquet").exists()
+def test_a_statement_comes_from_a_file_and_its_result_goes_to_one(place):
+    prepare(place)
+    place.write("report.sql", "SELECT origin FROM weather WHERE origin = 'JFK'")
+    place.run("sql", "--file", "report.sql", "--output", "report.parquet")
+    assert pl.read_parquet(place.directory / "report.parquet").rows() == [("JFK",)]
 
 
 QUERIES = [

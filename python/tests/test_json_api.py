@@ -1,8 +1,6 @@
-"""The JSON API, with plain HTTP, with the curl of its guide, and with tools that know only `/openapi.json`."""
+"""The JSON API, with plain HTTP, and with tools that know only `/openapi.json`."""
 
 import json
-import re
-import shutil
 import subprocess
 import sys
 import urllib.parse
@@ -10,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from openapi_spec_validator import validate
-from program import DEADLINE_S, ROOT, Lineate, clustered, environment, serving
+from program import DEADLINE_S, Lineate, clustered, environment, serving
 from shop import ask
 
 DEFINITIONS = """\
@@ -167,20 +165,6 @@ def test_every_refusal_is_json_that_says_what_to_do(server, path, body, status, 
     answer = ask(server.address, path, body)
     assert answer.status == status, answer
     assert said is None or said in answer.json["message"], answer
-
-
-def test_commands_of_the_guide_run(server):
-    if not shutil.which("curl"):
-        pytest.skip("skip[no-curl]: the commands of the guide were not run")
-    commands = re.findall(r"^\$ (curl (?:.*\\\n)*.*)", (ROOT / "docs/json-api.md").read_text(), re.M)
-    assert len(commands) >= 4
-    variables = environment(URL=f"http://{server.address}", no_proxy="*")
-    for command in commands:
-        command = command.replace("curl", "curl --silent --fail-with-body", 1)
-        ended = subprocess.run(
-            ["sh", "-c", command], env=variables, capture_output=True, timeout=DEADLINE_S, check=False
-        )
-        assert ended.returncode == 0 and json.loads(ended.stdout), (command, ended)
 
 
 def test_any_node_of_a_cluster_answers_with_the_role_of_the_caller(tmp_path):

@@ -31,6 +31,7 @@ PAYMENTS = [
 RATIOS, PRICES = [0.5, 50.0625, None, None], [2, None, None, None]
 
 
+@pytest.mark.filterwarnings("ignore:`price`, an on-demand feature, failed once")
 def test_lookups_and_training_sets_have_the_same_values(opened):
     plan = opened.apply(SPENDING, RISK, quiet=True)
     assert "ratio float64 = amount / spending__average" in str(plan)

@@ -57,7 +57,7 @@ def test_a_log_grows_with_its_service(store):
     assert old.add(features, 0.1) != [None] and old.flush(60)
     more = lineate.View("age", VIEW.entity, {"years": "int64"})
     store.apply(more, lineate.Service("s", [VIEW, more]), quiet=True, yes=True)
-    new.add(store.get(SERVICE, {"k": 1}), 0.2)
+    new.add(store.get("s", {"k": 1}), 0.2)
     assert new.flush(60)
     # It does not know the new column yet.
     old.add(features, 0.3)
@@ -83,14 +83,14 @@ def test_what_a_request_has_beside_the_keys_is_logged(store):
 
 def test_a_column_whose_type_changes_keeps_its_values(store, caplog):
     log = store.log_predictions("churn")
-    log.add(store.get(SERVICE, {"k": 1}), 0.5, ids=["1"])
+    log.add(store.get("s", {"k": 1}), 0.5, ids=["1"])
     assert log.flush(60)
     words = lineate.View("words", VIEW.entity, {"amount": "string"})
     store.apply(words, lineate.Service("s", [words.use(alias="spend")]), quiet=True, yes=True)
     store.push(words, {"event_timestamp": START, "k": 1, "amount": "much"})
-    log.add(store.get(SERVICE, {"k": 1}), 0.25, ids=["2"])
+    log.add(store.get("s", {"k": 1}), 0.25, ids=["2"])
     named = store.log_predictions("churn", output="string")
-    named.add(store.get(SERVICE, {"k": 1}), "stays", ids=["3"])
+    named.add(store.get("s", {"k": 1}), "stays", ids=["3"])
     assert log.flush(60) and named.flush(60)
     found = outputs(store, "output, output_string, spend_amount, spend_amount_string")
     expected = [[0.5, None, 1.5, None], [0.25, None, None, "much"], [None, "stays", None, "much"]]

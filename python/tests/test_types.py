@@ -193,9 +193,13 @@ def test_what_would_be_inexact_cannot_be_defined(store):
     for aggregate in (lineate.Sum("hash", over="1d"), lineate.Avg("wait", over="1d")):
         with pytest.raises(lineate.InvalidError, match="CAST"):
             store.apply(lineate.Aggregates("wrong", "user", "visits", {"x": aggregate}), quiet=True)
-    for expression in ("visits__hash + visits__hash", "visits__wait + INTERVAL '1 day' > INTERVAL '30 hours'"):
-        with pytest.raises(lineate.InvalidError, match="CAST"):
-            store.apply(lineate.Service("wrong", ["visits.*"], on_demand={"x": expression}), quiet=True)
+
+
+def test_sums_of_unsigned_values_and_of_durations_are_exact_or_null(store):
+    sums = {"twice": "visits__hash + visits__hash", "long": "visits__wait + INTERVAL '1 day' > INTERVAL '30 hours'"}
+    store.apply(lineate.Service("sums", ["visits.*"], on_demand=sums), quiet=True)
+    found = [store.get("sums", {"id": BIG}, at=at, mode="event")[0] for at in (START, START + HOUR)]
+    assert [(row["twice"], row["long"]) for row in found] == [(14, False), (None, True)]
 
 
 def test_infer_finds_the_types_and_names_what_it_leaves_out(monkeypatch):

@@ -102,6 +102,11 @@ pub const STEPS: &[Step] = &[
         about: "ruff, mypy and Biome find nothing in new Python and JavaScript",
         run: Work::Here(lint_step),
     },
+    Step {
+        name: "site",
+        about: "the manual builds into target/site without a warning (needs python3)",
+        run: Work::Here(site),
+    },
     Step { name: "test", about: "the Rust tests, except the long ones", run: Work::Here(test) },
     Step {
         name: "python",
@@ -358,6 +363,15 @@ fn test(context: &Context) -> Result<Outcome, Error> {
     let mut finished = run(&["nextest", "run", "--no-fail-fast"])?;
     finished.skips.extend(run(&["test", "--doc"])?.skips);
     Ok(Outcome::Passed { skips: finished.skips })
+}
+
+fn site(context: &Context) -> Result<Outcome, Error> {
+    if !python::exists(&context.root) {
+        let reason = "skip[no-python3]: no python3 of 3.11 or later with the venv module".to_owned();
+        return Ok(Outcome::Skipped { reason });
+    }
+    process::show(process::in_directory(&context.root, "python3").arg("python/docs/build_site.py"))?;
+    Ok(Outcome::Passed { skips: Vec::new() })
 }
 
 fn python_step(context: &Context) -> Result<Outcome, Error> {

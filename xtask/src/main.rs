@@ -10,7 +10,7 @@ use std::{
 use xtask::{
     explore, fuzz,
     gate::{self, Context, STEPS, Step},
-    heavy, long, picture, programs, screenshot, tidy, tree, wheel,
+    heavy, long, picture, programs, python, screenshot, tidy, tree, wheel,
 };
 
 fn main() -> ExitCode {
@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         Some(("demo-picture", rest)) => return draw(picture::make, rest),
         Some(("console-picture", rest)) => return draw(screenshot::make, rest),
         Some(("cluster", rest)) => return run_cluster(rest),
+        Some(("docs", [])) => return exit_code(python::update_docs(&tree::root())),
         Some(("explore", rest)) => return run_explore(rest),
         Some(("fuzz", rest)) => return run_fuzz(rest),
         Some(("heavy", rest)) => return exit_code(heavy::run(&tree::root(), rest)),
@@ -182,6 +183,7 @@ The tasks of this repository.
   cargo xtask cluster up --nodes 3 --dir DIR    a cluster in the background, to break; see `cluster --help`
   cargo xtask explore [ROUNDS]                  the property tests with new seeds; the gate has a fixed one
   cargo xtask fuzz [TARGET] [--minutes N]       fuzz each parser for N minutes of processor time
+  cargo xtask docs                              generate the schemas, docs/reference and the output of examples
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
   cargo xtask console-picture [LINEATE]         take docs/console.png of the demo's model, with Chromium
   cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`

@@ -99,9 +99,29 @@ pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Erro
     process::show(pytest.args(["-m", "pytest", "python", "-rs"]).args(beside).args(arguments))
 }
 
+/// Builds the program, generates the reference of the manual, and writes the real output into its examples.
+///
+/// # Errors
+/// When the program does not build or an example fails.
+pub fn update_docs(root: &Path) -> Result<(), Error> {
+    prepare(root)?;
+    let schemas = ["test", "--locked", "--workspace", "--lib", "--bins", "the_schema_of_"];
+    process::show(process::cargo(root).env("UPDATE_EXPECT", "1").args(schemas))?;
+    let program = programs::build(root)?.join("lineate");
+    for script in ["python/docs/reference.py", "python/tests/manual.py"] {
+        process::show(
+            interpreter(root).env(programs::PROGRAM, &program).env("PYTHONPATH", "python").arg(script),
+        )?;
+    }
+    Ok(())
+}
+
 /// The Python of the environment, run at the root.
 pub(crate) fn interpreter(root: &Path) -> std::process::Command {
-    process::in_directory(root, root.join(ENVIRONMENT).join("bin/python"))
+    let mut python = process::in_directory(root, root.join(ENVIRONMENT).join("bin/python"));
+    // Otherwise each process of the tests would compile its imports again.
+    python.env_remove("PYTHONDONTWRITEBYTECODE");
+    python
 }
 
 fn read(root: &Path, path: &str) -> Result<String, Error> {

@@ -1,10 +1,11 @@
 //! The order of events, and of the versions of one.
 
-use lineate_segment::Rank;
+use lineate_segment::{Rank, versions::RowOrder};
+use lineate_types::ClockCorrections;
 
 /// Returns the rank of a row as an event. A missing created time means the commit time, so a correction that is pushed without one
 /// replaces a version that was loaded with one.
 #[inline]
 pub fn event_rank(row: Rank) -> Rank {
-    Rank { created_time: row.created_time.or(Some(row.commit_time)), ..row }
+    RowOrder::Events.key(row, &ClockCorrections::default())
 }

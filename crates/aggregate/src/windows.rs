@@ -1,5 +1,7 @@
 //! The aggregates of a view, grouped so that those with the same events and values share their work.
 
+use arrow::{array::ArrayRef, row::Rows};
+use lineate_segment::versions::sort_keys;
 use lineate_types::{Aggregate, AggregateFunction, BucketValue, DataType, DurationUs, EventExpression};
 
 use crate::{Error, Result};
@@ -10,6 +12,13 @@ pub struct Windows {
     inputs: Vec<Input>,
     lengths: Vec<DurationUs>,
     outputs: Vec<Output>,
+    tie_breakers: TieBreakers,
+}
+
+/// The last inputs, by which `last_k` orders the events of one time. Without any, it orders them by rank.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TieBreakers {
+    pub(crate) inputs: usize,
 }
 
 /// The values that some aggregates are computed from. Its column has one for each event, and is null where an event is skipped.
@@ -59,10 +68,30 @@ impl Windows {
             let window = lengths.partition_point(|length| *length < window);
             outputs.push(Output { function, input, window, data_type });
         }
-        Ok(Self { inputs, lengths, outputs })
+        Ok(Self { inputs, lengths, outputs, tie_breakers: TieBreakers::default() })
     }
 
-    /// The distinct inputs, in the order of their first aggregates.
+    /// Makes `last_k` order the events of one time by their `ids`, and then by the value of each `last_k` in `of_view`. These become
+    /// further inputs. `of_view` has all aggregates of the view, so all its lists have one order, whichever of them are computed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tie_breakers(mut self, ids: &[EventExpression], of_view: &[Aggregate]) -> Self {
+        let is_list = |function| matches!(function, AggregateFunction::LastK { .. });
+        if !self.outputs.iter().any(|output| is_list(output.function)) {
+            return self;
+        }
+        let lists = of_view.iter().filter(|aggregate| is_list(aggregate.function));
+        for value in ids.iter().chain(lists.filter_map(|aggregate| aggregate.value.as_ref())) {
+            let input = Input { value: Some(value.clone()), filter: None, bucket: Vec::new() };
+            if !self.inputs.iter().rev().take(self.tie_breakers.inputs).any(|known| *known == input) {
+                self.inputs.push(input);
+                self.tie_breakers.inputs += 1;
+            }
+        }
+        self
+    }
+
+    /// The distinct inputs, in the order of their first aggregates. Any that break ties follow.
     pub fn inputs(&self) -> &[Input] {
         &self.inputs
     }
@@ -77,9 +106,27 @@ impl Windows {
         self.lengths.last().copied().unwrap_or(DurationUs(0))
     }
 
+    /// The inputs without those that break ties.
+    pub(crate) fn aggregated_inputs(&self) -> &[Input] {
+        self.inputs.split_at(self.inputs.len() - self.tie_breakers.inputs).0
+    }
+
+    pub(crate) fn tie_breakers(&self) -> TieBreakers {
+        self.tie_breakers
+    }
+
     /// The aggregates, in the order in which they were given.
     pub(crate) fn outputs(&self) -> &[Output] {
         &self.outputs
+    }
+}
+
+impl TieBreakers {
+    /// Returns the bytes by which each row is compared, given a column for each of [`Windows::inputs`].
+    pub(crate) fn keys(self, inputs: &[ArrayRef]) -> Result<Option<Rows>> {
+        let (_, columns) = inputs.split_at(inputs.len() - self.inputs);
+        let keys = (!columns.is_empty()).then(|| sort_keys(columns));
+        keys.transpose().map_err(|cause| Error::Mismatch(cause.to_string()))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Commits rows that were copied from a view, such as those of a fill. They are loads without files.
 
+use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
-use lineate_replica::{ErasedKeys, Error, Replica, Result};
+use lineate_replica::{ErasedKeys, Error, Replica, Result, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::command::{Command, CopiedRows, FilledFrom, Load, Reply};
 use lineate_storage::blob::Lease;
@@ -36,6 +37,22 @@ pub async fn commit(
     erased: &ErasedKeys,
     load: CopiedLoad,
 ) -> Result<(TimestampUs, Hash)> {
+    commit_as(replica, principal, lease, erased, load, |command| command).await
+}
+
+/// Like [`commit`], but proposes what `wrap` makes of the command.
+///
+/// # Errors
+/// Those of [`commit`].
+#[doc(hidden)]
+pub async fn commit_as(
+    replica: &Replica,
+    principal: &Principal,
+    lease: &Lease,
+    erased: &ErasedKeys,
+    load: CopiedLoad,
+    wrap: impl FnOnce(Command) -> Command,
+) -> Result<(TimestampUs, Hash)> {
     let CopiedLoad { view, from, segments, copies, logical, side } = load;
     let own = Load {
         copies: Some(copies).filter(|copies| !copies.is_empty()),
@@ -54,10 +71,31 @@ pub async fn commit(
     // The log has only the commitments to the hashes.
     loads.iter_mut().zip(texts.commitments()).for_each(|(load, commitment)| load.hashes = *commitment);
     let texts = texts.knowing(erased.erasures().begun()).with(lease);
-    match replica.commands.propose_with_texts(texts, None, command_of(loads)).await?.reply {
+    match replica.commands.propose_with_texts(texts, None, wrap(command_of(loads))).await?.reply {
         Reply::Loaded { commit_time, record, .. } => Ok((commit_time, record)),
         other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
     }
+}
+
+/// Returns a notice if the copies of one commit may hide rows that their view got after an earlier time. Blocks.
+#[doc(hidden)]
+pub fn overwritten(
+    replica: &Replica,
+    view: &ViewDefinition,
+    after: TimestampUs,
+    committed: TimestampUs,
+) -> Option<Notice> {
+    let meanwhile = TiedRows { view, after, up_to: TimestampUs(committed.0 - 1), by_created_time: false };
+    let (what, rows) = match meanwhile.with_next_commit(replica) {
+        Ok(0) => return None,
+        Ok(rows) => ("rows were".to_owned(), rows),
+        // The load is committed, so this must not fail the request.
+        Err(error) => (format!("{error}; so it is not known whether rows were"), 0),
+    };
+    let message = format!(
+        "{what} written meanwhile with the same keys and times; the older rows may hide them, so write them again"
+    );
+    Some(Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows })
 }
 
 /// A load of copied rows.

@@ -1,34 +1,55 @@
-//! Which held rows are still due for their view, and which are released or replaced (`docs/design/checks.md#held-rows`).
+//! Which held rows are due for their view (`docs/design/checks.md#held-rows`).
+//!
+//! Invariant: a held row keeps its place in the order of writes. A release never lets it overtake a row that was written after it.
+//! That is decided anew from the rows that count now, so a withdrawal needs to know nothing about it.
+
+mod columns;
+mod discards;
+mod fates;
+mod write_order;
 
 use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    ops::Range,
     sync::Arc,
 };
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
-    datatypes::TimestampMicrosecondType,
-    row::{RowConverter, SortField},
+    compute::filter_record_batch,
 };
-use lineate_intake::{Notice, NoticeKind};
-use lineate_replica::{
-    Replica, Result,
-    read::{RowRange, ViewRows, WantedRows, history_schema},
-};
-use lineate_segment::schema::ViewSchema;
+use lineate_intake::{Calendar, CreatedTimeRule, Notice};
+use lineate_replica::{Replica, Result, read::ViewRows};
+use lineate_segment::{Rank, matcher::Spine, run::KeyRef, versions::RowOrder};
 use lineate_state::{
     catalog::{Catalog, watches::BROKEN_RULES},
-    meta::LoadState,
+    level::Level,
+    meta::Meta,
 };
 use lineate_types::{
-    BucketRange, EventIdentity, Feature, Hash, HistoryId, Name, TimestampUs, ViewDefinition, limits,
+    BucketRange, ClockCorrections, EntityKey, EventIdentity, Feature, HistoryId, Name, Revision, TimestampUs,
+    ViewDefinition, limits,
 };
 
-use crate::same_feature;
+pub(crate) use self::write_order::{MARKER, WriteOrder};
+use self::{
+    columns::{Event, History, fingerprints, id_positions},
+    fates::{Created, Kind, Origin, Rivals, Row},
+    write_order::ORDERED_ROWS,
+};
+use crate::{copied::overwritten, same_feature};
 
-/// Stands for some values of a row. It is half of a cryptographic hash, so different values have different ones.
-type Fingerprint = [u8; 16];
+/// About how much memory the rows take that are decided at a time, unless one bucket has more.
+const STEP_BYTES: u64 = 64 * 1024 * 1024;
+/// Up to so many keys of a step are looked up in the view. For more, it is scanned.
+const LISTED_KEYS: usize = 1024;
+/// Estimates of what is kept beside its values for a held row, and for a row of the view.
+const HELD_ROW_BYTES: u64 = 1024;
+const VIEW_ROW_BYTES: u64 = 64;
+
+/// The event times of some keys.
+type EventTimes = HashMap<Vec<u8>, BTreeSet<TimestampUs>>;
 
 /// One history of held rows, and the rows of their view.
 pub struct HeldRows {
@@ -36,39 +57,39 @@ pub struct HeldRows {
     pub rows: ViewRows,
     /// For each feature of the view, the name that it has in them.
     pub sources: Vec<Option<Name>>,
-    from: ViewDefinition,
     to: ViewDefinition,
-    /// The histories of all versions of the view. There are none if no row replaces another.
-    histories: Vec<History>,
+    /// That history, and then the others with held rows of the view.
+    of_held: Vec<History>,
+    /// The histories of the view. There are none if no row replaces another.
+    of_view: Vec<History>,
+    copies: Copies,
+    /// From which commit time on writes have markers.
+    ordered_since: Option<TimestampUs>,
+    /// Whether some version reads the released rows with a missing created time as the lowest.
+    has_stored_order: bool,
+    created_rule: Option<CreatedTimeRule>,
+    /// The other delays by which versions of the view have derived created times.
+    earlier_rules: Vec<CreatedTimeRule>,
+    corrections: ClockCorrections,
 }
 
-/// Rows of the view that can have replaced held ones.
-struct History {
-    id: HistoryId,
-    rows: ViewRows,
-    /// The positions of the columns by which a row replaces another, in the held rows.
-    held_identity: Vec<usize>,
-    /// Those in these rows, and then that of the commit time.
-    columns: Vec<usize>,
-    /// The loads that have copied rows of the view, by their commit times.
-    copied_at: BTreeMap<i64, Copied>,
-}
-
-/// A copy can be older than a row that was held before it was made.
+/// What a release does with a row.
 #[derive(Clone, Copy)]
-enum Copied {
-    /// The originals decide.
-    OfKnownRows,
-    /// The originals were removed, or some values are new.
-    OfUnknownAge,
+pub struct Decision {
+    /// Whether it is released.
+    pub fate: Fate,
+    /// The created time that it is released with.
+    pub created_time: Option<TimestampUs>,
 }
 
-/// The rows of the view that have the identity of a held one.
-#[derive(Clone, Default)]
-struct Rivals {
-    /// The commit time of the newest that is no copy.
-    newest: Option<i64>,
-    copies: Vec<(i64, Copied)>,
+/// The loads that have copied rows within a view and its held rows, by their history and commit time.
+struct Copies(BTreeMap<(HistoryId, TimestampUs), Copied>);
+
+#[derive(Clone, Copy)]
+struct Copied {
+    from: HistoryId,
+    up_to: TimestampUs,
+    origin: Origin,
 }
 
 /// What becomes of a row of the view with held rows. A greater one wins.
@@ -80,7 +101,7 @@ pub enum Fate {
     Undecided,
     /// A later row has its identity.
     Replaced,
-    /// It has its tombstone.
+    /// It was released or discarded, or it was dropped and is still replaced.
     Gone,
     /// It is no held row, but ends one.
     Tombstone,
@@ -99,57 +120,6 @@ fn held_feature<'h>(
     same_feature(held, newest_held, today)
 }
 
-impl History {
-    /// Blocks.
-    fn open(
-        replica: &Replica,
-        held: &ViewDefinition,
-        view: ViewDefinition,
-        up_to: TimestampUs,
-    ) -> Result<Self> {
-        let (of_held, of_view, meta) = (ViewSchema::of(held), ViewSchema::of(&view), replica.meta());
-        let ids = view.id_features().unwrap_or_default().into_iter().map(|id| {
-            let source =
-                view.feature(id.as_str()).and_then(|(_, id)| held_feature(meta.catalog(), held, &view, id));
-            (source.and_then(|source| of_held.feature(&source.name)), of_view.feature(id))
-        });
-        let fixed = (0..=of_view.event_time()).map(|position| (Some(position), Some(position)));
-        let identity = fixed.chain([(of_held.created_time(), of_view.created_time())]).chain(ids);
-        let (held_identity, mut columns): (Vec<_>, Vec<_>) =
-            identity.filter_map(|(held, own)| held.zip(own)).unzip();
-        columns.extend(all_columns(&view).pop());
-        let dating = |load: &LoadState| {
-            let from = meta.catalog().view_by_id(load.filled_from?.view)?;
-            let is_kept = meta.catalog().views().any(|other| other.history == from.history);
-            // Rows that were held for a later version count as newer than all that are held here.
-            let is_own = from.name == view.name || (from.name == held.name && from.version <= held.version);
-            is_own.then_some(if is_kept && !load.fills_values() {
-                Copied::OfKnownRows
-            } else {
-                Copied::OfUnknownAge
-            })
-        };
-        let loads = meta.loads().filter(|(_, load)| load.history == view.history);
-        let copied_at = loads
-            .filter_map(|(_, load)| {
-                Some((meta.clock_corrections().time_of(load.commit_time).0, dating(load)?))
-            })
-            .collect();
-        drop(meta);
-        Ok(Self {
-            id: view.history,
-            rows: open_rows(replica, &view, up_to)?,
-            held_identity,
-            columns,
-            copied_at,
-        })
-    }
-}
-
-fn open_rows(replica: &Replica, view: &ViewDefinition, up_to: TimestampUs) -> Result<ViewRows> {
-    ViewRows::open(replica, Arc::new(view.clone()), up_to, WantedRows::EVERYTHING, &Arc::default())
-}
-
 impl HeldRows {
     /// Opens the rows that `from` holds for `to`, up to a commit time. Blocks.
     ///
@@ -161,24 +131,49 @@ impl HeldRows {
         to: &ViewDefinition,
         up_to: TimestampUs,
     ) -> Result<Self> {
-        let (sources, of_histories) = {
-            let meta = replica.meta();
-            let source =
-                |feature| held_feature(meta.catalog(), from, to, feature).map(|source| source.name.clone());
-            let versions = meta.catalog().view_versions(&to.project, &to.name).into_iter();
-            let replacing =
-                versions.filter(|view| [to, view].iter().all(|it| it.identity != Some(EventIdentity::Row)));
-            let of_histories: BTreeMap<_, _> = replacing.map(|view| (view.history, view.clone())).collect();
-            (to.features.iter().map(source).collect(), of_histories)
+        let meta = replica.meta();
+        let catalog = meta.catalog();
+        let with_sources = |view: &ViewDefinition| {
+            let source = |feature| match view.name == to.name {
+                true => same_feature(view, to, feature),
+                false => held_feature(catalog, view, to, feature),
+            };
+            (view.clone(), to.features.iter().map(|it| Some(source(it)?.name.clone())).collect::<Vec<_>>())
         };
-        let histories = of_histories.into_values().map(|view| History::open(replica, from, view, up_to));
-        let histories = histories.collect::<Result<_>>()?;
+        let versions = catalog.view_versions(&to.project, &to.name);
+        let earlier_rules = versions
+            .iter()
+            .filter(|view| to.known_after().is_some() && view.known_after() != to.known_after())
+            .filter_map(|view| CreatedTimeRule::of(view, Calendar::Utc))
+            .collect();
+        let has_stored_order = is_read_in_stored_order(&meta, to.history);
+        let others = newest_of_histories(catalog.held_versions(to)).filter(|it| it.history != from.history);
+        let of_held: Vec<_> = [from].into_iter().chain(others).map(with_sources).collect();
+        let can_replace =
+            |view: &&ViewDefinition| view.keys == to.keys && to.identity != Some(EventIdentity::Row);
+        let of_view: Vec<_> = newest_of_histories(versions).filter(can_replace).map(with_sources).collect();
+        let copies =
+            Copies::of(&meta, &of_held.iter().chain(&of_view).map(|(view, _)| view).collect::<Vec<_>>());
+        let ordered_since = meta.revisions_since();
+        drop(meta);
+        let open = |views: Vec<_>| -> Result<Vec<History>> {
+            let open = |(view, sources)| History::open(replica, view, sources, up_to);
+            views.into_iter().map(open).collect()
+        };
+        let (of_held, of_view) = (open(of_held)?, open(of_view)?);
+        let own = of_held.first().expect("invariant: `from` is the first");
         Ok(Self {
-            rows: open_rows(replica, from, up_to)?,
-            sources,
-            from: from.clone(),
+            rows: own.rows.clone(),
+            sources: own.sources.clone(),
             to: to.clone(),
-            histories,
+            of_held,
+            of_view,
+            copies,
+            ordered_since,
+            has_stored_order,
+            created_rule: CreatedTimeRule::of(to, Calendar::Utc),
+            earlier_rules,
+            corrections: replica.commands.clock_corrections(),
         })
     }
 
@@ -187,159 +182,252 @@ impl HeldRows {
     /// # Errors
     /// A segment is damaged.
     pub fn fates(&self, range: BucketRange) -> Result<Vec<Fate>> {
-        let schema = ViewSchema::of(&self.from);
-        let (mut fates, mut committed) = (Vec::new(), Vec::new());
-        // The keys and the event time of the last row, and those with them that are still held, by their values.
-        let (mut last, mut unmatched) = (None, HashMap::<Fingerprint, VecDeque<usize>>::new());
-        self.rows.read(range.buckets(), &all_columns(&self.from), None, &mut |rows| {
-            committed.extend_from_slice(commit_times(&rows));
-            let (is_deleted, rules) =
-                (rows.column(schema.deleted()).as_boolean(), rows.column_by_name(BROKEN_RULES));
-            let both = fingerprints(&rows, 0..=schema.event_time())?
-                .into_iter()
-                .zip(fingerprints(&rows, 0..schema.deleted())?);
-            for (row, (place, values)) in both.enumerate() {
-                if last.replace(place) != Some(place) {
-                    unmatched = HashMap::new();
-                }
-                if !is_deleted.value(row) {
-                    unmatched.entry(values).or_default().push_back(fates.len());
-                    fates.push(Fate::Due);
-                    continue;
-                }
-                // A deletion by a user has no values, and discards all. The row of any other can have been withdrawn.
-                let gone: Vec<usize> = match rules.is_some_and(|rules| rules.is_null(row)) {
-                    true => unmatched.drain().flat_map(|(_, rows)| rows).collect(),
-                    false => unmatched.get_mut(&values).and_then(VecDeque::pop_front).into_iter().collect(),
-                };
-                for row in gone {
-                    fates.get_mut(row).into_iter().for_each(|fate| *fate = Fate::Gone);
-                }
-                fates.push(Fate::Tombstone);
-            }
-            Ok(())
-        })?;
-        if fates.contains(&Fate::Due) {
-            self.histories
-                .iter()
-                .try_for_each(|history| self.find_replaced(range, history, &committed, &mut fates))?;
+        let mut fates = Vec::new();
+        for buckets in self.steps(range.buckets())? {
+            fates.extend(self.decide(buckets)?.iter().map(|decision| decision.fate));
         }
         Ok(fates)
     }
 
-    /// Notes which held rows have a later row in a history, or one that is no longer held.
-    fn find_replaced(
-        &self,
-        range: BucketRange,
-        history: &History,
-        committed: &[i64],
-        fates: &mut [Fate],
-    ) -> Result<()> {
-        let (mut identities, width) = (Vec::new(), history.held_identity.len());
-        self.rows.read(range.buckets(), &history.held_identity, None, &mut |rows| {
-            identities.extend(fingerprints(&rows, 0..width)?);
-            Ok(())
-        })?;
-        let mut rivals: HashMap<_, _> =
-            identities.iter().map(|identity| (*identity, Rivals::default())).collect();
-        history.rows.read(range.buckets(), &history.columns, None, &mut |rows| {
-            for (identity, written) in fingerprints(&rows, 0..width)?.iter().zip(commit_times(&rows)) {
-                match (rivals.get_mut(identity), history.copied_at.get(written)) {
-                    (Some(rivals), Some(copied)) => rivals.copies.push((*written, *copied)),
-                    (Some(rivals), None) => rivals.newest = rivals.newest.max(Some(*written)),
-                    (None, _) => {}
+    /// Splits some buckets into ranges for which [`Self::decide`] needs little memory.
+    ///
+    /// # Errors
+    /// The rows in memory cannot be read.
+    #[doc(hidden)]
+    pub fn steps(&self, buckets: Range<u16>) -> Result<Vec<Range<u16>>> {
+        let mut bytes = 1;
+        for history in &self.of_held {
+            let all = history.rows.statistics(&history.schema.features().collect::<Vec<_>>())?;
+            bytes += all.bytes + all.rows * HELD_ROW_BYTES;
+        }
+        for history in &self.of_view {
+            bytes += history.rows.statistics(&[])?.rows * VIEW_ROW_BYTES;
+        }
+        let all = u64::from(limits::BUCKETS);
+        let width = (STEP_BYTES * all / bytes).clamp(1, all) as u16;
+        Ok(buckets.clone().step_by(width.into()).map(|start| start..buckets.end.min(start + width)).collect())
+    }
+
+    /// Decides about each of [`Self::rows`] in some buckets.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    #[doc(hidden)]
+    pub fn decide(&self, buckets: Range<u16>) -> Result<Vec<Decision>> {
+        let (mut rows, mut own_rows, wanted) = (Vec::new(), None, RefCell::new(EventTimes::new()));
+        let note = |key: KeyRef<'_>, rank: &Rank| {
+            wanted.borrow_mut().entry(key.bytes.to_vec()).or_default().insert(rank.event_time);
+            true
+        };
+        for history in &self.of_held {
+            history.read(
+                buckets.clone(),
+                None,
+                |_| true,
+                note,
+                |batch, ranks| self.add_rows(history, batch, ranks, &mut rows),
+            )?;
+            if *own_rows.get_or_insert(rows.len()) == 0 {
+                return Ok(Vec::new());
+            }
+        }
+        let mut rivals = self.rivals(buckets, &wanted.into_inner())?;
+
+        let mut written: Vec<(usize, &Row)> = rows.iter().enumerate().collect();
+        written.sort_unstable_by_key(|(_, row)| {
+            (row.event.key_and_time, row.rank.commit_time, row.rank.ordinal)
+        });
+        let mut decisions = vec![Decision { fate: Fate::Gone, created_time: None }; own_rows.unwrap_or(0)];
+        for group in written.chunk_by(|(_, a), (_, b)| a.event.key_and_time == b.event.key_and_time) {
+            let rows: Vec<&Row> = group.iter().map(|(_, row)| *row).collect();
+            let fates = rivals.fates(&rows);
+            let dated = rows.iter().zip(&fates).filter(|(row, fate)| {
+                self.has_stored_order && **fate < Fate::Replaced && row.rank.created_time.is_some()
+            });
+            let dated: HashSet<Event> = dated.map(|(row, _)| row.event).collect();
+            for ((position, row), fate) in group.iter().zip(fates) {
+                // In the stored order, a created time would make it win over all later corrections without one.
+                let stays_null = self.has_stored_order
+                    && row.created == Created::Null
+                    && !dated.contains(&row.event)
+                    && !rivals.has_created_time(&row.event);
+                if let Some(decision) = decisions.get_mut(*position) {
+                    let created_time = self.stated(&row.rank).or(row.implied_created.filter(|_| !stays_null));
+                    *decision = Decision { fate, created_time };
                 }
             }
-            Ok(())
-        })?;
-        for ((fate, identity), committed) in fates.iter_mut().zip(identities).zip(committed).rev() {
-            let rivals = rivals.entry(identity).or_default();
-            *fate = (*fate).max(rivals.fate_of(*committed));
-            if *fate == Fate::Gone {
-                rivals.newest = Some(i64::MAX);
-            }
+        }
+        Ok(decisions)
+    }
+
+    /// Passes on some columns of the rows that are still held, as [`ViewRows::read`] does.
+    ///
+    /// # Errors
+    /// A segment is damaged, or `take` fails.
+    #[doc(hidden)]
+    pub fn read_waiting(
+        &self,
+        columns: &[usize],
+        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        for buckets in self.steps(0..limits::BUCKETS)? {
+            let mut decisions = self.decide(buckets.clone())?.into_iter();
+            self.rows.read(buckets, columns, None, &mut |rows| {
+                let waits = decisions.by_ref().take(rows.num_rows()).map(|it| it.fate < Fate::Gone);
+                take(filter_record_batch(&rows, &waits.collect::<Vec<_>>().into())?)
+            })?;
         }
         Ok(())
     }
 
-    /// Says if released rows hide some that were written between the snapshot and the commit. Blocks.
+    /// Says if released rows may hide some that were written between the snapshot and the commit. Only a store below level 7 commits such
+    /// a release. Blocks.
     pub fn overwritten(
         &self,
         replica: &Replica,
         up_to: TimestampUs,
         committed: TimestampUs,
     ) -> Option<Notice> {
-        let to = &self.to;
-        let own = self.histories.iter().find(|history| history.id == to.history)?;
-        let (width, before) = (own.held_identity.len(), TimestampUs(committed.0 - 1));
-        let visit = |after, up_to, take: &mut dyn FnMut(Fingerprint)| {
-            let range = RowRange { after, up_to, buckets: 0..limits::BUCKETS };
-            ViewRows::open_range(replica, Arc::new(to.clone()), &range)?.read(
-                range.buckets,
-                &own.columns,
-                None,
-                &mut |rows| {
-                    fingerprints(&rows, 0..width)?.into_iter().for_each(&mut *take);
-                    Ok(())
-                },
-            )
-        };
-        let (mut meanwhile, mut rows) = (HashSet::new(), 0);
-        let counted =
-            visit(up_to, before, &mut |identity| _ = meanwhile.insert(identity)).and_then(
-                |()| match meanwhile.is_empty() {
-                    true => Ok(()),
-                    false => visit(before, committed, &mut |identity| {
-                        rows += u64::from(meanwhile.remove(&identity))
-                    }),
-                },
-            );
-        let what = match counted {
-            Ok(()) if rows == 0 => return None,
-            Ok(()) => "rows were".to_owned(),
-            // The load is committed, so this must not fail the request.
-            Err(error) => format!("{error}; so it is not known whether rows were"),
-        };
-        let message = format!(
-            "{what} written meanwhile with the same keys and times; the released ones hide them, so write them again"
-        );
-        Some(Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows })
+        overwritten(replica, &self.to, up_to, committed)
     }
-}
 
-impl Rivals {
-    /// The fate of a row that was held at a commit time.
-    fn fate_of(&self, committed: i64) -> Fate {
-        let may_be_later = |(written, copied): &(i64, Copied)| match copied {
-            Copied::OfKnownRows => *written == committed,
-            Copied::OfUnknownAge => *written >= committed,
+    /// Appends a batch of a history of held rows.
+    fn add_rows(
+        &self,
+        history: &History,
+        batch: &RecordBatch,
+        ranks: Vec<Rank>,
+        rows: &mut Vec<Row>,
+    ) -> Result<()> {
+        let feature = |position| history.feature(batch, &self.to, position);
+        let features: Arc<[ArrayRef]> = (0..self.to.features.len()).map(feature).collect();
+        let (events, values) =
+            (Event::of_rows(batch, &self.to, feature)?, fingerprints(batch, history.schema.deleted())?);
+        let is_deleted = batch.column(history.schema.deleted()).as_boolean();
+        let rules = history.column(batch, BROKEN_RULES).and_then(|rules| rules.as_string_opt::<i32>());
+        for (index, ((rank, event), values)) in ranks.into_iter().zip(events).zip(values).enumerate() {
+            let copied = self.copies.get(history, &rank);
+            let into_view = self.of_view.iter().find_map(|view| self.copies.get(view, &rank));
+            let kind = match copied {
+                _ if !is_deleted.value(index) => Kind::Held,
+                Some(Copied { from, up_to, .. }) if from == history.view.history => {
+                    Kind::Receipt { up_to, is_view_read: into_view.is_some() }
+                }
+                _ if rules.is_some_and(|it| it.is_valid(index) && it.value(index) == MARKER) => Kind::Marker,
+                _ => Kind::Discard,
+            };
+            let created = self.created(history, &rank);
+            rows.push(Row {
+                kind,
+                event,
+                rank,
+                created,
+                implied_created: self.implied_created(created, rank),
+                copied_up_to: into_view.filter(|it| matches!(it.origin, Origin::Copied)).map(|it| it.up_to),
+                is_ordered: self.ordered_since.is_some_and(|since| since < rank.commit_time)
+                    && rank.ordinal < ORDERED_ROWS,
+                values,
+                features: features.clone(),
+                index,
+            });
+        }
+        Ok(())
+    }
+
+    fn rivals(&self, buckets: Range<u16>, wanted: &EventTimes) -> Result<Rivals> {
+        let listed = || {
+            let keys: Vec<_> = wanted.keys().map(|key| EntityKey::from_bytes(key.clone()).ok()).collect();
+            Spine::new(&keys, &vec![TimestampUs::MAX; keys.len()])
         };
-        match self.newest.cmp(&Some(committed)) {
-            Ordering::Greater => Fate::Replaced,
-            Ordering::Less if !self.copies.iter().any(may_be_later) => Fate::Due,
-            _ => Fate::Undecided,
+        let only = (wanted.len() <= LISTED_KEYS).then(listed).transpose()?;
+        let mut rivals = Rivals::default();
+        for history in &self.of_view {
+            let ids: Vec<&Name> =
+                id_positions(&self.to).filter_map(|at| history.sources.get(at)?.as_ref()).collect();
+            let add = |batch: &RecordBatch, ranks: Vec<Rank>| {
+                let events = Event::of_rows(batch, &self.to, |at| history.feature(batch, &self.to, at))?;
+                for (event, rank) in events.into_iter().zip(ranks) {
+                    let origin = self.copies.get(history, &rank).map_or(Origin::Written, |it| it.origin);
+                    rivals.add(event, self.created(history, &rank), rank.commit_time, origin);
+                }
+                Ok(())
+            };
+            history.read(
+                buckets.clone(),
+                only.as_ref(),
+                |name| ids.contains(&name),
+                |key, rank| wanted.get(key.bytes).is_some_and(|times| times.contains(&rank.event_time)),
+                add,
+            )?;
+        }
+        Ok(rivals)
+    }
+
+    /// The created time of a row, unless it follows from an earlier delay. It is then derived again, as in a fill.
+    fn stated(&self, rank: &Rank) -> Option<TimestampUs> {
+        let mut derived = self.earlier_rules.iter().flat_map(|rule| rule.in_each_calendar(rank.event_time));
+        rank.created_time.filter(|time| derived.all(|other| other != *time))
+    }
+
+    fn created(&self, history: &History, rank: &Rank) -> Created {
+        if history.view.created_time.is_none() || self.to.created_time.is_none() {
+            return Created::Undeclared;
+        }
+        // Created times that were derived in different calendars stand for the same one.
+        match (self.stated(rank), self.created_rule.map(|rule| rule.in_each_calendar(rank.event_time))) {
+            (stated, Some([utc, local])) if stated.is_none_or(|time| time == local) => Created::At(utc),
+            (stated, _) => stated.map_or(Created::Null, Created::At),
         }
     }
+
+    /// The created time by which a row without one ranks. If its version had none, that is its commit time, as in a fill.
+    fn implied_created(&self, created: Created, rank: Rank) -> Option<TimestampUs> {
+        let order = match created {
+            Created::Null => RowOrder::in_revision(&self.to, Revision::LATEST),
+            Created::Undeclared if self.to.known_after().is_none() => RowOrder::Events,
+            _ => return None,
+        };
+        order.key(rank, &self.corrections).created_time
+    }
 }
 
-/// The positions of the canonical columns, and of the commit time.
-fn all_columns(view: &ViewDefinition) -> Vec<usize> {
-    (0..history_schema(view).fields().len()).collect()
+impl Copies {
+    /// `views` has a version for each history that is read.
+    fn of(meta: &Meta, views: &[&ViewDefinition]) -> Self {
+        let is_read = |history| views.iter().any(|view| view.history == history);
+        let copies = meta.loads().filter(|(_, load)| is_read(load.history)).filter_map(|(_, load)| {
+            let filled = load.filled_from?;
+            let from = meta.catalog().view_by_id(filled.view)?;
+            let origin = match is_read(from.history) && !load.fills_values() {
+                true => Origin::Copied,
+                false => Origin::Unknown(filled.up_to),
+            };
+            let copied = Copied { from: from.history, up_to: filled.up_to, origin };
+            // The rows of another view are new to this one.
+            views
+                .iter()
+                .any(|view| view.name == from.name)
+                .then_some(((load.history, load.commit_time), copied))
+        });
+        Self(copies.collect())
+    }
+
+    fn get(&self, history: &History, rank: &Rank) -> Option<Copied> {
+        self.0.get(&(history.view.history, rank.commit_time)).copied()
+    }
 }
 
-/// The last column of some rows.
-fn commit_times(rows: &RecordBatch) -> &[i64] {
-    rows.column(rows.num_columns() - 1).as_primitive::<TimestampMicrosecondType>().values()
+/// Whether a service, a derived view or a node of an earlier release ranks the rows of a history with a missing created time as the lowest.
+fn is_read_in_stored_order(meta: &Meta, history: HistoryId) -> bool {
+    let catalog = meta.catalog();
+    let served = catalog.live_services().flat_map(|service| &service.features).map(|feature| feature.view);
+    let queried = catalog.views().filter(|view| view.derived().is_some()).flat_map(|view| view.inputs());
+    let mut read = served.chain(queried).filter_map(|id| catalog.view_by_id(id));
+    meta.level() < Level::REVISIONS
+        || read.any(|view| view.history == history && RowOrder::of(view) == RowOrder::Stored)
 }
 
-/// The fingerprints of some columns. Those that Arrow cannot encode as bytes do not count.
-fn fingerprints(rows: &RecordBatch, positions: impl Iterator<Item = usize>) -> Result<Vec<Fingerprint>> {
-    let field = |column: &ArrayRef| SortField::new(column.data_type().clone());
-    let columns = positions.map(|position| rows.column(position).clone());
-    let columns: Vec<ArrayRef> =
-        columns.filter(|column| RowConverter::supports_fields(&[field(column)])).collect();
-    let encoded = RowConverter::new(columns.iter().map(field).collect())?.convert_columns(&columns)?;
-    let of =
-        |bytes: &[u8]| *Hash::of(bytes).as_bytes().first_chunk().expect("invariant: a hash has 32 bytes");
-    Ok(encoded.iter().map(|row| of(row.data())).collect())
+/// `versions` are in ascending order.
+fn newest_of_histories(versions: Vec<&ViewDefinition>) -> impl Iterator<Item = &ViewDefinition> {
+    versions.into_iter().map(|view| (view.history, view)).collect::<BTreeMap<_, _>>().into_values()
 }

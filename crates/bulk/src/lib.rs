@@ -15,6 +15,8 @@ mod side_rows;
 mod slicer;
 
 pub use copied::same_feature;
+#[doc(hidden)]
+pub use held_rows::Decision;
 pub use held_rows::{Fate, HeldRows};
 pub use range_writer::RangeWriter;
 pub use screen::{HeldView, Screen, Screened};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{BooleanBufferBuilder, RecordBatch},
+    array::{ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder, RecordBatch, StringArray},
     buffer::BooleanBuffer,
 };
 use lineate_replica::{
@@ -11,9 +11,13 @@ use lineate_replica::{
     rules::{self, Breaches, Rules, Verdict},
 };
 use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::watches::BROKEN_RULES;
 use lineate_types::ViewDefinition;
 
-use crate::TakeRows;
+use crate::{
+    TakeRows,
+    held_rows::{MARKER, WriteOrder},
+};
 
 /// Decides about one batch after the other.
 #[derive(Default)]
@@ -24,6 +28,15 @@ pub struct Screen {
     pub held: Option<HeldView>,
     /// Which of the rows the rules have stopped for another version, from the next one on.
     stopped_before: Option<BooleanBuffer>,
+    /// `None` if there are no rules.
+    judged: Option<JudgedView>,
+}
+
+/// The version whose rules decide.
+struct JudgedView {
+    schema: ViewSchema,
+    erased: ErasedEntities,
+    order: WriteOrder,
 }
 
 /// The view that gets the held rows.
@@ -57,7 +70,12 @@ impl Screen {
             schema: ViewSchema::of(held),
             erased: erased.of_view(replica, held),
         });
-        Ok(Self { rules, held, stopped_before: None })
+        let judged = rules.is_some().then(|| JudgedView {
+            schema: ViewSchema::of(view),
+            erased: erased.of_view(replica, view),
+            order: WriteOrder::new(view),
+        });
+        Ok(Self { rules, held, stopped_before: None, judged })
     }
 
     /// The same, but rows that would be held are refused.
@@ -71,7 +89,8 @@ impl Screen {
         Self { stopped_before: stopped, ..Self::default() }
     }
 
-    /// Screens the next rows. If rows can be held, appends to `stopped` which of them are not kept.
+    /// Screens the next rows. If there are rules, appends to `stopped` which of them no version gets. Rows of erased keys are not
+    /// judged, and the caller must leave them out.
     ///
     /// # Errors
     /// They have other columns.
@@ -84,9 +103,23 @@ impl Screen {
             return rules::without(&rows, &own).map(all);
         }
         let Some(rules) = &self.rules else { return Ok(all(rows)) };
-        let Verdict { kept, held, is_stopped, breaches } = rules.judge(rows)?;
+        let staying = self.judged.as_ref().map(|view| view.erased.staying(&rows, &view.schema));
+        let is_erased = staying.transpose()?.flatten().map(|stays| !stays.values());
+        // Rules do not judge deletions.
+        let rows = is_erased.iter().try_fold(rows, |rows, marks| as_deletions(&rows, marks))?;
+        let Verdict { kept, mut held, is_stopped, breaches } = rules.judge(rows.clone())?;
+        stopped.append_buffer(&is_erased.map_or_else(|| is_stopped.clone(), |marks| &marks | &is_stopped));
         let Some(view) = &self.held else { return Ok(Screened { kept, held: None, breaches }) };
-        stopped.append_buffer(&is_stopped);
+        let markers = self.judged.as_mut().map(|view| view.order.markers(&rows, &is_stopped)).transpose()?;
+        if let Some(markers) = markers.filter(BooleanBuffer::has_true) {
+            let wanted = &markers | &is_stopped;
+            let mut broken = held.iter().filter_map(|held| view.broken_rules(held)).flatten();
+            let names = wanted
+                .set_indices()
+                .map(|row| if markers.value(row) { Some(MARKER) } else { broken.next()? });
+            let names = Arc::new(StringArray::from(names.collect::<Vec<_>>()));
+            held = rules.as_held(&rules::without(&as_deletions(&rows, &markers)?, &!&wanted)?, names)?;
+        }
         let held = held.map(|rows| view.erased.leave_out(rows, &view.schema)).transpose()?;
         Ok(Screened { kept, held: held.map(|(rows, _)| rows).filter(|rows| rows.num_rows() > 0), breaches })
     }
@@ -101,6 +134,10 @@ impl Screen {
         breaches: &mut Breaches,
         hold: &mut TakeRows<'_>,
     ) -> Result<RecordBatch> {
+        let rows = match &self.judged {
+            Some(view) => view.erased.leave_out(rows, &view.schema)?.0,
+            None => rows,
+        };
         let screened = self.next(rows, &mut BooleanBufferBuilder::new(0))?;
         breaches.add(screened.breaches, None);
         self.rules.iter().try_for_each(|rules| rules.check(breaches, true, ""))?;
@@ -112,4 +149,18 @@ impl Screen {
     pub fn notices(&self, breaches: &Breaches) -> Vec<lineate_intake::Notice> {
         self.rules.iter().flat_map(|rules| rules.notices(breaches, "")).collect()
     }
+}
+
+impl HeldView {
+    fn broken_rules<'r>(&self, rows: &'r RecordBatch) -> Option<&'r StringArray> {
+        rows.column(self.schema.features().start + self.view.feature(BROKEN_RULES)?.0).as_string_opt()
+    }
+}
+
+/// Turns the marked ones of some canonical rows into deletions, which keep their values.
+fn as_deletions(rows: &RecordBatch, marks: &BooleanBuffer) -> Result<RecordBatch> {
+    let (deleted, others) =
+        rows.columns().split_last().expect("invariant: canonical rows end with `__deleted`");
+    let deleted: ArrayRef = Arc::new(BooleanArray::from(deleted.as_boolean().values() | marks));
+    Ok(RecordBatch::try_new(rows.schema(), [others, &[deleted]].concat())?)
 }

@@ -6,7 +6,7 @@ use lineate_proto::v1::{
 };
 
 use crate::{
-    Client, Result,
+    Client, Error, Result,
     change::Change,
     connect::service,
     work::{follow_again_if_known, follow_if_known},
@@ -37,16 +37,60 @@ impl Client {
         files: Vec<DefinitionFile>,
         on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
-        let call = || {
-            let mut catalog = service!(self, catalog_client::CatalogClient);
-            let request = ApplyRequest { files: files.clone(), plan_only: true, ..ApplyRequest::default() };
-            async move { catalog.plan_with_progress(request).await }
-        };
-        let planned = follow_again_if_known(&self.retry(), call, on_progress).await?;
-        match planned {
+        match self.follow_plan(&files, false, on_progress).await? {
             Some(plan) => Ok(plan),
             None => self.plan(files).await,
         }
+    }
+
+    /// Like [`Self::plan_with_progress`], but the definitions that a correction could affect get a version with the latest revision.
+    ///
+    /// # Errors
+    /// Those of [`Self::plan`], or a node does not know that revision.
+    pub async fn plan_upgrade(
+        &self,
+        files: Vec<DefinitionFile>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Plan> {
+        let planned = self.follow_plan(&files, true, on_progress).await?;
+        planned.filter(|plan| plan.latest_revision > 0).ok_or_else(|| {
+            Error::from(tonic::Status::failed_precondition(
+                "the server knows no revisions; upgrade all nodes before the definitions",
+            ))
+        })
+    }
+
+    /// Applies what [`Self::plan_upgrade`] plans. `confirmed` is that plan, if its changed answers are accepted.
+    ///
+    /// # Errors
+    /// Those of [`Self::plan_upgrade`] and [`Self::apply_confirmed`].
+    pub async fn apply_upgrade(
+        &self,
+        files: Vec<DefinitionFile>,
+        confirmed: Option<&Plan>,
+        mut on_progress: impl FnMut(Progress),
+    ) -> Result<Plan> {
+        if confirmed.is_none() {
+            // An older server would apply the files without upgrading them.
+            self.plan_upgrade(files.clone(), &mut on_progress).await?;
+        }
+        self.follow_apply(files, confirmed, true, on_progress).await
+    }
+
+    /// Returns `None` if the server reports no progress.
+    async fn follow_plan(
+        &self,
+        files: &[DefinitionFile],
+        upgrade: bool,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Option<Plan>> {
+        let call = || {
+            let mut catalog = service!(self, catalog_client::CatalogClient);
+            let request =
+                ApplyRequest { files: files.to_vec(), plan_only: true, upgrade, ..ApplyRequest::default() };
+            async move { catalog.plan_with_progress(request).await }
+        };
+        follow_again_if_known(&self.retry(), call, on_progress).await
     }
 
     /// Applies definitions as one change and returns what changed.
@@ -76,10 +120,20 @@ impl Client {
         &self,
         files: Vec<DefinitionFile>,
         confirmed: Option<&Plan>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Plan> {
+        self.follow_apply(files, confirmed, false, on_progress).await
+    }
+
+    async fn follow_apply(
+        &self,
+        files: Vec<DefinitionFile>,
+        confirmed: Option<&Plan>,
+        upgrade: bool,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
         let confirmed_version = confirmed.map(|plan| plan.catalog_version);
-        let mut request = ApplyRequest { files, confirmed_version, ..ApplyRequest::default() };
+        let mut request = ApplyRequest { files, confirmed_version, upgrade, ..ApplyRequest::default() };
         let mut change = Change::new(self, "apply", &request)?.streamed();
         loop {
             request.position = change.position().await?;

@@ -14,8 +14,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
     FileOptions, FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest,
-    IngestFile, IngestPlan, IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshReport,
-    RefreshRequest, Session, UploadHold, UploadRequest,
+    IngestFile, IngestPlan, IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshOutdatedReport,
+    RefreshOutdatedRequest, RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -346,6 +346,27 @@ impl Client {
             let request = request.clone();
             let mut store = service!(self, store_client::StoreClient);
             async move { store.refresh(request).await }
+        };
+        follow_again(&self.retry().patient(), refresh, on_progress).await
+    }
+
+    /// Computes the refreshes again that a withdrawal or late rows have outdated: all of the project, or those of a view, of the derived
+    /// views that read it, and of their inputs.
+    ///
+    /// # Errors
+    /// A query fails or its result does not fit, or the server is unavailable. The refreshes before that stay.
+    pub async fn refresh_outdated(
+        &self,
+        view: Option<&str>,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<RefreshOutdatedReport> {
+        let refresh = || {
+            let request = RefreshOutdatedRequest {
+                project: self.listed(""),
+                view: self.reference(view.unwrap_or_default()),
+            };
+            let mut views = service!(self, derived_views_client::DerivedViewsClient);
+            async move { views.refresh_outdated(request).await }
         };
         follow_again(&self.retry().patient(), refresh, on_progress).await
     }

@@ -37,6 +37,7 @@ work_event!(IngestPlanEvent, ingest_plan_event, Report, IngestPlan);
 work_event!(FillValuesEvent, fill_values_event, Report, FillValuesReport);
 work_event!(FillEvent, fill_event, Report, FillReport);
 work_event!(RefreshEvent, refresh_event, Report, RefreshReport);
+work_event!(RefreshOutdatedEvent, refresh_outdated_event, Report, RefreshOutdatedReport);
 work_event!(WithdrawEvent, withdraw_event, Report, WithdrawalReport);
 work_event!(CreateDatasetEvent, create_dataset_event, Dataset, Dataset);
 work_event!(VerifyDatasetEvent, verify_dataset_event, Report, VerifyReport);

@@ -106,7 +106,7 @@ impl Dialect {
             Change::Numbers(_) => self.stated.decimal_mark.is_some(),
             Change::Order(_) => self.stated.date_order.is_some(),
             Change::Absent => self.allows_absent,
-            Change::StatedNulls | Change::Formatted | Change::Zoned => true,
+            Change::StatedNulls | Change::Formatted | Change::FutureYears | Change::Zoned => true,
             _ => false,
         };
         if self.tolerance != Tolerance::Lenient && !is_stated {
@@ -200,6 +200,8 @@ pub(crate) enum Change {
     Times,
     Order(DateOrder),
     Formatted,
+    /// Years of two digits, which are in the future as `strptime` reads them.
+    FutureYears,
     Zoned,
     NumbersForDates,
     RoundedDown,
@@ -246,6 +248,7 @@ impl Change {
             Self::Numbers(None) => ("numbers", "in groups"),
             Self::Times => ("times", "usual spellings"),
             Self::Formatted => ("times", "stated format"),
+            Self::FutureYears => ("years", "of two digits, in the future"),
             Self::Zoned => ("times", "stated zone"),
             Self::NumbersForDates => ("times", "numbers"),
             Self::RoundedDown => ("times", "rounded down"),
@@ -288,6 +291,7 @@ impl fmt::Display for Change {
             Self::Quoted => "text read as numbers or booleans",
             Self::Times => "times read in another spelling than 2013-06-01T12:00:00Z",
             Self::Formatted => "times read in the stated format",
+            Self::FutureYears => "some years of two digits read as in the future, such as 62 as 2062; if they are in the last century, write four digits",
             Self::Zoned => "times without a zone read in the stated one",
             Self::NumbersForDates => "numbers read as dates",
             Self::RoundedDown => "times finer than a microsecond rounded down",

@@ -30,6 +30,7 @@
 
 mod arrow_columns;
 mod conversion_error;
+mod created_times;
 mod dialect;
 mod digit_dates;
 mod empty;
@@ -41,6 +42,7 @@ mod keys;
 mod leaf_types;
 mod names;
 mod notices;
+mod null_size;
 mod pandas_types;
 mod partitions;
 mod rows;
@@ -51,9 +53,10 @@ mod text;
 mod unpacked;
 pub mod values;
 
+pub use created_times::{Calendar, CreatedTimeRule};
 pub use dialect::check_file_options;
 pub use file_schema::FileSchema;
-pub use files::{FileFormat, ForeignFile, IntakeBatches, Read, is_json_lines, read_ahead};
+pub use files::{FileFormat, ForeignFile, IntakeBatches, Read, RowOrder, is_json_lines, read_ahead};
 pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::{Reading, folded};

@@ -24,6 +24,9 @@ use crate::{
 /// The key of a schema's metadata under which pandas describes a data frame.
 const PANDAS: &str = "pandas";
 
+/// The columns in which change feeds say what happened to a row: of Delta Lake, Iceberg and BigQuery, of Snowflake, and of SQL Server.
+const CHANGE_COLUMNS: [&str; 3] = ["_change_type", "metadata$action", "__$operation"];
+
 /// The hint about a deletion of an event that lacks a feature.
 pub(crate) const WHOLE_DELETIONS: &str =
     "; the deletion of an event needs them, too, with the values that the event has";
@@ -97,6 +100,21 @@ pub(crate) fn is_row_index(name: &str) -> bool {
     let is_read_back =
         name.strip_prefix("Unnamed: 0").is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     name.is_empty() || name.starts_with("__index_level_") || is_read_back
+}
+
+/// Checks a column that is not in the view.
+///
+/// # Errors
+/// It shows that the rows are changes.
+pub(crate) fn refuse_change_feed(column: &str) -> Result<()> {
+    if !CHANGE_COLUMNS.iter().any(|known| known.eq_ignore_ascii_case(column)) {
+        return Ok(());
+    }
+    Err(Error::Format(format!(
+        "the column `{column}` shows that this is a change feed, whose deleted rows and old values would be served; load the table \
+         itself, or sort the changes by commit, drop the old rows of updates, and replace `{column}` with a boolean column \
+         `{DELETED_COLUMN}`"
+    )))
 }
 
 /// Finds missing columns among others whose names differ only in case and punctuation, if there is no doubt. Returns the names of both.
@@ -234,8 +252,9 @@ impl Intake {
     /// Leaves out a column that is not in the view, with a notice.
     ///
     /// # Errors
-    /// The reading is strict, or the name looks like a mistyped tombstone mark.
+    /// The reading is strict, or the name looks like a mistyped tombstone mark or is that of a change feed.
     pub(crate) fn leave_out(&self, name: &str, is_index: bool) -> Result<()> {
+        refuse_change_feed(name)?;
         if is_index || !name.is_empty() && is_row_index(name) {
             self.notices().add(NoticeKind::Ignored, name, "the index of a data frame, which is left out");
             return Ok(());

@@ -15,12 +15,10 @@ use lineate_segment::{
     run::column_bytes,
     schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
-use lineate_types::{
-    DataType, EventIdentity, KeyType, KnownAfter, Name, TimestampUs, ViewDefinition, limits,
-};
+use lineate_types::{DataType, EventIdentity, KeyType, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
-    Error, Notices, Reading, Result,
+    Calendar, CreatedTimeRule, Error, Notices, Reading, Result,
     arrow_columns::{ConversionOptions, convert},
     conversion_error::{ConversionError, RowNumbers},
     dialect::{Dialect, Tolerance},
@@ -29,6 +27,9 @@ use crate::{
     pandas_types, partitions,
     survey::Load,
 };
+
+/// The source of the feature with the broken rules, which only a view with held rows has.
+const FROM_RULES: &str = "lineate:rules";
 
 /// Reads foreign rows into one view version, and keeps the notices about them. A clone is cheap, and shares the notices.
 #[derive(Debug, Clone)]
@@ -41,7 +42,7 @@ pub struct Intake {
     naive_times_are_utc: bool,
     may_round: bool,
     /// How long after its event time a row is known that has no created time.
-    known_after: Option<KnownAfter>,
+    known_after: Option<CreatedTimeRule>,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
@@ -69,7 +70,7 @@ pub(crate) struct Column {
 impl Intake {
     /// Creates an intake for a view version.
     pub fn new(view: &ViewDefinition) -> Self {
-        let known_after = view.known_after();
+        let known_after = CreatedTimeRule::of(view, Calendar::Local);
         let column = |name: &Name, data_type, nullable| Column {
             name: name.to_string(),
             data_type,
@@ -129,6 +130,20 @@ impl Intake {
         Self { may_round, ..self }
     }
 
+    /// Returns the same intake, which derives created times in this calendar.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_calendar(self, calendar: Calendar) -> Self {
+        Self { known_after: self.known_after.map(|rule| rule.with_calendar(calendar)), ..self }
+    }
+
+    /// Returns the same intake for a client. It leaves missing created times to the server, which knows their calendar.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_deriving_created_times(self) -> Self {
+        Self { known_after: None, ..self }
+    }
+
     /// Returns the same intake for events that are also kept by the keys in some stored columns.
     #[must_use]
     pub fn with_second_keys(self, columns: &[Name]) -> Self {
@@ -136,11 +151,12 @@ impl Intake {
     }
 
     /// Returns the same intake for rows that are pushed. Events can lack their created time then, which means the commit time. Files
-    /// need it, because their events were known long before they are loaded.
+    /// need it, because their events were known long before they are loaded. A deletion that discards held rows can lack it, too.
     #[must_use]
     pub fn for_pushes(self) -> Self {
         let mut columns = self.columns.to_vec();
-        let created_time = self.schema.created_time().filter(|_| self.identity.is_some());
+        let holds_rows = columns.iter().any(|column| column.source.as_deref() == Some(FROM_RULES));
+        let created_time = self.schema.created_time().filter(|_| self.identity.is_some() || holds_rows);
         if let Some(column) = created_time.and_then(|position| columns.get_mut(position)) {
             column.is_derived = true;
         }
@@ -210,6 +226,11 @@ impl Intake {
         let rows = RowNumbers::From(first_row);
         let mut columns: Vec<ArrayRef> = Vec::with_capacity(self.columns.len() + 1);
         let (mut bytes, limit) = (0, limits::INTAKE_COLUMN_BYTES as u64);
+        // Absent columns take memory, too.
+        let actual = self.least_row_bytes().saturating_mul(foreign.num_rows() as u64);
+        if actual > limit {
+            return Err(Error::LimitExceeded { what: "bytes of an unpacked batch", actual, limit });
+        }
         for (column, position) in self.columns.iter().zip(&found.columns) {
             let found_at = |at: usize| foreign.columns().get(at).zip(foreign.schema_ref().fields().get(at));
             let converted = match position.map(found_at) {
@@ -247,6 +268,11 @@ impl Intake {
     /// Those of [`Intake::convert`].
     pub fn rows_of_batch(&self, foreign: &RecordBatch, first_row: u64) -> Result<CanonicalRows> {
         CanonicalRows::check(self.convert(foreign, first_row)?, &self.schema)
+    }
+
+    /// The memory of a row whose values are all null.
+    pub(crate) fn least_row_bytes(&self) -> u64 {
+        self.columns.iter().map(|column| crate::null_size::null_bytes(&column.data_type)).sum()
     }
 
     /// Returns the name of the view version for error messages.
@@ -390,12 +416,24 @@ impl Intake {
         let (Some(events), Some(created)) = (times(self.schema.event_time()), times(position)) else {
             return;
         };
-        let follows = |event: i64| after.created_time(TimestampUs(event)).0;
+        let (mut is_delayed, in_stated_zone) =
+            (false, self.dialect.zone.map(|zone| after.with_zone(Some(zone))));
+        let mut follows = |event: i64| {
+            let by_view = after.created_time(TimestampUs(event));
+            let stated = in_stated_zone.map_or(by_view, |rule| rule.created_time(TimestampUs(event)));
+            is_delayed |= stated > by_view;
+            by_view.max(stated).0
+        };
         let completed: TimestampMicrosecondArray = events
             .iter()
             .zip(created)
-            .map(|(event, created)| created.or_else(|| event.map(follows)))
+            .map(|(event, created)| created.or_else(|| event.map(&mut follows)))
             .collect();
+        if is_delayed {
+            let why = "some rows count as known later than the view says, because their period ends later in the stated time zone; set \
+                       `time_zone` in the view's `files`, so that corrections and fills count alike";
+            self.notices.add(crate::NoticeKind::Converted, "", why);
+        }
         if let Some(column) = columns.get_mut(position) {
             *column = Arc::new(completed.with_timezone("UTC"));
         }

@@ -188,9 +188,25 @@ impl Survey {
         of_file.or_else(|| self.of_load().of(column).mark).or_else(|| self.of_load().common_mark()).only()
     }
 
-    /// The decimal mark in the first rows of a column.
+    /// The decimal mark that a column shows in this file, or else a comma if the other columns have one. If these have points in the
+    /// first rows, no more are read.
     pub(crate) fn first_mark(&self, column: &str) -> Option<DecimalMark> {
-        self.own(column, FIRST_ROWS, |found| found.mark != Shown::Neither).of(column).mark.only()
+        let up_to = |rows| self.own(column, rows, |found| found.mark != Shown::Neither);
+        let first = up_to(FIRST_ROWS);
+        let has_points = first.common_mark() == Shown::Only(DecimalMark::Point);
+        let found = if has_points { first } else { up_to(u64::MAX) };
+        match found.of(column).mark {
+            Shown::Neither => found.common_mark().only().filter(|mark| *mark == DecimalMark::Comma),
+            own => own.only(),
+        }
+    }
+
+    /// Whether a column has not shown its mark, while another column of the file has decimal commas, even one that is left out.
+    pub(crate) fn is_beside_commas(&self, column: &str) -> bool {
+        let own = self.own(column, FIRST_ROWS, |found| found.mark != Shown::Neither).of(column).mark;
+        let pass = self.own.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut others = pass.iter().flat_map(|pass| &pass.evidence).filter(|other| !other.has_others);
+        own == Shown::Neither && others.any(|other| other.mark == Shown::Only(DecimalMark::Comma))
     }
 
     /// Notes that a point was taken for the decimal mark without evidence, or else that a comma is one. Returns false if the load has both.
@@ -239,8 +255,7 @@ impl Survey {
             }
         }
         // The other columns only count if this one shows nothing.
-        let only =
-            position.filter(|at| most_rows < u64::MAX || pass.evidence.get(*at).is_some_and(&is_enough));
+        let only = position.filter(|at| pass.evidence.get(*at).is_some_and(&is_enough));
         match only.and_then(|at| pass.evidence.get(at)) {
             Some(evidence) => found.add(column, *evidence),
             None => pass.add_to(&mut found, self),

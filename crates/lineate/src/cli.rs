@@ -3,7 +3,7 @@
 use std::{env, io::Write, path::PathBuf, process::ExitCode};
 
 use clap::{
-    Args, Parser,
+    Args, CommandFactory, FromArgMatches, Parser,
     builder::styling::{AnsiColor, Styles},
     error::ErrorKind,
 };
@@ -13,6 +13,7 @@ use lineate_types::{DurationUs, Name, TimestampUs};
 
 use crate::{
     command::Command,
+    local_path,
     output::{Format, failure},
 };
 
@@ -78,6 +79,18 @@ pub(crate) struct Global {
     pub(crate) format: Format,
 }
 
+/// Parses the command line of this process.
+///
+/// # Errors
+/// It is invalid or asks for help, or a path in it or in the environment is a URL.
+pub(crate) fn parse() -> Result<Cli, clap::Error> {
+    let mut matches = Cli::command().try_get_matches()?;
+    local_path::check_arguments(&matches)
+        .and_then(|()| local_path::check_environment(env::var_os))
+        .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut Cli::command()))
+}
+
 /// Parses a time of an option. A date means 00:00 UTC, as in labels.
 pub(crate) fn time(text: &str) -> Result<TimestampUs, String> {
     let with = |suffix: &str| format!("{text}{suffix}").parse::<TimestampUs>();
@@ -130,13 +143,47 @@ fn asks_for_json(arguments: impl Iterator<Item = String>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_path_argument_refuses_urls() {
+        let (mut commands, mut paths) = (vec![(Cli::command(), Vec::new())], 0);
+        while let Some((command, mut words)) = commands.pop() {
+            words.push(command.get_name().to_owned());
+            commands.extend(command.get_subcommands().map(|inner| (inner.clone(), words.clone())));
+            for argument in command.get_arguments() {
+                let mut names = argument.get_value_names().into_iter().flatten();
+                if !names.any(|name| ["FILE", "DIR", "PATH"].contains(&name.as_str())) {
+                    continue;
+                }
+                let before: Vec<String> = match argument.get_long() {
+                    Some(long) => vec![format!("--{long}")],
+                    None => command
+                        .get_positionals()
+                        .take_while(|other| *other != argument)
+                        .map(|_| "name".into())
+                        .collect(),
+                };
+                for (path, is_url) in [
+                    ("s3://bucket/a.csv", true),
+                    ("gs:/a.csv", true),
+                    ("./s3:/a.csv", false),
+                    ("C:/a.csv", false),
+                ] {
+                    let line = [&words[..], &before, &[path.to_owned()]].concat();
+                    // Other required arguments are missing.
+                    let matches = Cli::command().ignore_errors(true).get_matches_from(&line);
+                    assert_eq!(local_path::check_arguments(&matches).is_err(), is_url, "{line:?}");
+                }
+                paths += 1;
+            }
+        }
+        assert!(paths > 30, "{paths}");
     }
 
     #[test]

@@ -67,6 +67,7 @@ pub(crate) fn token(global: &Global, environment: Environment<'_>) -> Result<Opt
 /// The token itself, or `@FILE`, which keeps it out of the list of processes.
 fn read_token(text: &str) -> Result<Token, Error> {
     let Some(path) = text.strip_prefix('@') else { return Ok(Token::new(text)?) };
+    crate::local_path::check(path).map_err(Error::Usage)?;
     let unread = |source| Error::File { action: "read", path: path.into(), source };
     Ok(Token::new(&fs::read_to_string(path).map_err(unread)?)?)
 }

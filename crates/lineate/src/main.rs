@@ -20,6 +20,7 @@ mod connection;
 mod entity;
 mod error;
 mod inputs;
+mod local_path;
 mod objects;
 mod output;
 mod rows;
@@ -32,8 +33,6 @@ mod yaml_text;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 fn main() -> ExitCode {
     allocator::keep_free_memory();
     // If this fails, fewer segments and connections are open at once.
@@ -41,7 +40,7 @@ fn main() -> ExitCode {
     if let Some(code) = this_build::run_as_executor() {
         return code;
     }
-    let cli = match cli::Cli::try_parse() {
+    let cli = match cli::parse() {
         Ok(cli) => cli,
         Err(refusal) => return cli::refuse(&refusal),
     };

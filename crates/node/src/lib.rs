@@ -69,7 +69,11 @@ pub use write::{
 
 /// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.
 pub mod expressions {
+    #[doc(hidden)]
+    pub use lineate_replica::expressions::review;
     pub use lineate_replica::expressions::{CompileExpression, CompiledExpression, Expression};
+    #[doc(hidden)]
+    pub use lineate_replica::expressions::{Review, failures, revision_of, with_revision};
 }
 
 /// The interface to the other nodes of a cluster. `lineate-server` implements it over the network.

@@ -15,7 +15,7 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
-use lineate_types::{Name, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{Name, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Node, Result, api::Progress};
@@ -57,7 +57,9 @@ pub struct Derivation {
     pub views: Vec<ViewDefinition>,
     /// The time.
     pub at: TimestampUs,
+    revision: Revision,
     found: Mutex<FoundInputs>,
+    warnings: Mutex<BTreeSet<String>>,
 }
 
 /// What the query engine has found out about the query of a derived view.
@@ -195,8 +197,26 @@ impl Query {
 }
 
 impl Derivation {
-    pub(crate) fn new(views: Vec<ViewDefinition>, at: TimestampUs) -> Arc<Self> {
-        Arc::new(Self { views, at, found: Mutex::default() })
+    pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
+        Arc::new(Self { views, at, revision, found: Mutex::default(), warnings: Mutex::default() })
+    }
+
+    /// The rules by which the query is read.
+    #[doc(hidden)]
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// What the author should know about the operators of the query. Only [`SqlEngine::plan`] finds that.
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    /// Sets [`Self::warnings`].
+    #[doc(hidden)]
+    pub fn warn(&self, warnings: BTreeSet<String>) {
+        *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
     }
 
     /// What is known about the query so far.

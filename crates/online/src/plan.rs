@@ -18,13 +18,13 @@ use lineate_replica::{
 use lineate_segment::ipc::encode_schema;
 use lineate_state::{catalog::Catalog, meta::Meta};
 use lineate_types::{
-    DataType, Hash, HistoryId, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, VersionedName,
+    DataType, Hash, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, VersionedName,
     ViewDefinition, limits,
 };
 
 use crate::{
     row::Cell,
-    table::{HotHistory, HotTable, Table},
+    table::{HotHistory, HotTable, Table, TableId},
 };
 
 /// Larger replies are made from copies of the rows, so that the hot tables are not locked for long. This is the size for which making one
@@ -108,7 +108,7 @@ impl LookupPlan {
         let key_columns = service.key_columns().ok();
         // All lookups lock tables in the order of their ids. With different orders, two lookups could deadlock,
         // because a waiting writer blocks new readers.
-        let served: BTreeSet<HistoryId> = service.views.iter().map(|view| view.view.history).collect();
+        let served: BTreeSet<TableId> = service.views.iter().map(|view| TableId::of(&view.view)).collect();
         let tables: Vec<Arc<HotHistory>> = served.into_iter().filter_map(|id| hot.history(id)).collect();
         let mut views = Vec::new();
         let sent_parts = |view: &ViewPlan| -> Vec<usize> {
@@ -122,7 +122,7 @@ impl LookupPlan {
         columns.resize_with(service.stored_features(), || None);
         for (number, view) in service.views.iter().enumerate() {
             let missing = || Error::Internal(format!("there is no table for the rows of {}", view.view));
-            let rows = hot.table(view.view.history).ok_or_else(missing)?;
+            let rows = hot.table(TableId::of(&view.view)).ok_or_else(missing)?;
             let layout = rows.layout();
             for (position, field) in view.columns.iter().zip(view.features.fields()) {
                 let cell = layout.cell(field.name()).ok_or_else(missing)?.clone();
@@ -131,7 +131,7 @@ impl LookupPlan {
                 }
             }
             let planned_key = |from: &KeyFromFeature| {
-                let source = hot.table(service.views.get(from.view)?.view.history)?;
+                let source = hot.table(TableId::of(&service.views.get(from.view)?.view))?;
                 let cell = source.layout().cell(from.feature.name())?.clone();
                 let key_type = view.view.keys.get(from.key)?.key_type;
                 Some(PlannedKey { key: from.key, key_type, view: from.view, cell })
@@ -140,7 +140,7 @@ impl LookupPlan {
             views.push(PlannedView {
                 name: view.view.to_string(),
                 rows,
-                table: tables.iter().position(|table| table.id == view.view.history),
+                table: tables.iter().position(|table| table.table_id() == TableId::of(&view.view)),
                 keys: position_of(&mut key_makers, sent_parts(view), |one, other| one == other),
                 key_features: key_features.ok_or_else(missing)?,
             });
@@ -315,6 +315,7 @@ fn service_of(
         version: 0,
         features: features.iter().map(resolve).collect::<Result<_>>()?,
         on_demand: None,
+        revision: lineate_types::Revision::FIRST,
     })
 }
 
@@ -326,7 +327,7 @@ fn served_view<'c>(
     name: &Name,
 ) -> Result<&'c ViewDefinition> {
     let newest = catalog.view(project, &VersionedName { name: name.clone(), version: None })?;
-    let is_served = |view: &ViewDefinition| hot.table(view.history).is_some();
+    let is_served = |view: &ViewDefinition| hot.table(TableId::of(view)).is_some();
     if is_served(newest) {
         return Ok(newest);
     }

@@ -11,6 +11,7 @@ use lineate_segment::{
     Rank,
     matcher::Visibility,
     run::{CommitTimes, RunKeys},
+    versions::RowOrder,
 };
 use lineate_types::{DurationUs, TimestampUs};
 
@@ -75,11 +76,16 @@ impl<P> Skyline<P> {
         if wide.until > now { wide } else { skyline(now) }
     }
 
-    /// Merges skylines of the same key. All of them must start at or before `from`.
-    pub(crate) fn merge(parts: Vec<Self>, from: TimestampUs, most: usize) -> Self {
+    /// Merges skylines of the same key. All of them must start at or before `from`. Rows are compared by `key`.
+    pub(crate) fn merge(
+        parts: Vec<Self>,
+        key: impl Fn(Rank) -> Rank,
+        from: TimestampUs,
+        most: usize,
+    ) -> Self {
         let until = parts.iter().map(|part| part.until).min().unwrap_or(FOREVER);
         let mut rows: Vec<Contender<P>> = parts.into_iter().flat_map(|part| part.rows).collect();
-        rows.sort_unstable_by_key(|row| Reverse(row.rank));
+        rows.sort_unstable_by_key(|row| Reverse(key(row.rank)));
         Self::of(rows, from, until, most)
     }
 }
@@ -102,11 +108,14 @@ impl Skyline<u32> {
     pub(crate) fn of_run(
         run: &RunKeys,
         position: usize,
+        order: RowOrder,
         visibility: &Visibility,
         from: TimestampUs,
         most: usize,
     ) -> Self {
-        let descending = run.rows_of(position).rev().filter_map(|index| {
+        let entries =
+            order.descending(run.rows_of(position).rev(), &visibility.corrections, |index| run.rank(*index));
+        let descending = entries.filter_map(|index| {
             let rank = run.rank(index);
             visibility.includes(rank.commit_time).then(|| Contender {
                 visible_at: visibility.visible_at(&rank),
@@ -234,7 +243,8 @@ mod tests {
                 Contender { visible_at: visibility.visible_at(&rank), rank, deleted: false, place }
             };
             let all = Skyline::of((0..rows).rev().map(contender), TimestampUs(from), FOREVER, most);
-            prop_assert_eq!(Skyline::of_run(&run, 0, &visibility, TimestampUs(from), most), all);
+            let of_run = Skyline::of_run(&run, 0, RowOrder::Stored, &visibility, TimestampUs(from), most);
+            prop_assert_eq!(of_run, all);
         }
 
         #[test]
@@ -247,7 +257,7 @@ mod tests {
                 Skyline::of(all.iter().filter(|row| wanted(row.place)).copied(), from, FOREVER, most)
             };
             let parts = vec![part(&|place| place < cuts.0), part(&|place| place >= cuts.0.min(cuts.1))];
-            let skyline = Skyline::merge(parts, from, most);
+            let skyline = Skyline::merge(parts, |rank| rank, from, most);
             for at in (from.0..14).take_while(|at| *at < skyline.until.0) {
                 prop_assert_eq!(winner(&skyline, at), expected(&all, at), "at {}", at);
             }

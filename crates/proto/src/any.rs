@@ -16,7 +16,7 @@ pub fn pack(name: &str, message: &impl Message) -> Vec<u8> {
 /// The message of this name in the bytes of an `Any`; the type URL may have another host.
 ///
 /// # Errors
-/// The bytes are not `Any`, or it holds another message.
+/// The bytes are not `Any`, or it holds another message, or a request with too many values.
 pub fn unpack<T: Message + Default>(name: &'static str, bytes: &[u8]) -> Result<T, Error> {
     let expected = || format!("expected a google.protobuf.Any of lineate.v1.{name}");
     let any = Any::decode(bytes).map_err(|cause| Error::field(name, format!("{}: {cause}", expected())))?;
@@ -24,6 +24,7 @@ pub fn unpack<T: Message + Default>(name: &'static str, bytes: &[u8]) -> Result<
     if found.strip_prefix("lineate.v1.") != Some(name) {
         return Err(Error::field(name, format!("{}, found `{found}`", expected())));
     }
+    crate::codec::check(|| found.to_owned(), &any.value).map_err(|why| Error::field(name, why))?;
     T::decode(any.value.as_slice()).map_err(|cause| Error::field(name, cause))
 }
 

@@ -96,7 +96,8 @@ impl From<DataFusionError> for Error {
                 None => (ErrorKind::Invalid, cause.to_string()),
             },
             DataFusionError::SQL(cause, _) => (ErrorKind::Invalid, cause.to_string()),
-            DataFusionError::Plan(why) | DataFusionError::Execution(why) => (ErrorKind::Invalid, why.clone()),
+            DataFusionError::Plan(why) => (ErrorKind::Invalid, of_plan(why)),
+            DataFusionError::Execution(why) => (ErrorKind::Invalid, why.clone()),
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
@@ -109,6 +110,19 @@ impl From<DataFusionError> for Error {
         };
         Self::Engine { kind, message }
     }
+}
+
+/// Describes an error of the planner. The command line only keeps the line breaks that are followed by spaces.
+fn of_plan(why: &str) -> String {
+    let message = why.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
+    let wants_length =
+        ["function 'date_diff'", "function 'datediff'", "Interval(MonthDayNano) / ", "Duration(µs) / "];
+    if wants_length.into_iter().any(|sign| why.contains(sign)) {
+        return format!(
+            "{message}\n  For the minutes between two times, write `extract(epoch FROM b - a) / 60`."
+        );
+    }
+    message
 }
 
 /// Describes an error about columns. An unknown name that needs its double quotes was probably meant as text.

@@ -14,16 +14,14 @@
 //! - an executor has one query at a time, so it can be killed without harm to others;
 //! - a query ends when its result is dropped, it is cancelled, or its time is over.
 
-mod durations;
+mod corrections;
 mod error;
 mod executor;
 mod expression;
 mod host;
 mod once;
-mod optional_seconds;
 mod plan_checks;
 mod protocol;
-mod separate_lists;
 mod statement;
 pub mod tasks;
 mod type_limits;

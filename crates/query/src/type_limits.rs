@@ -3,13 +3,11 @@
 //! A null takes as much memory as its type says, so a statement could ask for any amount of it with a list of a given length. And encoding
 //! a result recurses into its types, on threads with small stacks.
 
-use std::sync::Arc;
-
-use arrow::datatypes::{DataType, Field, FieldRef, Fields, TimeUnit};
+use arrow::datatypes::{DataType, FieldRef, Fields};
 use datafusion::{
     error::Result as EngineResult,
     logical_expr::planner::TypePlanner,
-    sql::sqlparser::ast::{self, ArrayElemTypeDef, TimezoneInfo},
+    sql::sqlparser::ast::{self, ArrayElemTypeDef},
 };
 use lineate_types::limits;
 
@@ -28,28 +26,6 @@ impl TypePlanner for TypeLimits {
     fn plan_type_field(&self, written: &ast::DataType) -> EngineResult<Option<FieldRef>> {
         check_written(written, DEPTH).map_err(passed_on)?;
         Ok(None)
-    }
-}
-
-/// Like [`TypeLimits`], and a `TIMESTAMPTZ` is in UTC. The query engine would give it no zone, and its setting for that also changes the
-/// types of `now()` and other functions. On-demand features do without this, because their stored values must not change.
-#[derive(Debug)]
-pub(crate) struct StatementTypes;
-
-impl TypePlanner for StatementTypes {
-    fn plan_type_field(&self, written: &ast::DataType) -> EngineResult<Option<FieldRef>> {
-        let ast::DataType::Timestamp(digits, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) = written else {
-            return TypeLimits.plan_type_field(written);
-        };
-        let unit = match digits {
-            Some(0) => TimeUnit::Second,
-            Some(3) => TimeUnit::Millisecond,
-            Some(6) => TimeUnit::Microsecond,
-            Some(9) | None => TimeUnit::Nanosecond,
-            // The query engine refuses it.
-            Some(_) => return Ok(None),
-        };
-        Ok(Some(Arc::new(Field::new("", DataType::Timestamp(unit, Some("UTC".into())), true))))
     }
 }
 

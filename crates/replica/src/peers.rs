@@ -130,7 +130,8 @@ pub struct LookupPart {
     pub applied_index: u64,
     /// How often the clock of the store was corrected, as far as the node that asks knows. The time of day of the lookup depends on it.
     pub clock_corrections: u64,
-    /// The canonical bytes of the keys, by history. At most `limits::LOAD_KEYS` in all.
+    /// The canonical bytes of the keys, by history. At most `limits::LOAD_KEYS` in all. The highest bit of a history's number asks for
+    /// its rows in the order of events.
     pub keys: Vec<(HistoryId, Vec<Bytes>)>,
 }
 

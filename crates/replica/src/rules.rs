@@ -1,4 +1,4 @@
-//! The rules of a view, compiled for the canonical rows of one of its versions (`docs/checks.md#rules`).
+//! The rules of a view, compiled for the canonical rows of one of its versions (`docs/rules.md`).
 //!
 //! They run before a command exists, so replicas never evaluate them. Null passes, an error counts as broken, and deletions are not judged.
 
@@ -20,12 +20,12 @@ use lineate_state::catalog::{
     watches::{Action, BROKEN_RULES, Rule},
 };
 use lineate_storage::catch_panic;
-use lineate_types::{DataType, Name, ViewDefinition, ViewId};
+use lineate_types::{DataType, Name, Revision, ViewDefinition, ViewId};
 use parking_lot::Mutex;
 
 use crate::{
     Error, Result,
-    expressions::{CompileExpression, Expression, WITHOUT_SQL},
+    expressions::{CompileExpression, Expression, WITHOUT_SQL, with_revision},
 };
 
 /// The rules for the rows of one view version.
@@ -34,6 +34,9 @@ pub struct Rules {
     view: String,
     schema: ViewSchema,
     rules: Vec<CompiledRule>,
+    revision: Revision,
+    /// What each write is told about the rules that only the first revision can read.
+    outdated: Vec<String>,
     /// `None` if no rule holds rows, or no view can take them.
     holding: Option<Holding>,
 }
@@ -86,6 +89,7 @@ struct Breach {
 pub(crate) struct RuleSource {
     pub(crate) catalog_version: u64,
     rules: Vec<Rule>,
+    revision: Revision,
     newest: ViewDefinition,
     held: Vec<ViewDefinition>,
 }
@@ -97,9 +101,9 @@ pub(crate) struct RuleCache(Arc<Mutex<CachedRules>>);
 type CachedRules = (u64, BTreeMap<ViewId, Arc<Rules>>);
 
 impl RuleCache {
-    pub(crate) fn get(&self, catalog_version: u64, view: ViewId) -> Option<Arc<Rules>> {
+    pub(crate) fn get(&self, catalog_version: u64, view: ViewId, revision: Revision) -> Option<Arc<Rules>> {
         let (version, rules) = &*self.0.lock();
-        rules.get(&view).filter(|_| *version == catalog_version).cloned()
+        rules.get(&view).filter(|rules| *version == catalog_version && rules.revision == revision).cloned()
     }
 
     pub(crate) fn keep(&self, catalog_version: u64, view: ViewId, compiled: Arc<Rules>) {
@@ -112,10 +116,11 @@ impl RuleCache {
 }
 
 impl RuleSource {
-    pub(crate) fn of(catalog: &Catalog, view: &ViewDefinition, rules: &[Rule]) -> Self {
+    pub(crate) fn of(catalog: &Catalog, view: &ViewDefinition, rules: &[Rule], revision: Revision) -> Self {
         Self {
             catalog_version: catalog.version(),
             rules: rules.to_vec(),
+            revision,
             newest: catalog.view_versions(&view.project, &view.name).pop().unwrap_or(view).clone(),
             held: catalog.held_versions(view).into_iter().cloned().collect(),
         }
@@ -136,8 +141,19 @@ impl RuleSource {
         lacking.retain(|field| own.iter().all(|(name, _)| name.as_str() != field.name()));
         named.extend(lacking);
         let (named, mut rules) = (Arc::new(Schema::new(named)), Vec::new());
+        let mut outdated = Vec::new();
         for rule in self.rules {
-            let compiled = compile(&rule.check, &named).map_err(|cause| {
+            let read = |revision| compile(&rule.check, &with_revision(&named, revision));
+            // An upgrade must not stop the writes to a view.
+            let compiled = read(self.revision).or_else(|refusal| {
+                let Ok(compiled) = read(Revision::FIRST) else { return Err(refusal) };
+                outdated.push(format!(
+                    "the rule `{}` ({}) can judge rows wrongly until you change it: {refusal}",
+                    rule.name, rule.check
+                ));
+                Ok(compiled)
+            });
+            let compiled = compiled.map_err(|cause| {
                 Error::Invalid(format!(
                     "rule `{}` does not fit {view}: {cause}; write to the newest version",
                     rule.name
@@ -156,7 +172,7 @@ impl RuleSource {
         let holds = rules.iter().any(|compiled| compiled.rule.otherwise == Action::Hold);
         let holding =
             self.held.into_iter().rev().filter(|_| holds).find_map(|held| Holding::of(held, view, &own));
-        Ok(Rules { view: view.to_string(), schema, rules, holding })
+        Ok(Rules { view: view.to_string(), schema, rules, revision: self.revision, outdated, holding })
     }
 }
 
@@ -209,6 +225,15 @@ impl Rules {
     /// The view version that gets the held rows, if a rule holds any.
     pub fn held_view(&self) -> Option<&ViewDefinition> {
         self.holding.as_ref().map(|holding| &holding.view)
+    }
+
+    /// Converts canonical rows to those of [`Self::held_view`], with these values of `broken_rules`.
+    ///
+    /// # Errors
+    /// They have other columns.
+    #[doc(hidden)]
+    pub fn as_held(&self, rows: &RecordBatch, broken: ArrayRef) -> Result<Option<RecordBatch>> {
+        self.holding.as_ref().map(|holding| holding.rows(rows, broken)).transpose()
     }
 
     /// Judges canonical rows.
@@ -286,7 +311,7 @@ impl Rules {
         )))
     }
 
-    /// A notice for each rule that is broken.
+    /// A notice for each rule that is broken or outdated.
     pub fn notices(&self, breaches: &Breaches, file: &str) -> Vec<Notice> {
         let notice = |breach: &Breach| {
             let (Rule { name, check, otherwise, .. }, first) = (breach.rule.as_ref(), breach.first());
@@ -299,7 +324,14 @@ impl Rules {
                 format!("rows that break the rule `{name}` ({check}) are {outcome}, such as {first}");
             Notice { kind, file: file.to_owned(), column: String::new(), message, rows: breach.rows }
         };
-        breaches.0.iter().map(notice).collect()
+        let outdated = self.outdated.iter().cloned().map(|message| Notice {
+            kind: NoticeKind::Broken,
+            file: String::new(),
+            column: String::new(),
+            message,
+            rows: 0,
+        });
+        breaches.0.iter().map(notice).chain(outdated).collect()
     }
 
     fn keys_of(&self, rows: &RecordBatch, row: usize) -> String {

@@ -175,5 +175,6 @@ fn view() -> Result<ViewDefinition> {
         naive_times_are_utc: false,
         sources: None,
         features: (0..5).map(feature).collect::<Result<_>>()?,
+        revision: lineate_types::Revision::FIRST,
     })
 }

@@ -162,6 +162,7 @@ fn view() -> Result<ViewDefinition, Box<dyn Error>> {
         features: (0..4)
             .map(|n| Ok(Feature::new(Name::new(format!("f{n}"))?, DataType::Float64)))
             .collect::<Result<_, Box<dyn Error>>>()?,
+        revision: lineate_types::Revision::FIRST,
     })
 }
 

@@ -27,6 +27,8 @@ pub mod schema;
 pub mod segment;
 pub mod text_numbers;
 mod value_range;
+#[doc(hidden)]
+pub mod versions;
 
 pub use error::{Error, Result};
 pub use rank::Rank;

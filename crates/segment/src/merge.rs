@@ -3,6 +3,7 @@
 //! Compaction writes one segment with all row versions, and commit times as a column. It never changes an answer, because the
 //! winner is the row with the greatest rank, and ranks do not depend on the run.
 
+mod events;
 mod scan;
 
 use std::{ops::Range, sync::Arc, vec::Drain};
@@ -19,6 +20,7 @@ pub use scan::{Scan, ScannedKeys};
 
 use crate::{
     Error, Rank, Result,
+    matcher::Candidate,
     run::{KeyRef, RowSource, RunKeys, batches::batch_bytes},
     schema::ViewSchema,
     segment::{CommitSource, SegmentInfo, SegmentWriter},
@@ -69,7 +71,7 @@ fn merge_rows<'k, E: From<Error>>(
     while let Some(key) = least_key(keys, &heads) {
         let mut rows = RowsOfKey::take(keys, &mut heads, key);
         let mut of_key = 0;
-        while let Some((run, row, rank)) = rows.next(keys) {
+        while let Some((run, Candidate { row, rank, .. })) = rows.next(keys) {
             if !is_wanted(key, &rank) {
                 continue;
             }
@@ -139,9 +141,9 @@ impl RowsOfKey {
         Self { parts }
     }
 
-    /// Returns the run, the row number in it and the rank of the row with the lowest rank. If ranks are equal, the first run
+    /// Returns the row with the lowest rank, and the number of its run. If ranks are equal, the first run
     /// comes first.
-    fn next(&mut self, keys: &[Arc<RunKeys>]) -> Option<(usize, u32, Rank)> {
+    fn next(&mut self, keys: &[Arc<RunKeys>]) -> Option<(usize, Candidate)> {
         let next_of = |part: &RowsOfRun| -> Option<Rank> {
             keys.get(part.run).filter(|_| !part.entries.is_empty()).map(|run| run.rank(part.entries.start))
         };
@@ -154,7 +156,8 @@ impl RowsOfKey {
         let RowsOfRun { run: number, key, entries } = part?;
         let run = keys.get(*number)?;
         let entry = entries.next()?;
-        Some((*number, run.row_number(*key, entry), run.rank(entry)))
+        let row = run.row_number(*key, entry);
+        Some((*number, Candidate { rank: run.rank(entry), row, deleted: run.is_deleted(entry) }))
     }
 }
 
@@ -275,6 +278,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: vec![Feature::new(name("text"), "string".parse().expect("a type"))],
+            revision: lineate_types::Revision::FIRST,
         }
     }
 

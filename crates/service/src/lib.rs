@@ -30,6 +30,8 @@ pub mod erasure;
 mod error;
 pub mod health;
 pub mod http;
+#[doc(hidden)]
+pub mod json_size;
 pub mod ledger;
 pub mod lineage;
 pub mod lookup;

@@ -53,6 +53,7 @@ pub(crate) const METHODS: &[&str] = &[
     "/lineate.v1.Datasets/List",
     "/lineate.v1.Datasets/Show",
     "/lineate.v1.Datasets/Verify",
+    "/lineate.v1.DerivedViews/RefreshOutdated",
     "/lineate.v1.Ledger/Collect",
     "/lineate.v1.Ledger/Extend",
     "/lineate.v1.Ledger/Prove",

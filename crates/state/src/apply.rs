@@ -1,5 +1,7 @@
 //! Applies commands. Nothing else changes the state.
 
+mod release;
+
 use std::{
     collections::BTreeSet,
     ops::{DerefMut, Range},
@@ -15,9 +17,7 @@ use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
 
 use crate::{
     Error, Position, Result, codec,
-    command::{
-        Advance, ChangeObjects, Command, Import, Load, RefreshPosition, Reply, Request, Withdraw, Write,
-    },
+    command::{Advance, ChangeObjects, Command, Import, Load, Reply, Request, ViewPosition, Withdraw, Write},
     level::Level,
     meta::Meta,
     row_erasure::erase_rows,
@@ -323,7 +323,7 @@ fn execute(
         Command::Load(load) => load_all(parts, at, agent, vec![load], None, batch),
         Command::LoadAll(loads) => load_all(parts, at, agent, loads, None, batch),
         Command::Advance(step) => advance(parts, at, agent, step, batch),
-        Command::Withdraw(rows) => withdraw(parts, at, agent, rows, batch),
+        Command::Withdraw(rows) => withdraw(parts, at, agent, rows, None, batch),
         Command::Compact(compact) => parts.rows().compact(compact, batch).map(|()| Reply::Done),
         Command::RemoveOldRows(old) => {
             parts.rows().check_old_rows(&old)?;
@@ -387,7 +387,7 @@ fn execute(
             parts.meta().end_copy(copy, batch);
             Ok(Reply::Done)
         }
-        Command::RaiseLevel(raise) => parts.meta().raise_level(raise, batch),
+        Command::RaiseLevel(raise) => parts.meta().raise_level(at, raise, batch),
         Command::EraseRows(step) => erase_rows(parts, at, agent, step, batch),
         Command::ChangeObjects(change) => {
             change_objects(parts, change, batch);
@@ -405,7 +405,7 @@ fn change_objects(parts: &mut impl Parts, change: ChangeObjects, batch: &mut KvB
     meta.change_objects(change, &named, batch);
 }
 
-/// Adds the rows of a refresh and stores its position, both or neither.
+/// Adds or withdraws the rows of a refresh and stores its position, both or neither. Or adds those of a fill that has seen all writes.
 fn advance(
     parts: &mut impl Parts,
     at: Position,
@@ -413,14 +413,26 @@ fn advance(
     step: Advance,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
-    let (history, refresh) = parts.meta().check_advance(&step)?;
-    let load = match *step.command {
-        Command::Load(load) if load.view == step.view => load,
+    if let ViewPosition::Unchanged { histories, since } = &step.next {
+        release::check_unchanged(parts, histories, *since)?;
+        return match *step.command {
+            Command::Load(load) => load_all(parts, at, agent, vec![load], None, batch),
+            Command::LoadAll(loads) => load_all(parts, at, agent, loads, None, batch),
+            _ => Err(Error::Invalid("a fill must be a load".into())),
+        };
+    }
+    let history = parts.meta().check_advance(&step)?;
+    let next = Some(&step.next);
+    // The rows come first, so that a view has the rows of its position.
+    let reply = match *step.command {
+        Command::Load(load) if load.view == step.view => load_all(parts, at, agent, vec![load], next, batch)?,
+        Command::Withdraw(rows) if step.next.change().is_some() => {
+            withdraw(parts, at, agent, rows, next, batch)?
+        }
         _ => return Err(Error::Invalid("a refresh must be a load into its view".into())),
     };
-    // The rows come first, so that a view has the rows of its position.
-    let reply = load_all(parts, at, agent, vec![load], Some(refresh), batch)?;
-    parts.meta().record_refresh(history, refresh, batch);
+    let load = if let Reply::Loaded { load, .. } = &reply { Some(*load) } else { None };
+    parts.meta().record_refresh(history, &step.next, load, batch);
     Ok(reply)
 }
 
@@ -430,9 +442,11 @@ fn withdraw(
     at: Position,
     agent: Hash,
     withdraw: Withdraw,
+    refresh: Option<&ViewPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let Withdraw { rows, note, replacement } = withdraw;
+    release::check_withdrawal(&parts.meta(), &rows)?;
     let checked = parts.meta().check_withdrawal(at, agent, &rows, note)?;
     let loads = match replacement.map(|command| *command) {
         None => return parts.meta().record_withdrawal(checked, batch),
@@ -440,7 +454,7 @@ fn withdraw(
         Some(Command::LoadAll(loads)) => loads,
         Some(_) => return Err(Error::Invalid("only a load can replace rows".into())),
     };
-    let reply = load_all(parts, at, agent, loads, None, batch)?;
+    let reply = load_all(parts, at, agent, loads, refresh, batch)?;
     parts.meta().record_withdrawal(checked, batch)?;
     Ok(reply)
 }
@@ -451,7 +465,7 @@ fn load_all(
     at: Position,
     agent: Hash,
     loads: Vec<Load>,
-    refresh: Option<RefreshPosition>,
+    refresh: Option<&ViewPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();

@@ -24,7 +24,7 @@ use minicbor::{
 
 use crate::{RunNumber, access::AccessChange, catalog::Resolved, level::RaiseLevel};
 
-pub use advance::{Advance, RefreshPosition, ViewPosition};
+pub use advance::{Advance, RefreshChange, RefreshPosition, ViewPosition};
 pub use copies::CopiedRows;
 pub use gate::{Evaluate, PromoteThroughGate};
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
@@ -303,7 +303,8 @@ impl Request {
     /// The commitments to the texts of the command.
     pub fn commitments(&self) -> Vec<Hash> {
         let mut commitments = self.carried_out_commitments();
-        if let Command::Withdraw(withdraw) = &self.command {
+        let command = if let Command::Advance(step) = &self.command { &*step.command } else { &self.command };
+        if let Command::Withdraw(withdraw) = command {
             commitments.push(withdraw.note);
         }
         commitments

@@ -31,8 +31,10 @@ impl Level {
     pub const KEYED_SESSIONS: Self = Self(5);
     /// The level with rules, checks, monitors, gates, and evaluations that a server computes.
     pub const WATCHES: Self = Self(6);
+    /// The level with revisions of definitions, and with the corrections to writes that `docs/upgrading.md` lists.
+    pub const REVISIONS: Self = Self(7);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::WATCHES;
+    pub const SUPPORTED: Self = Self::REVISIONS;
 }
 
 impl fmt::Display for Level {

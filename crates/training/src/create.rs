@@ -26,7 +26,7 @@ use crate::{
     files::OutputFiles,
     join::{Found, Hashed, Join, Unanswered, ViewCost, label_bytes},
     label_files::{LabelFiles, LabelOptions},
-    missing_values::missing_values,
+    missing_values::{empty_windows, labels_ahead, missing_values},
     row_erasure::erased_keys_for,
     spine::{LabelRules, NewSpine, WindowSize, store_spine},
     split::Split,
@@ -143,7 +143,8 @@ async fn make(
     progress: OnProgress,
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
-    let plan = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
+    let shared = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
+    let plan = node.reads().unshared_plan(&shared)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
     let files = LabelFiles::take(node, &request, &labels).await?;
@@ -205,7 +206,7 @@ async fn make_of(
     let (draft, blobs, worker) = working.await??;
     worker.cancellation.check()?;
     (worker.progress)(Progress { phase: "recording", done: 0, total: None, unit: "", rows: 0 });
-    let Drafted { mut draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, assumed } =
+    let Drafted { mut draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, doubts } =
         draft;
     let of_sources = sources.iter();
     let of_sources = of_sources.flat_map(|(path, source)| {
@@ -214,11 +215,12 @@ async fn make_of(
     let texts: Vec<Vec<u8>> = [hashes.encode()].into_iter().chain(of_sources).collect();
     let mut noticed = notices.of_file(&spine_path);
     noticed.extend(chosen_time);
+    noticed.extend(worker.plan.failure_notices());
     noticed.extend(notice_of_erased(&spine_path, left_out));
     noticed.extend(removed_rows(&worker.node.rows().read(), &worker.plan, earliest));
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);
     noticed.extend(missing);
-    noticed.extend(assumed);
+    noticed.extend(doubts);
     if let Some((split, found)) = split.zip(draft.spine.split.as_ref()) {
         noticed.extend(split.empty_parts(found));
     }
@@ -265,8 +267,8 @@ struct Drafted {
     with_values: BTreeSet<String>,
     /// For each view, why it answers no label, if that is so and known.
     unanswered: Vec<Option<Unanswered>>,
-    /// Notices about views whose rows are only assumed to be known at the times of the labels.
-    assumed: Vec<Notice>,
+    /// Notices about values that may be too early or incomplete.
+    doubts: Vec<Notice>,
 }
 
 /// A training set that was joined and stored.
@@ -281,8 +283,8 @@ struct Output {
     with_values: BTreeSet<String>,
     /// For each view, why it answers no label, if that is so and known.
     unanswered: Vec<Option<Unanswered>>,
-    /// Notices about views whose rows are only assumed to be known at the times of the labels.
-    assumed: Vec<Notice>,
+    /// Notices about values that may be too early or incomplete.
+    doubts: Vec<Notice>,
 }
 
 impl Worker {
@@ -304,7 +306,7 @@ impl Worker {
         let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
         let sources = self.sources(label_files, &opened, &stored)?;
-        let Output { columns, hashes, files, matches, costs, with_values, unanswered, assumed } =
+        let Output { columns, hashes, files, matches, costs, with_values, unanswered, doubts } =
             self.store_output(stored, blobs)?;
         let of_files = files.iter().map(|file| file.physical);
         let hashes = ContentHashes::new(hashes.into_iter().chain([spine.physical]).chain(of_files));
@@ -327,7 +329,7 @@ impl Worker {
             run: None,
             further_sources: None,
         };
-        Ok(Drafted { draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, assumed })
+        Ok(Drafted { draft, hashes, sources, earliest, left_out, costs, with_values, unanswered, doubts })
     }
 
     /// Describes the files of the labels. They were read as one table, so all have the same facts.
@@ -379,13 +381,19 @@ impl Worker {
         let features = self.plan.output.fields().iter().map(|field| describe(field));
         columns.extend(features.collect::<Result<Vec<_>>>()?);
         hashes.extend(joined.hashes);
-        let assumed = assumed_known(&self.node.rows().read(), &self.plan, self.mode, &joined.found);
+        let mut doubts = assumed_known(&self.node, &self.plan, self.mode, &joined.found);
+        doubts.extend(empty_windows(&join, &self.plan, spine.draft.rows, &joined.found));
+        doubts.extend(labels_ahead(
+            spine.ahead,
+            spine.draft.rows,
+            self.corrections.time_of(self.snapshot.at()),
+        ));
         let matches = self.plan.views.iter().zip(joined.found).map(|(view, found)| {
             let Found { filled, expired, .. } = found;
             ViewMatches { alias: view.alias.clone(), filled, expired }
         });
         let matches = matches.collect();
-        Ok(Output { columns, hashes, files, matches, costs: join.costs(), with_values, unanswered, assumed })
+        Ok(Output { columns, hashes, files, matches, costs: join.costs(), with_values, unanswered, doubts })
     }
 
     /// Reports progress to the caller.

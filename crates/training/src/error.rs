@@ -55,7 +55,7 @@ pub enum Error {
     },
     /// Events of other entities were erased, which the aggregates of the training set include.
     #[error(
-        "dataset {dataset} can be read but not verified: the erasure of {erased_at} removed events that view {view} aggregates"
+        "dataset {dataset} can be read but not verified: the erasure of {erased_at} removed events that view {view} reads"
     )]
     EventsErased {
         /// The training set, `project/name@vN`.

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use lineate_node::{
-    ServicePlan,
+    Node, ServicePlan,
     api::{Notice, NoticeKind},
 };
 use lineate_state::rows::Rows;
-use lineate_types::{MatchMode, Period, TimestampUs, ViewDefinition};
+use lineate_types::{MatchMode, Period, PeriodFinder, TimestampUs, ViewDefinition};
 
 use crate::join::Found;
 
@@ -16,40 +16,80 @@ use crate::join::Found;
 const LABELS_TO_JUDGE: u64 = 10;
 /// One in this many labels may have another time.
 const LABELS_PER_EXCEPTION: u64 = 20;
+/// The starts of periods are a multiple of five minutes apart. The times of single events rarely are.
+const PERIOD_GRID_US: u64 = 5 * 60 * 1_000_000;
 
 /// Returns a notice for each view whose rows are only assumed to be known at the times of nearly all labels. `found` has what was found in
 /// the views of the service.
 pub(crate) fn assumed_known(
-    rows: &Rows,
+    node: &Node,
     plan: &ServicePlan,
     mode: Option<MatchMode>,
     found: &[Found],
 ) -> Vec<Notice> {
-    let mut told = BTreeSet::new();
-    let views = plan.views.iter().map(|of_view| &*of_view.view).zip(found);
-    let assumed = views.filter(|(view, found)| {
-        let is_assumed =
-            view.created_time.is_none() && mode.unwrap_or(view.default_mode()) == MatchMode::Event;
-        let are_equal = found.at_event_time >= LABELS_TO_JUDGE
-            && found.after_event_time * LABELS_PER_EXCEPTION <= found.at_event_time;
-        is_assumed && are_equal && have_times(rows, view) && told.insert(view.id)
-    });
-    let notice = |(view, found): (&ViewDefinition, &Found)| {
-        let Period { name, length } = period(rows, view, found);
-        Notice {
-            kind: NoticeKind::Empty,
-            file: String::new(),
-            column: String::new(),
-            message: format!(
-                "labels have exactly the event time of their row of view {view}, which has no created time, so the row may have been \
-                 known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view; \
-                 if the rows are events, windows over them (`aggregates`, docs/windows.md) count only earlier ones",
-                ViewDefinition::after(&view.event_time, length)
-            ),
-            rows: found.at_event_time,
+    let (mut told, mut notices) = (BTreeSet::new(), Vec::new());
+    for (view, found) in plan.views.iter().map(|of_view| &*of_view.view).zip(found) {
+        if found.at_event_time < LABELS_TO_JUDGE
+            || found.after_event_time * LABELS_PER_EXCEPTION > found.at_event_time
+        {
+            continue;
         }
+        let sources = match (view.derived(), mode.unwrap_or(view.default_mode())) {
+            (None, MatchMode::Event) => vec![view.clone()],
+            (Some(_), MatchMode::Event | MatchMode::Known) => periodic_inputs(node, view, found),
+            _ => continue,
+        };
+        let rows = node.rows().read();
+        for source in
+            sources.iter().filter(|source| source.created_time.is_none() && have_times(&rows, source))
+        {
+            if told.insert(source.id) {
+                notices.push(notice(&rows, view, source, found));
+            }
+        }
+    }
+    notices
+}
+
+/// `source` is the view that the service reads, or one that this is computed from.
+fn notice(rows: &Rows, read: &ViewDefinition, source: &ViewDefinition, found: &Found) -> Notice {
+    let Period { name, length } = period(rows, source, found);
+    let through =
+        if read.id == source.id { String::new() } else { format!(" (read by the refreshes of {read})") };
+    Notice {
+        kind: NoticeKind::Empty,
+        file: String::new(),
+        column: String::new(),
+        message: format!(
+            "labels have exactly the event time of their row of view {source}{through}, which has no created time, so the row may have been \
+             known only later; if it has the values of a whole {name}, for example, add `created_time: {}` to the view; \
+             if the rows are events, windows over them (`aggregates`, docs/windows.md) count only earlier ones",
+            ViewDefinition::after(&source.event_time, length)
+        ),
+        rows: found.at_event_time,
+    }
+}
+
+/// The inputs of a derived view, at any depth, whose rows probably have exactly the times of its refreshes. Only the bounds of their
+/// segments are compared, because reading the rows would take as long as a refresh.
+fn periodic_inputs(node: &Node, view: &ViewDefinition, found: &Found) -> Vec<ViewDefinition> {
+    let (mut inputs, refreshed): (Vec<ViewDefinition>, _) = {
+        let meta = node.meta().read();
+        let refreshed = meta.refreshes(view.history).map(|refreshes| refreshes.times.clone());
+        (meta.catalog().with_inputs(view).into_iter().cloned().collect(), refreshed.unwrap_or_default())
     };
-    assumed.map(notice).collect()
+    inputs.retain(|input| {
+        let bounds = time_bounds(&node.rows().read(), input);
+        let Some((first, last)) = bounds.iter().min().zip(bounds.iter().max()) else { return false };
+        let mut days = PeriodFinder::default();
+        bounds.iter().for_each(|time| days.see(*time));
+        let is_aligned = |time: &TimestampUs| time.0.abs_diff(first.0).is_multiple_of(PERIOD_GRID_US);
+        // Rows of whole days have the times of labels only if these are at midnight, too.
+        (days.period().is_none() || found.event_times.period().is_some())
+            && bounds.iter().all(is_aligned)
+            && refreshed.range(*first..=*last).any(is_aligned)
+    });
+    inputs
 }
 
 /// The period that a row probably summarizes, by the rule of `lineate infer`; a day if the times do not tell.

@@ -1,9 +1,11 @@
-//! Finds the rows of stored training sets that are about some entities.
+//! Finds what stored training sets have of some entities.
 //!
-//! A row is about an entity if
-//! - its label has the key as one of the service, or got it from a feature;
-//! - its label was joined to a row that has the key in a foreign key, such as a logged prediction;
-//! - it has a copy of such a foreign key: among its features, or in a label that also has the view's own key.
+//! A row is the entity's own, and is removed, if
+//! - its label has the key as one of the service, or as a copy of a foreign key beside the view's own key;
+//! - its label is that of a logged prediction for the entity.
+//!
+//! Any other label stays. It loses the values of an event that has the key in a foreign key, those that it got by the key in a feature,
+//! and those that were computed from either.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -11,15 +13,16 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, BooleanBufferBuilder, RecordBatch},
+    array::{Array, AsArray, BooleanBufferBuilder, RecordBatch},
     buffer::BooleanBuffer,
     datatypes::TimestampMicrosecondType,
 };
 use lineate_node::{
-    ForeignKey, Node, ReferringRows, ServicePlan, ViewPlan, WantedEntity, WantedKeys, spawn_low_priority,
+    ForeignKey, Node, PredictionLog, ReferringRows, ServicePlan, ViewPlan, WantedEntity, WantedKeys,
+    spawn_low_priority,
 };
-use lineate_segment::matcher::Visibility;
-use lineate_state::{command::CreateDataset, meta::DatasetState};
+use lineate_segment::{matcher::Visibility, versions::RowOrder};
+use lineate_state::{command::CreateDataset, level::Level, meta::DatasetState};
 use lineate_types::{EntityKey, Feature, HistoryId, TimestampUs, VersionedName, ViewDefinition};
 
 use crate::{
@@ -43,12 +46,12 @@ pub(crate) struct LabelSearch {
 struct Criteria {
     labels: EntityLabels<WantedEntity>,
     /// The views of wanted entities whose keys come from features.
-    keyed_by_features: Vec<(ViewPlan, WantedEntity)>,
+    keyed_by_features: Vec<(ViewPlan, WantedEntity, Loss)>,
     /// Finds those keys again, and has the service. `None` if no view that is searched has any.
     join: Option<(LabelJoin, Arc<ServicePlan>)>,
     joined: Vec<JoinedView>,
     /// Copies of foreign keys, by the names of their columns in the training set.
-    copies: Vec<(ForeignKey, WantedEntity)>,
+    copies: Vec<(ForeignKey, WantedEntity, Loss)>,
 }
 
 /// A view of the service, some of whose rows refer to wanted entities.
@@ -56,10 +59,30 @@ struct JoinedView {
     plan: ViewPlan,
     rows: Arc<ReferringRows>,
     visibility: Visibility,
+    loss: Loss,
 }
 
-/// For each row of a training set, whether it is about others.
-struct Marks(BooleanBufferBuilder);
+/// What a row loses if it meets a criterion.
+#[derive(Clone)]
+enum Loss {
+    Row,
+    /// Its values in these columns.
+    Values(Vec<String>),
+}
+
+/// What a training set loses.
+pub(crate) struct Losses {
+    /// For each row, whether it is about others and stays.
+    pub(crate) others: BooleanBuffer,
+    /// For each row of some columns, whether its value becomes null.
+    pub(crate) cleared: BTreeMap<String, BooleanBuffer>,
+}
+
+/// The [`Losses`] that were found so far.
+struct Marks {
+    others: BooleanBufferBuilder,
+    cleared: BTreeMap<String, BooleanBufferBuilder>,
+}
 
 impl LabelSearch {
     pub(crate) fn new(node: &Node, wanted: WantedKeys) -> Self {
@@ -82,17 +105,18 @@ impl LabelSearch {
         Ok(!self.referring_views.is_empty() && self.plan_of(&dataset.draft)?.views.iter().any(is_referring))
     }
 
-    /// Marks the rows of a training set that are not about a wanted entity. Returns `None` if that is true of all rows.
+    /// Returns what a training set has of the wanted entities, if anything.
     ///
     /// # Errors
     /// The training set or a segment is damaged.
-    pub(crate) async fn others(&mut self, dataset: &DatasetState) -> Result<Option<BooleanBuffer>> {
+    pub(crate) async fn losses(&mut self, dataset: &DatasetState) -> Result<Option<Losses>> {
         let plan = self.plan_of(&dataset.draft)?;
-        let joined = self.joined_views(&plan, &dataset.draft).await?;
+        let joined = self.joined_views(&plan, dataset).await?;
         let keyed = plan.views.iter().filter(|view| !view.key_features.is_empty());
         let keyed_by_features: Vec<_> = keyed
-            .filter_map(|plan| {
-                Some((plan.clone(), self.wanted.of_entity(&plan.view.project, &plan.view.entity)?))
+            .filter_map(|view| {
+                let wanted = self.wanted.of_entity(&view.view.project, &view.view.entity)?;
+                Some((view.clone(), wanted, Loss::of_key(&plan, view)))
             })
             .collect();
         let join = match keyed_by_features.is_empty()
@@ -109,7 +133,7 @@ impl LabelSearch {
             copies: [self.copies_in_features(&plan), self.copies_in_labels(&dataset.draft)].concat(),
         };
         let (node, draft) = (self.node.clone(), dataset.draft.clone());
-        spawn_low_priority(move || criteria.others(&node, &draft)).await?
+        spawn_low_priority(move || criteria.losses(&node, &draft)).await?
     }
 
     /// Opens the rows that a training set was joined with.
@@ -137,9 +161,14 @@ impl LabelSearch {
         self.node.erasures().row_eraser().foreign_keys(view).iter().filter_map(with_keys).collect()
     }
 
-    async fn joined_views(&mut self, plan: &ServicePlan, draft: &CreateDataset) -> Result<Vec<JoinedView>> {
+    async fn joined_views(
+        &mut self,
+        service: &ServicePlan,
+        dataset: &DatasetState,
+    ) -> Result<Vec<JoinedView>> {
+        let draft = &dataset.draft;
         let mut joined = Vec::new();
-        for plan in &plan.views {
+        for plan in &service.views {
             if self.foreign_keys(&plan.view).is_empty() {
                 continue;
             }
@@ -160,44 +189,53 @@ impl LabelSearch {
                 default_mode,
                 snapshot: draft.snapshot,
                 ttl: plan.view.ttl,
-                corrections: self.node.time().clock_corrections(),
+                corrections: self.node.time().clock_corrections().recorded_by(dataset.created),
                 withdrawals: withdrawn(&self.node, plan).until(draft.snapshot),
             };
             if !rows.is_empty() {
-                joined.push(JoinedView { plan: plan.clone(), rows, visibility });
+                joined.push(JoinedView {
+                    plan: plan.clone(),
+                    rows,
+                    visibility,
+                    loss: Loss::of_joined(service, plan),
+                });
             }
         }
         Ok(joined)
     }
 
     /// The foreign keys that the service returns. They find a row also after the view has lost it to its retention.
-    fn copies_in_features(&self, service: &ServicePlan) -> Vec<(ForeignKey, WantedEntity)> {
+    fn copies_in_features(&self, service: &ServicePlan) -> Vec<(ForeignKey, WantedEntity, Loss)> {
         let of_view = |plan: &ViewPlan| {
-            self.copies(&plan.view, |stored| {
+            let copies = self.copies(&plan.view, |stored| {
                 let (position, _) = plan.features.column_with_name(stored)?;
                 Some(service.output.fields().get(*plan.columns.get(position)?)?.name().clone())
-            })
+            });
+            copies
+                .into_iter()
+                .map(|(key, wanted)| (key, wanted, Loss::of_joined(service, plan)))
+                .collect::<Vec<_>>()
         };
         service.views.iter().flat_map(of_view).collect()
     }
 
     /// The foreign keys in labels that were selected from a view of the same project: they have its key, and its names for features.
-    fn copies_in_labels(&self, draft: &CreateDataset) -> Vec<(ForeignKey, WantedEntity)> {
+    fn copies_in_labels(&self, draft: &CreateDataset) -> Vec<(ForeignKey, WantedEntity, Loss)> {
         let is_label = |name: &str| {
             draft.columns.iter().take(draft.spine.columns as usize).any(|column| column.name == name)
         };
         let is_source = |view: &&Arc<ViewDefinition>| {
             view.project == draft.project && view.keys.iter().all(|key| is_label(key.name.as_str()))
         };
-        let mut copies: Vec<(ForeignKey, WantedEntity)> = Vec::new();
+        let mut copies: Vec<(ForeignKey, WantedEntity, Loss)> = Vec::new();
         for view in self.referring_views.iter().filter(is_source) {
             let label_of = |stored: &str| {
                 let is_stored = |feature: &&Feature| feature.column.as_str() == stored;
                 Some(view.features.iter().find(is_stored)?.name.to_string()).filter(|name| is_label(name))
             };
             for (key, wanted) in self.copies(view, label_of) {
-                if copies.iter().all(|(known, _)| *known != key) {
-                    copies.push((key, wanted));
+                if copies.iter().all(|(known, ..)| *known != key) {
+                    copies.push((key, wanted, Loss::Row));
                 }
             }
         }
@@ -215,7 +253,7 @@ impl LabelSearch {
 }
 
 impl Criteria {
-    fn others(&self, node: &Node, draft: &CreateDataset) -> Result<Option<BooleanBuffer>> {
+    fn losses(&self, node: &Node, draft: &CreateDataset) -> Result<Option<Losses>> {
         let open = |file| {
             // A damaged key would not be found.
             node.files().repair_if_damaged(file)?;
@@ -231,7 +269,20 @@ impl Criteria {
                 first = self.mark_copies(&open(&file.physical)?, first, &mut marks)?;
             }
         }
-        Ok(Some(marks.0.finish()).filter(BooleanBuffer::has_false))
+        if !marks.cleared.is_empty() {
+            draft.files.iter().try_fold(0, |first, file| marks.skip_nulls(&open(&file.physical)?, first))?;
+        }
+        let losses = marks.finish();
+        // Nodes of an earlier release refuse files that lose no row.
+        let keeps_all_rows = losses.as_ref().is_some_and(|losses| !losses.others.has_false());
+        if keeps_all_rows && node.meta().read().level() < Level::REVISIONS {
+            return Err(Error::Node(lineate_node::Error::State(lineate_state::Error::Conflict(format!(
+                "training set `{}` has values of these entities in the labels of others, which a store below level 7 cannot erase; \
+                 upgrade all nodes, and erase again",
+                draft.name
+            )))));
+        }
+        Ok(losses)
     }
 
     fn mark_labels(&self, spine: &StoredSpine, draft: &CreateDataset, marks: &mut Marks) -> Result<()> {
@@ -245,21 +296,30 @@ impl Criteria {
             [self.labels.columns(spine.schema()), positions(spine, of_joined), of_join.collect()].concat();
         each_batch(spine, columns, 0, |labels, first| {
             let others = self.labels.others(labels, |wanted, key, _| wanted.contains(key.as_bytes()))?;
-            (!&others).set_indices().try_for_each(|row| marks.clear(first + row))?;
-            for (plan, wanted) in &self.keyed_by_features {
+            (!&others).set_indices().try_for_each(|row| marks.add(first + row, &Loss::Row))?;
+            for (plan, wanted, loss) in &self.keyed_by_features {
                 for (row, key) in (first..).zip(self.keys(plan, labels)?) {
                     if key.is_some_and(|key| wanted.contains(key.as_bytes())) {
-                        marks.clear(row)?;
+                        marks.add(row, loss)?;
                     }
                 }
             }
-            for JoinedView { plan, rows, visibility } in &self.joined {
+            for JoinedView { plan, rows, visibility, loss } in &self.joined {
                 let times = labels.column_by_name(time);
                 let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
                 let times = times.ok_or_else(|| Error::Output(format!("column `{time}` has no times")))?;
                 for ((row, key), at) in (first..).zip(self.keys(plan, labels)?).zip(times.values()) {
-                    if key.is_some_and(|key| rows.has_label(key.as_bytes(), TimestampUs(*at), visibility)) {
-                        marks.clear(row)?;
+                    let is_found = |key: EntityKey| match loss {
+                        Loss::Row => rows.has_label(key.as_bytes(), TimestampUs(*at), visibility),
+                        Loss::Values(_) => rows.has_winner(
+                            key.as_bytes(),
+                            TimestampUs(*at),
+                            visibility,
+                            RowOrder::of(&plan.view),
+                        ),
+                    };
+                    if key.is_some_and(is_found) {
+                        marks.add(row, loss)?;
                     }
                 }
             }
@@ -278,32 +338,101 @@ impl Criteria {
 
     /// Marks the rows of a file, which begins at a row of the training set. Returns the row after it.
     fn mark_copies(&self, file: &StoredSpine, first: usize, marks: &mut Marks) -> Result<usize> {
-        let names = self.copies.iter().flat_map(|(key, _)| key.fields()).map(|field| field.name().as_str());
+        let names = self.copies.iter().flat_map(|(key, ..)| key.fields()).map(|field| field.name().as_str());
         each_batch(file, positions(file, names), first, |rows, first| {
             let mut found = Vec::new();
-            for (foreign_key, wanted) in &self.copies {
-                foreign_key
-                    .visit(rows, |row, key| found.extend(wanted.contains(key).then_some(first + row)))?;
+            for (foreign_key, wanted, loss) in &self.copies {
+                foreign_key.visit(rows, |row, key| {
+                    found.extend(wanted.contains(key).then_some((first + row, loss)))
+                })?;
             }
-            found.into_iter().try_for_each(|row| marks.clear(row))
+            found.into_iter().try_for_each(|(row, loss)| marks.add(row, loss))
         })
+    }
+}
+
+impl Loss {
+    /// For a label that was joined to an erased row of a view.
+    fn of_joined(service: &ServicePlan, view: &ViewPlan) -> Self {
+        if PredictionLog::of(&view.view).is_some() && view.key_features.is_empty() {
+            return Self::Row;
+        }
+        let depends = |other: &&ViewPlan| other.with_key_sources().any(|source| source.alias == view.alias);
+        Self::of_columns(
+            service,
+            service.views.iter().filter(depends).flat_map(|it| it.columns.iter().copied()),
+        )
+    }
+
+    /// For a label that got an erased key of a view from features.
+    fn of_key(service: &ServicePlan, view: &ViewPlan) -> Self {
+        let keys = view.key_features.iter().filter_map(|key| {
+            let source = service.views.get(key.view)?;
+            source.columns.get(source.features.column_with_name(key.feature.name())?.0)
+        });
+        Self::of_columns(service, view.columns.iter().chain(keys).copied())
+    }
+
+    /// Some columns of the output, and the on-demand features that use them.
+    fn of_columns(service: &ServicePlan, columns: impl Iterator<Item = usize>) -> Self {
+        let mut names: Vec<String> =
+            columns.map(|column| service.output.field(column).name().clone()).collect();
+        for feature in service.service.on_demand.iter().flat_map(|on_demand| &on_demand.features) {
+            if feature.inputs.iter().any(|input| names.contains(input)) {
+                names.push(feature.name.to_string());
+            }
+        }
+        Self::Values(names)
     }
 }
 
 impl Marks {
     fn all(rows: u64) -> Self {
-        let mut marks = BooleanBufferBuilder::new(0);
-        marks.append_n(usize::try_from(rows).expect("invariant: addresses have 64 bits"), true);
-        Self(marks)
+        let rows = usize::try_from(rows).expect("invariant: addresses have 64 bits");
+        Self { others: filled(rows, true), cleared: BTreeMap::new() }
     }
 
-    fn clear(&mut self, row: usize) -> Result<()> {
-        if row >= self.0.len() {
-            return Err(Error::Output("it has more rows than were recorded".to_owned()));
+    fn add(&mut self, row: usize, loss: &Loss) -> Result<()> {
+        let rows = self.others.len();
+        match loss {
+            _ if row >= rows => return Err(Error::Output("it has more rows than were recorded".to_owned())),
+            Loss::Row => self.others.set_bit(row, false),
+            Loss::Values(columns) => {
+                for column in columns {
+                    self.cleared
+                        .entry(column.clone())
+                        .or_insert_with(|| filled(rows, false))
+                        .set_bit(row, true);
+                }
+            }
         }
-        self.0.set_bit(row, false);
         Ok(())
     }
+
+    /// Unmarks the values of a file that are null already, so that a repeated search finds nothing. Returns the row after the file.
+    fn skip_nulls(&mut self, file: &StoredSpine, first: usize) -> Result<usize> {
+        each_batch(file, positions(file, self.cleared.keys().map(String::as_str)), first, |rows, first| {
+            for (column, marks) in &mut self.cleared {
+                let (values, end) = (rows.column_by_name(column), marks.len().min(first + rows.num_rows()));
+                let nulls = (first..end).filter(|row| values.is_none_or(|it| it.is_null(row - first)));
+                nulls.for_each(|row| marks.set_bit(row, false));
+            }
+            Ok(())
+        })
+    }
+
+    fn finish(mut self) -> Option<Losses> {
+        let cleared = self.cleared.into_iter().map(|(column, mut marks)| (column, marks.finish()));
+        let cleared: BTreeMap<_, _> = cleared.filter(|(_, marks)| marks.has_true()).collect();
+        let others = self.others.finish();
+        (others.has_false() || !cleared.is_empty()).then_some(Losses { others, cleared })
+    }
+}
+
+fn filled(rows: usize, mark: bool) -> BooleanBufferBuilder {
+    let mut marks = BooleanBufferBuilder::new(rows);
+    marks.append_n(rows, mark);
+    marks
 }
 
 fn positions<'n>(table: &StoredSpine, names: impl Iterator<Item = &'n str>) -> Vec<usize> {

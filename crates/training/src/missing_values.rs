@@ -1,4 +1,5 @@
-//! Notices about a training set that lacks values: views without a row for any label, and features that are null in all rows.
+//! Notices about a training set that lacks values: views without a row for any label, features that are null in all rows, empty
+//! windows, and labels in the future.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use lineate_state::{
 };
 use lineate_types::{TimestampUs, ViewDefinition};
 
-use crate::join::Unanswered;
+use crate::join::{Found, Join, Unanswered};
 
 /// In a smaller training set, a feature can be null in all rows by chance.
 const LABELS_TO_JUDGE: u64 = 10;
@@ -31,13 +32,6 @@ pub(crate) fn missing_values(
     if draft.rows == 0 {
         return Vec::new();
     }
-    let notice = |message| Notice {
-        kind: NoticeKind::Empty,
-        file: String::new(),
-        column: String::new(),
-        message,
-        rows: 0,
-    };
     let (mut notices, mut explained) = (Vec::new(), BTreeSet::new());
     let views = plan.views.iter().zip(&draft.matches).zip(unanswered);
     for ((of_view, found), unanswered) in views.filter(|((_, found), _)| found.filled == 0) {
@@ -66,6 +60,45 @@ pub(crate) fn missing_values(
         notices.push(notice(format!("features are null in all rows: {}{more}", named.join(", "))));
     }
     notices
+}
+
+/// Returns a notice for each view of aggregates in which most labels found no event. Their counts and sums are 0, which looks like a value.
+pub(crate) fn empty_windows(
+    join: &Join<'_>,
+    plan: &ServicePlan,
+    labels: u64,
+    found: &[Found],
+) -> Vec<Notice> {
+    let views = plan.views.iter().zip(found).enumerate();
+    let empty = views.filter(|(place, (view, found))| {
+        let are_most_empty = view.events.is_some() && labels >= LABELS_TO_JUDGE && found.empty * 2 > labels;
+        // Events can add up to zero, too. The notice is optional, so ignore a failure to tell.
+        are_most_empty && !join.have_most_events(*place).unwrap_or_default()
+    });
+    let notices = empty.map(|(_, (of_view, found))| {
+        let view = &of_view.view;
+        let alias = if of_view.alias == view.name { String::new() } else { format!(" as {}", of_view.alias) };
+        let message = format!(
+            "{} of {labels} labels found no event that counts in the windows of view {view}{alias}, and have only zeros and nulls; if you \
+             expected more, check that the events are loaded, have the keys of the labels, and were known at their times",
+            found.empty
+        );
+        notice(message)
+    });
+    notices.collect()
+}
+
+/// Says how many labels are later than the snapshot, if any is.
+pub(crate) fn labels_ahead(ahead: u64, labels: u64, snapshot: TimestampUs) -> Option<Notice> {
+    let message = format!(
+        "{ahead} of {labels} labels lie after the snapshot of {snapshot}, so their features and windows lack the rows that arrive \
+         until their times; leave these labels out, or create the training set with a later snapshot"
+    );
+    (ahead > 0).then(|| notice(message))
+}
+
+fn notice(message: String) -> Notice {
+    Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 }
 }
 
 /// Says that the snapshot has no rows of a view, and how to load some if it has no later ones either.

@@ -2,7 +2,8 @@
 //! (`docs/design/erasure-and-backup.md#erasing-rows`).
 //!
 //! Every step is a command, so an interrupted erasure is continued from where it was. A training set loses the labels with such a key, and
-//! with them the features that were joined to them. One that was joined with a view that has foreign keys loses its rows before the view.
+//! with them the features that were joined to them. Labels of others only lose the values that came from erased rows.
+//! One that was joined with a view that has foreign keys loses its rows before the view.
 //! Removing whole training sets would take the evidence from the rows of all other people, and from the models that depend on them.
 
 use std::{
@@ -10,7 +11,6 @@ use std::{
     sync::Arc,
 };
 
-use arrow::buffer::BooleanBuffer;
 use lineate_ledger::{Commitment, Record, record};
 use lineate_node::{
     Cancellation, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
@@ -19,13 +19,14 @@ use lineate_node::{
 };
 use lineate_state::{
     command::{FileDraft, SpineDraft},
+    level::Level,
     meta::DatasetState,
 };
 use lineate_types::{Hash, Requester, TimestampUs};
 
 use crate::{
     Error, Result,
-    label_search::LabelSearch,
+    label_search::{LabelSearch, Losses},
     queries::{FoundQueries, find_queries, titles},
     spine::{CopiedTable, StoredSpine, copy_marked},
 };
@@ -60,7 +61,7 @@ pub struct RowsOfKeys {
 pub struct RowsOfDataset {
     /// The training set, `project/name@vN`.
     pub dataset: String,
-    /// The number of rows.
+    /// The number of rows. It is 0 if the labels of others only lose values.
     pub rows: u64,
 }
 
@@ -84,17 +85,17 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
         let wanted = WantedKeys::all_of(&keys);
         let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
+        let mut models = BTreeSet::new();
         for (step, dataset) in with_progress("searching training sets", datasets(&counter, TimestampUs::MAX))
         {
             cancellation.check()?;
             progress(step);
-            let Some(others) = search.others(&dataset).await? else { continue };
+            let Some(Losses { others, .. }) = search.losses(&dataset).await? else { continue };
             let rows = (others.len() - others.count_set_bits()) as u64;
             found.datasets.push(RowsOfDataset { dataset: title(&dataset), rows });
-            losing.insert(dataset.record);
+            losing.extend((rows > 0).then_some(dataset.record));
+            models.extend(models_of(&counter, dataset.record));
         }
-        let models: BTreeSet<String> =
-            losing.iter().flat_map(|record| models_of(&counter, *record)).collect();
         found.models = models.into_iter().collect();
         let FoundQueries { texts, damaged } =
             queries(&counter, wanted, losing, &progress, &cancellation).await?;
@@ -134,6 +135,7 @@ pub async fn erase_entities(
     let erasing = |cancellation: Cancellation| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
         let _turn = eraser.erasures().row_eraser().turn().await;
+        check_level(&eraser, &keys).await?;
         let erasure = eraser.erasures().row_eraser().begin(&requester, &keys, &order).await?;
         // If the request is a retry, the erasure may be complete already.
         let damaged = match eraser.erasures().row_eraser().unfinished().contains(&erasure) {
@@ -203,6 +205,23 @@ pub(crate) async fn erased_keys_for(node: &Node, plan: &ServicePlan) -> Result<E
     }
 }
 
+/// Refuses an erasure before it begins, if it could not be completed while some nodes run an earlier release.
+async fn check_level(node: &Node, keys: &EntityKeys) -> Result<()> {
+    if node.meta().read().level() >= Level::REVISIONS {
+        return Ok(());
+    }
+    let mut search = LabelSearch::new(node, WantedKeys::all_of(keys));
+    for dataset in datasets(node, TimestampUs::MAX) {
+        // Damage is reported later, and does not keep the views from losing their rows.
+        if let Err(refusal @ Error::Node(lineate_node::Error::State(lineate_state::Error::Conflict(_)))) =
+            search.losses(&dataset).await
+        {
+            return Err(refusal);
+        }
+    }
+    Ok(())
+}
+
 /// Returns the records that could not be searched for queries.
 async fn complete(
     node: &Node,
@@ -259,11 +278,11 @@ async fn erase_from_dataset(
     dataset: DatasetState,
     search: &mut LabelSearch,
 ) -> Result<()> {
-    let Some(others) = search.others(&dataset).await? else { return Ok(()) };
+    let Some(losses) = search.losses(&dataset).await? else { return Ok(()) };
     let (worker, lease) = (node.clone(), node.files().lease_blobs());
     let blobs = node.files().new_blobs(&lease);
     let rewriting = spawn_low_priority(move || {
-        let copied = copy(&worker, &dataset, &others, &blobs)?;
+        let copied = copy(&worker, &dataset, &losses, &blobs)?;
         Ok::<_, Error>((dataset, copied))
     });
     let (dataset, (spine, files)) = rewriting.await??;
@@ -284,18 +303,18 @@ async fn queries(
         .await?
 }
 
-/// Copies the marked rows of a training set.
+/// Copies a training set without what it loses.
 fn copy(
     node: &Node,
     dataset: &DatasetState,
-    marks: &BooleanBuffer,
+    Losses { others: marks, cleared }: &Losses,
     blobs: &NewBlobs,
 ) -> Result<(SpineDraft, Vec<FileDraft>)> {
     let stored = node.files().blobs().as_ref();
     // Damage would become a part of the new files, which no verification finds.
     node.files().repair_if_damaged(&dataset.draft.spine.physical)?;
     let spine = StoredSpine::open(stored, &dataset.draft.spine.physical)?;
-    let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks)?;
+    let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &spine, marks, &BTreeMap::new())?;
     let spine = SpineDraft { physical, bytes, rows, ..dataset.draft.spine.clone() };
     let (mut files, mut first, last) = (Vec::new(), 0, dataset.draft.files.len());
     for (number, file) in (1..).zip(&dataset.draft.files) {
@@ -304,14 +323,16 @@ fn copy(
             return Err(Error::Output("it has more rows than labels".to_owned()));
         }
         let marks = marks.slice(first, of_file);
+        let cleared = cleared.iter().map(|(column, rows)| (column.clone(), rows.slice(first, of_file)));
+        let cleared: BTreeMap<_, _> = cleared.filter(|(_, rows)| rows.has_true()).collect();
         first += of_file;
-        if !marks.has_false() {
+        if !marks.has_false() && cleared.is_empty() {
             files.push(*file);
         } else if marks.has_true() || (number == last && files.is_empty()) {
             // An empty training set still needs a file for its schema.
             node.files().repair_if_damaged(&file.physical)?;
             let table = StoredSpine::open(stored, &file.physical)?;
-            let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &table, &marks)?;
+            let CopiedTable { physical, bytes, rows } = copy_marked(blobs, &table, &marks, &cleared)?;
             files.push(FileDraft { physical, bytes, rows });
         }
     }

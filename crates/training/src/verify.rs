@@ -195,7 +195,9 @@ fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Opti
     if let Some(removal) = removal.filter(|removal| removal.at > *snapshot) {
         return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
     }
-    view.aggregates()?;
+    if view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty() {
+        return None;
+    }
     let erased_at = erasure_since(node, view.recorded_history(), *snapshot).transpose()?;
     Some(erased_at.map_or_else(
         |error| error,

@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 
 use crate::{
     Aggregate, Aggregates, Computation, DataType, Derived, DurationUs, EventCopy, EventIdentity, FileOptions,
-    HistoryId, KeyType, KnownAfter, Name, ViewId,
+    HistoryId, KeyType, KnownAfter, Name, Revision, ViewId,
 };
 
 /// One join key of an entity.
@@ -149,6 +149,9 @@ pub struct ViewDefinition {
     /// How its files are read; `None` if nothing is stated. Since level 4.
     #[n(16)]
     pub files: Option<FileOptions>,
+    /// The rules by which its rows are ordered, and by which its aggregates or its query are computed.
+    #[n(17)]
+    pub revision: Revision,
 }
 
 impl ViewDefinition {
@@ -395,6 +398,9 @@ pub struct ServiceDefinition {
     /// The features that are computed. Their columns follow those of the stored features.
     #[n(4)]
     pub on_demand: Option<OnDemand>,
+    /// The rules by which its on-demand features are computed.
+    #[n(5)]
+    pub revision: Revision,
 }
 
 impl ServiceDefinition {

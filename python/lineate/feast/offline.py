@@ -29,6 +29,7 @@ from feast.repo_config import FeastConfigBaseModel
 from feast.utils import compute_non_entity_date_range
 
 from .. import _wire
+from .._local import local_path
 from .._names import names
 from .._rows import to_arrow
 from ..definitions import Service
@@ -167,7 +168,7 @@ class Rows(feast.RetrievalJob):  # type: ignore
             raise UnsupportedError(
                 f"data sets are saved in files, not in a {type(storage).__name__}; use SavedDatasetFileStorage"
             )
-        path = Path(FileSource.get_uri_for_file_path(self._config.repo_path, storage.file_options.uri))
+        path = local_path(FileSource.get_uri_for_file_path(self._config.repo_path, storage.file_options.uri))
         if path.exists() and not allow_overwrite:
             raise SavedDatasetLocationAlreadyExists(location=str(path))
         if path.suffix != ".parquet":
@@ -268,14 +269,14 @@ class HistoricalFeatures(Rows):
             if chosen:
                 alias = f"v{position}"
                 keys = {table.columns[key]: asked[self._column(view, key)] for key in table.keys}
-                features.append(table.view.use(*(table.columns[one] for one in chosen), alias=alias, keys=keys))
+                features.append(dict(table.view.use(*(table.columns[one] for one in chosen), alias=alias, keys=keys)))
                 shown = f"{view.projection.name_alias or view.name}__" if self.full_feature_names else ""
                 output |= {f"{shown}{one}": f"{alias}__{table.columns[one]}" for one in chosen}
         digest = hashlib.sha256(json.dumps(features).encode()).hexdigest()
         service = Service(f"feast_{digest[:12]}", features, description="features that a Feast repository asked for")
         self._store.apply(service, yes=True, quiet=True)
         mode = "known" if self._options.get("filter_by_created_timestamp") else "event"
-        made = self._store.training_set(pa.table(labels), service, mode=mode)
+        made = self._store.training_set(pa.table(labels), service.name, mode=mode)
         joined = without_extensions(made.to_arrow(columns=list(output.values())))
         result = pa.Table.from_pandas(entities, preserve_index=False)
         for name, column in output.items():

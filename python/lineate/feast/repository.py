@@ -20,6 +20,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from .._local import local_path
 from .._names import name as _name
 from .._types import of_arrow
 from .._yaml import definitions_yaml
@@ -78,7 +79,8 @@ def read(path: str | os.PathLike[str]) -> Repository:
         NotFoundError: There is none, or Feast is not installed.
         InvalidError: Feast cannot read it.
     """
-    places = [root for root in (Path(path), Path(path, "feature_repo")) if (root / "feature_store.yaml").exists()]
+    given = local_path(path)
+    places = [root for root in (given, given / "feature_repo") if (root / "feature_store.yaml").exists()]
     if not places:
         raise NotFoundError(f"there is no feature_store.yaml in `{path}`; name the directory of a Feast repository")
     with _quietly(places[0]):
@@ -140,7 +142,7 @@ class _Reader:
     def _read_view(self, view: Any) -> None:
         source = view.batch_source
         if not view.entities or view.entities == [_NO_ENTITY]:
-            self._leave_out("view", view.name, "it has no entity; add a column with one value as its key")
+            self._leave_out("view", view.name, "it has no entity; define it yourself, as a view without `entity`")
             return
         if source is None or not source.timestamp_field:
             self._leave_out("view", view.name, "it has no source with a time")

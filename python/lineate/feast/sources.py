@@ -26,6 +26,7 @@ import pyarrow.dataset as ds
 
 from .._client import DataWarning
 from .._names import name
+from .._paths import refuse_parts_of_tables
 from .._values import text
 from ..definitions import View
 from ..errors import MissingColumnError, NotFoundError, WrongTypeError
@@ -87,7 +88,7 @@ def offline_copy(store: Store, config: Any, source: Any, view: View) -> View:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DataWarning)
         # Pushed rows are only written to the view, whichever client sends them.
-        store.fill(copy, from_view=view)
+        store.fill(copy.name, from_view=view)
     return copy
 
 
@@ -109,13 +110,14 @@ def _parts(config: Any, source: Any, *, may_be_empty: bool) -> list[_Part]:
             f"the source `{source.name}` has no Parquet file at {uri}; correct its `path`, or use a PushSource if "
             f"its rows are only pushed; files in a directory must end with one of {', '.join(_ENDINGS)}"
         )
+    refuse_parts_of_tables(files)
     return [_Part(str(file), (file.stat().st_mtime_ns, file.stat().st_size)) for file in files]
 
 
 def _files(path: Path, *, is_named: bool) -> list[Path]:
     """The files in a directory, or a file itself. One that a pattern matches may be a marker, such as `_SUCCESS`."""
     if path.is_dir():
-        # Spark keeps unfinished copies in `_temporary`, and Delta its log in `_delta_log`.
+        # Spark keeps unfinished copies in `_temporary`.
         files = (file for file in path.rglob("*") if file.suffix in _ENDINGS and file.is_file())
         return [file for file in files if not any(part.startswith(("_", ".")) for part in file.relative_to(path).parts)]
     return [path] if is_named or path.suffix in _ENDINGS or not path.name.startswith(("_", ".")) else []
@@ -142,9 +144,9 @@ def _load(store: Store, part: _Part, view: View, end: datetime | None) -> None:
             return
         files = part.open()
         if part.version and end is None and _fits(files.schema, view):
-            store.ingest(view, part.path)
+            store.ingest(view.name, part.path)
         else:
-            store.ingest(view, _rows(files, view, end), name=part.path)
+            store.ingest(view.name, _rows(files, view, end), name=part.path)
         loaded[view.name, part.path] = (view, part, end)
 
 

@@ -197,7 +197,8 @@ def _use(table: Table, part: Any) -> dict[str, Any]:
     """The features of a view that a feature service has."""
     keys = {table.columns[key]: name(column) for key, column in part.join_key_map.items()}
     alias = name(part.name_alias) if part.name_alias else None
-    return table.view.use(*(table.columns[one.name] for one in part.features), alias=alias, keys=keys)
+    # A plain dictionary only names the view, so applying the service leaves the view as it is.
+    return dict(table.view.use(*(table.columns[one.name] for one in part.features), alias=alias, keys=keys))
 
 
 def without_service(store: Store) -> set[str]:

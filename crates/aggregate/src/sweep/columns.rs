@@ -5,12 +5,12 @@ use std::hash::Hash;
 use arrow::{
     array::{Array, ArrayRef},
     buffer::{NullBuffer, ScalarBuffer},
+    row::Rows,
 };
 use foldhash::HashMap;
-use lineate_segment::schema::arrow_type;
+use lineate_segment::{schema::arrow_type, versions::EventIds};
 use lineate_types::AggregateFunction::{Avg, Distinct, LastK, Max, Min, Percentile, Sum, Variance};
 
-use super::versions::Ids;
 use crate::{
     Error, Result, Windows,
     percentile::bin_of,
@@ -22,7 +22,8 @@ use crate::{
 #[derive(Debug)]
 pub struct EventColumns {
     pub(super) inputs: Vec<InputColumn>,
-    pub(super) ids: Option<Ids>,
+    pub(super) ids: Option<EventIds>,
+    pub(super) tie_breakers: Option<Rows>,
 }
 
 /// The values of an input. A form is only present if a function needs it.
@@ -52,10 +53,13 @@ impl EventColumns {
                 "the columns of events do not have the types of the inputs".to_owned(),
             ));
         }
-        let inputs = windows.inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {
-            InputColumn::of(windows, position, WordType::of(input.data_type()), column)
-        });
-        Ok(Self { inputs: inputs.collect::<Result<_>>()?, ids: ids.map(Ids::of).transpose()? })
+        let tie_breakers = windows.tie_breakers().keys(inputs)?;
+        let ids = ids.map(EventIds::of).transpose().map_err(|cause| Error::Mismatch(cause.to_string()))?;
+        let inputs =
+            windows.aggregated_inputs().iter().zip(inputs).enumerate().map(|(position, (input, column))| {
+                InputColumn::of(windows, position, WordType::of(input.data_type()), column)
+            });
+        Ok(Self { inputs: inputs.collect::<Result<_>>()?, ids, tie_breakers })
     }
 }
 

@@ -38,7 +38,8 @@ pub struct Sweep {
 impl Sweep {
     /// Begins without rows, with room for the results of some labels.
     pub fn new(windows: &Windows, labels: usize) -> Self {
-        let inputs = (0..windows.inputs().len()).map(|input| InputSweep::new(windows, input, labels));
+        let inputs =
+            (0..windows.aggregated_inputs().len()).map(|input| InputSweep::new(windows, input, labels));
         Self {
             inputs: inputs.collect(),
             events: Events::default(),
@@ -61,6 +62,9 @@ impl Sweep {
         start: impl Fn(i64, DurationUs) -> i64,
     ) {
         let events = self.events.resolve(versions, columns.ids.as_ref(), labels);
+        if let Some(tie_breakers) = &columns.tie_breakers {
+            versions::break_ties(events, tie_breakers);
+        }
         let mut has_all_events = false;
         for (input, column) in self.inputs.iter_mut().zip(&columns.inputs) {
             if !has_all_events || column.nulls.is_some() {

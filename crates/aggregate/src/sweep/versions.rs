@@ -1,10 +1,7 @@
 //! Decides for which labels each version of an event counts.
 
-use std::cmp::Ordering;
-
-use arrow::{array::ArrayRef, buffer::NullBuffer};
-
-use crate::{Result, value_bytes::ValueBytes};
+use arrow::row::Rows;
+use lineate_segment::versions::EventIds;
 
 /// A stored row of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,14 +32,6 @@ pub(super) struct Event {
 /// The position of a label that does not exist.
 pub(super) const NEVER: u32 = u32::MAX;
 
-/// The columns that identify events.
-#[derive(Debug)]
-pub(super) struct Ids {
-    columns: Vec<ValueBytes>,
-    /// Null where any column is.
-    nulls: Option<NullBuffer>,
-}
-
 /// The events of a key.
 #[derive(Debug, Default)]
 pub(super) struct Events {
@@ -51,26 +40,14 @@ pub(super) struct Events {
     tied: Vec<(u32, usize)>,
 }
 
-impl Ids {
-    pub(super) fn of(columns: &[ArrayRef]) -> Result<Self> {
-        let nulls = columns.iter().fold(None, |all, column| NullBuffer::union(all.as_ref(), column.nulls()));
-        let columns = columns.iter().map(|column| ValueBytes::of(column));
-        Ok(Self { columns: columns.collect::<Result<_>>()?, nulls })
-    }
-
-    fn has_id(&self, row: u32) -> bool {
-        self.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row as usize))
-    }
-
-    fn compare(&self, row: u32, other: u32) -> Ordering {
-        let mut orders = self.columns.iter().map(|ids| ids.get(row as usize).cmp(ids.get(other as usize)));
-        orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-    }
-}
-
 impl Events {
     /// Returns the versions that count for a label, in their order. Without `ids`, every version is an event of its own.
-    pub(super) fn resolve(&mut self, versions: &[Version], ids: Option<&Ids>, labels: &[i64]) -> &[Event] {
+    pub(super) fn resolve(
+        &mut self,
+        versions: &[Version],
+        ids: Option<&EventIds>,
+        labels: &[i64],
+    ) -> &mut [Event] {
         self.events.clear();
         // The first label after the event time.
         let mut next = 0;
@@ -98,20 +75,21 @@ impl Events {
                 }
             }
         }
-        &self.events
+        &mut self.events
     }
 
     /// Adds versions with the same event time. Each counts until one with the same id and a higher rank is visible.
-    fn add_tied(&mut self, versions: &[Version], ids: &Ids, event: impl Fn(&Version) -> Event) {
+    fn add_tied(&mut self, versions: &[Version], ids: &EventIds, event: impl Fn(&Version) -> Event) {
         let first = self.events.len();
         self.events.extend(versions.iter().map(event));
         let (_, events) = self.events.split_at_mut(first);
+        let id = |row: u32| ids.get(row as usize);
         self.tied.clear();
         self.tied.extend(
-            versions.iter().map(|version| version.id_row).zip(0..).filter(|(row, _)| ids.has_id(*row)),
+            versions.iter().map(|version| version.id_row).zip(0..).filter(|(row, _)| id(*row).is_some()),
         );
-        self.tied.sort_unstable_by(|a, b| ids.compare(a.0, b.0).then(b.1.cmp(&a.1)));
-        for highest_first in self.tied.chunk_by(|a, b| ids.compare(a.0, b.0).is_eq()) {
+        self.tied.sort_unstable_by(|a, b| id(a.0).cmp(&id(b.0)).then(b.1.cmp(&a.1)));
+        for highest_first in self.tied.chunk_by(|a, b| id(a.0) == id(b.0)) {
             let mut until_label = NEVER;
             for (_, position) in highest_first {
                 let event = events.get_mut(*position).expect("invariant: each version has an event");
@@ -129,6 +107,13 @@ impl Events {
 impl Event {
     fn counts(&self) -> bool {
         self.from_label < self.until_label
+    }
+}
+
+/// Sorts the events of each time by their [tie-breakers](crate::Windows::with_tie_breakers).
+pub(super) fn break_ties(events: &mut [Event], tie_breakers: &Rows) {
+    for same_time in events.chunk_by_mut(|a, b| a.time == b.time) {
+        same_time.sort_by_key(|event| tie_breakers.row(event.row as usize));
     }
 }
 

@@ -27,9 +27,10 @@ impl EventBatch {
     /// The columns do not fit the shape, or have another length.
     pub fn new(shape: &Shape, rows: usize, inputs: &[ArrayRef], ids: &[ArrayRef]) -> Result<Self> {
         let layout = &shape.layout;
-        let has_columns = inputs.len() == shape.inputs.len() && ids.len() == shape.id_columns;
+        let input_columns = shape.inputs.len() + shape.tie_breakers.inputs;
+        let has_columns = inputs.len() == input_columns && ids.len() == shape.id_columns;
         if !has_columns || inputs.iter().chain(ids).any(|column| column.len() != rows) {
-            let (inputs, ids) = (shape.inputs.len(), shape.id_columns);
+            let (inputs, ids) = (input_columns, shape.id_columns);
             return Err(Error::Mismatch(format!("events need {inputs} inputs and {ids} ids of {rows} rows")));
         }
         let mut batch = Self { width: layout.width, words: vec![0; rows * layout.width], overflow: None };
@@ -39,6 +40,11 @@ impl EventBatch {
         for (input, column) in shape.inputs.iter().zip(inputs) {
             if column.logical_null_count() < rows {
                 batch.set_values(shape, input, column)?;
+            }
+        }
+        if let Some((position, keys)) = layout.tie_breaker.zip(shape.tie_breakers.keys(inputs)?) {
+            for (words, key) in batch.words.chunks_exact_mut(layout.width).zip(&keys) {
+                RowMut { words, overflow: &mut batch.overflow }.set_varying(position, key.data());
             }
         }
         Ok(batch)

@@ -220,7 +220,9 @@ impl Node {
         self.len += 1;
         if !version.deleted {
             for (summary, input) in self.summaries.iter_mut().zip(&shape.inputs) {
-                summary.add_version(input, version.row, version.span, || version.rank);
+                summary.add_version(input, version.row, version.span, || {
+                    version.row.recency(&shape.layout, version.rank)
+                });
             }
         }
     }
@@ -231,8 +233,9 @@ impl Node {
             let mut summary = Summary::new();
             match &self.body {
                 Body::Leaf(leaf) => {
-                    leaf.rows(&shape.layout)
-                        .for_each(|row| summary.add_version(input, row, row.span(), || row.rank()));
+                    leaf.rows(&shape.layout).for_each(|row| {
+                        summary.add_version(input, row, row.span(), || row.recency(&shape.layout, row.rank()))
+                    });
                 }
                 Body::Children(children) => {
                     children.iter().for_each(|child| summary.add_child(input, child.summary(input.position)));

@@ -6,7 +6,7 @@
 //! | 1 | commit time |
 //! | 2.. | the ordinal in 32 bits, three flags, and a bit for each input that has a value |
 //! | then | the id, if it has columns |
-//! | then | the values |
+//! | then | the tie-breaker, if there is one, and the values |
 //! | last | the created time, if the view has one; without its flag, it is the commit time |
 //!
 //! Most rows count from the latest of their times on, and are never replaced, so their [`Span`] is not stored. The others are
@@ -46,6 +46,8 @@ pub(super) struct Layout {
     pub(super) id: Range<usize>,
     /// The words that hold the position of bytes in the [`Overflow`], plus one. They are 0 for nulls.
     pub(super) varying: Vec<usize>,
+    /// The one of them by which `last_k` orders the events of one time.
+    pub(super) tie_breaker: Option<usize>,
 }
 
 /// The times of lookups at which a version counts, if it is in the window.
@@ -55,6 +57,15 @@ pub(super) struct Span {
     pub(super) from: i64,
     /// When a version of higher rank begins to count. Exclusive.
     pub(super) until: i64,
+}
+
+/// The place of an event in the lists of `last_k`. The greatest comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Recency<'a> {
+    pub(super) time: i64,
+    /// Empty if the layout has none.
+    pub(super) tie_breaker: &'a [u8],
+    pub(super) rank: Rank,
 }
 
 /// What does not fit into the words of some rows.
@@ -98,6 +109,7 @@ impl Layout {
             has_created_time: false,
             id,
             varying: Vec::new(),
+            tie_breaker: None,
         }
     }
 
@@ -173,6 +185,12 @@ impl<'a> Row<'a> {
             Some(entry) => entry.span,
             None => Span::regular(self.time(), self.created_time(), self.word(COMMIT_TIME) as i64),
         }
+    }
+
+    /// The recency, given the rank, which the rows of a batch lack.
+    pub(super) fn recency(self, layout: &Layout, rank: Rank) -> Recency<'a> {
+        let tie_breaker = layout.tie_breaker.and_then(|position| self.varying(position)).unwrap_or_default();
+        Recency { time: rank.event_time.0, tie_breaker, rank }
     }
 
     /// The id. `None` if the row is an event of its own.

@@ -9,7 +9,7 @@ use super::{
     leaf::LEAF_ROWS,
     row::{Layout, Row},
 };
-use crate::{Windows, words::WordType};
+use crate::{Windows, windows::TieBreakers, words::WordType};
 
 /// What `distinct` compares: the word of a number or time, or the hash of another value.
 pub(super) type Fingerprint = [u64; 2];
@@ -22,6 +22,7 @@ pub struct Shape {
     pub(super) inputs: Vec<InputShape>,
     /// The number of columns of the identity. They share one word.
     pub(super) id_columns: usize,
+    pub(super) tie_breakers: TieBreakers,
     hashing: RandomState,
 }
 
@@ -81,13 +82,15 @@ impl Shape {
     /// Like [`Self::new`], but smaller if rows have no created time. One that has it anyway takes more memory.
     pub fn without_created_times(windows: &Windows, ids: Option<&Schema>) -> Self {
         let id_columns = ids.map(|ids| ids.fields().len());
-        let mut layout = Layout::new(windows.inputs().len(), id_columns);
+        let mut layout = Layout::new(windows.aggregated_inputs().len(), id_columns);
+        let tie_breakers = windows.tie_breakers();
+        layout.tie_breaker = (tie_breakers.inputs > 0).then(|| layout.add_varying());
         let mut inputs: Vec<InputShape> = Vec::new();
-        for (position, input) in windows.inputs().iter().enumerate() {
+        for (position, input) in windows.aggregated_inputs().iter().enumerate() {
             let features = features_of(windows, position);
             let needs = Needs::of(&features);
             // Inputs that differ only in their filters or buckets store their value once.
-            let mut earlier = windows.inputs().iter().zip(&inputs).rev();
+            let mut earlier = windows.aggregated_inputs().iter().zip(&inputs).rev();
             let same_value = earlier.find(|(other, _)| other.value == input.value);
             let mut cells = same_value.map_or_else(Cells::default, |(_, other)| other.cells);
             cells.provide(&mut layout, input.data_type(), needs);
@@ -99,7 +102,13 @@ impl Shape {
                 features,
             });
         }
-        Self { layout, inputs, id_columns: id_columns.unwrap_or(0), hashing: RandomState::new() }
+        Self {
+            layout,
+            inputs,
+            id_columns: id_columns.unwrap_or(0),
+            tie_breakers,
+            hashing: RandomState::new(),
+        }
     }
 
     /// Estimates the memory for one event. It assumes an id, and short texts.

@@ -5,8 +5,8 @@ use lineate_types::AggregateFunction;
 
 use super::{
     histogram::Histogram,
-    memory::block_bytes,
-    row::{Row, Span},
+    memory::{block_bytes, vector_bytes},
+    row::{Recency, Row, Span},
     shape::{Feature, InputShape},
 };
 use crate::{
@@ -37,8 +37,10 @@ pub(super) struct Summary {
 struct Costly {
     squares: Squares,
     histogram: Histogram,
-    /// The highest rank with a value. This also covers versions that are not final.
+    /// The rank of the most recent row with a value. This also covers versions that are not final.
     newest: Option<Rank>,
+    /// The tie-breaker of that row.
+    tie_breaker: Vec<u8>,
 }
 
 impl Summary {
@@ -51,15 +53,21 @@ impl Summary {
         self.count
     }
 
-    pub(super) fn newest(&self) -> Option<Rank> {
-        self.costly.as_ref()?.newest
+    pub(super) fn newest(&self) -> Option<Recency<'_>> {
+        let Costly { newest, tie_breaker, .. } = self.costly.as_deref()?;
+        newest.map(|rank| Recency { time: rank.event_time.0, tie_breaker, rank })
     }
 
     /// The memory outside of `Self`. It assumes that sums have overflowed if they may have.
     pub(super) fn bytes(&self) -> usize {
         let (lowest, highest) = self.exponents;
         let digits = if highest - lowest > NARROW_EXPONENTS { DIGITS_BYTES } else { 0 };
-        let costly = |costly: &Costly| block_bytes(size_of::<Costly>()) + costly.histogram.bytes() + digits;
+        let costly = |costly: &Costly| {
+            block_bytes(size_of::<Costly>())
+                + costly.histogram.bytes()
+                + vector_bytes(&costly.tie_breaker)
+                + digits
+        };
         digits + self.costly.as_deref().map_or(0, costly)
     }
 
@@ -82,18 +90,18 @@ impl Summary {
 
     /// Accounts for a new version below a node.
     #[inline]
-    pub(super) fn add_version(
+    pub(super) fn add_version<'r>(
         &mut self,
         input: &InputShape,
         row: Row<'_>,
         span: Span,
-        rank: impl Fn() -> Rank,
+        recency: impl Fn() -> Recency<'r>,
     ) {
         if !row.has(input.position) {
             return;
         }
         if input.needs.newest {
-            self.costly().newest = self.newest().max(Some(rank()));
+            self.cover_newest(Some(recency()));
         }
         if !span.is_final() {
             return;
@@ -132,8 +140,9 @@ impl Summary {
             newest = newest.max(child.newest());
         }
         if let Some(costly) = &mut self.costly {
-            costly.newest = newest;
+            costly.newest = None;
         }
+        self.cover_newest(newest);
     }
 
     #[inline]
@@ -154,7 +163,7 @@ impl Summary {
         self.merge(input, child);
         self.cover_exponents(child.exponents);
         if input.needs.newest {
-            self.costly().newest = self.newest().max(child.newest());
+            self.cover_newest(child.newest());
         }
     }
 
@@ -182,6 +191,14 @@ impl Summary {
 
     fn costly(&mut self) -> &mut Costly {
         self.costly.get_or_insert_default()
+    }
+
+    fn cover_newest(&mut self, row: Option<Recency<'_>>) {
+        if let Some(newer) = row.filter(|_| row > self.newest()) {
+            let costly = self.costly();
+            costly.newest = Some(newer.rank);
+            newer.tie_breaker.clone_into(&mut costly.tie_breaker);
+        }
     }
 
     fn cover_exponents(&mut self, (lowest, highest): (i32, i32)) {

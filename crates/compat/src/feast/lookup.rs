@@ -70,7 +70,17 @@ struct Column<'a> {
 enum Values<'a> {
     /// Keys, as the client wrote them.
     Sent(&'a [Raw]),
-    Features(Vec<Value>),
+    Features(FeatureValues<'a>),
+}
+
+/// A column that is converted value by value while it is written, since a tree of JSON takes many times the memory of vectors.
+struct FeatureValues<'a>(&'a Field, &'a ArrayRef);
+
+impl Serialize for FeatureValues<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let Self(field, column) = *self;
+        serializer.collect_seq((0..column.len()).map(|row| value(field, column, row)))
+    }
 }
 
 /// What a lookup found.
@@ -97,8 +107,7 @@ async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Re
     let project = app.project(project)?;
     let (plan, shown) = request.plan(app, project)?;
     trace::about("service", plan.name());
-    let entities = request.columns(&plan)?;
-    let (rows, columns) = (entities.num_rows(), shown.len());
+    let (rows, columns) = (request.entities.values().map(Vec::len).max().unwrap_or(1), shown.len());
     if rows > limits::LOOKUP_ENTITIES || rows * columns > limits::FEAST_VALUES {
         return Err(Error::Invalid(format!(
             "{rows} entities with {columns} features are too many; one request can have {} entities and \
@@ -107,7 +116,7 @@ async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Re
             limits::FEAST_VALUES
         )));
     }
-    let keys = plan.keys_of(&entities)?;
+    let keys = plan.keys_of(&request.columns(&plan)?)?;
     let planned = plan.clone();
     let reply = move |rows: &FoundRows<'_>, features| {
         let times_of = |view| (0..rows.entities()).map(|entity| rows.event_time(view, entity)).collect();
@@ -208,7 +217,7 @@ impl OnlineFeatures {
             let statuses = self.features.statuses.iter().skip(position * entities).take(entities);
             let of_view = plan.view_of(position).and_then(|view| times.get(view));
             results.push(Column {
-                values: Values::Features((0..entities).map(|entity| value(field, column, entity)).collect()),
+                values: Values::Features(FeatureValues(field, column)),
                 statuses: statuses.map(|number| status(*number)).collect(),
                 event_timestamps: of_view.unwrap_or(&no_times),
             });

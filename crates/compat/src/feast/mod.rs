@@ -69,6 +69,7 @@ pub async fn explain(response: Response) -> Response {
 async fn read<T: DeserializeOwned + Send + 'static>(headers: &HeaderMap, body: Body) -> Result<T> {
     let body = body_of(headers, body, limits::MESSAGE_BYTES).await?;
     let parse = move || {
+        lineate_service::json_size::check_rows(&body)?;
         serde_json::from_slice(&body)
             .map_err(|cause| Error::Invalid(format!("the body is not what Feast sends: {cause}")))
     };

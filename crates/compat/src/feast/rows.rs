@@ -11,13 +11,16 @@ use axum::{
 use lineate_intake::{Intake, TYPED_LINE};
 use lineate_node::{InputRows, api::Reading};
 use lineate_service::{App, Error, Result, blocking, catalog, http::HttpError, trace, writes::push};
-use lineate_types::{Name, VersionedName, ViewDefinition};
+use lineate_types::{Name, VersionedName, ViewDefinition, limits};
 use serde::Deserialize;
 
 use super::{
     name, project, read,
     values::{self, Encoding, Raw},
 };
+
+/// The most bytes of the names of columns in all lines of one request.
+const NAMES_BYTES: usize = 8 * limits::PUSH_BYTES;
 
 /// Columns of values.
 type Columns = BTreeMap<String, Vec<Raw>>;
@@ -89,6 +92,14 @@ fn lines(columns: &[(&str, Vec<String>)]) -> Result<Vec<u8>> {
     if let Some((column, values)) = columns.iter().find(|(_, values)| values.len() != rows) {
         let found = values.len();
         return Err(Error::Invalid(format!("column `{column}` has {found} values, and others have {rows}")));
+    }
+    // Each line repeats the names of the columns.
+    let name_bytes: usize = columns.iter().map(|(column, _)| values::string(column).len()).sum();
+    let most = limits::BATCH_ROWS.min(NAMES_BYTES / name_bytes.max(1));
+    if rows > most {
+        return Err(Error::Invalid(format!(
+            "{rows} rows are too many for one request; send at most {most} of them at a time"
+        )));
     }
     let mut lines = String::new();
     for row in 0..rows {

@@ -96,8 +96,14 @@ impl Decoder {
 
     fn list(self, json: &str, element: &DataType) -> Result<Option<String>, NotSeconds> {
         let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(json) else { return Ok(None) };
-        let items = items.iter().map(|item| self.value(item.get(), Some(element)));
-        Ok(Some(format!("[{}]", items.collect::<Result<Vec<_>, _>>()?.join(","))))
+        let mut list = String::from("[");
+        for (at, item) in items.iter().enumerate() {
+            if at > 0 {
+                list.push(',');
+            }
+            list.push_str(&self.value(item.get(), Some(element))?);
+        }
+        Ok(Some(list + "]"))
     }
 
     /// Decodes a map or a struct. The fields of a struct are named as the plug-ins name them.

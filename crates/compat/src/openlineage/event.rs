@@ -299,15 +299,15 @@ impl Dataset<'_> {
     }
 
     /// Its symlinks, if it has the facet. Spark names a dataset by its path and gives the table, and Hive does the opposite.
-    pub(super) fn symlinks(&self) -> Option<Vec<Symlink>> {
+    pub(super) fn symlinks(&self) -> Option<impl ExactSizeIterator<Item = Symlink>> {
         let Symlinks { identifiers } = facet(&self.facets, "symlinks")?;
-        let symlink = |Identifier { namespace, name, r#type }| match r#type
+        let symlink = move |Identifier { namespace, name, r#type }| match r#type
             .is_some_and(|kind| kind.eq_ignore_ascii_case("LOCATION"))
         {
             true => [(namespace, name), self.id()],
             false => [self.id(), (namespace, name)],
         };
-        Some(identifiers.into_iter().map(symlink).collect())
+        Some(identifiers.into_iter().map(symlink))
     }
 
     /// The version that the other system gave it.

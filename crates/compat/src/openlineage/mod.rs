@@ -54,6 +54,10 @@ async fn report_all(
     let body = body_of(&headers, body, limits::MESSAGE_BYTES).await?;
     let events: Vec<&RawValue> = serde_json::from_slice(&body)
         .map_err(|cause| Error::Invalid(format!("the body is not a list of events: {cause}")))?;
+    if events.len() > limits::BATCH_ROWS {
+        let (count, most) = (events.len(), limits::BATCH_ROWS);
+        return Err(Error::Invalid(format!("there are {count} events; send at most {most} at a time")).into());
+    }
     let (mut failed, mut retriable) = (Vec::new(), 0);
     for (index, event) in events.iter().enumerate() {
         if let Err(error) = record::record(&app, &runs, event.get().as_bytes()).await {

@@ -44,6 +44,7 @@ const EVENTS_AT_ONCE: usize = 16;
 /// # Errors
 /// It is not an event of OpenLineage, or the caller may not write in the project of its job.
 pub(super) async fn record(app: &App, runs: &Arc<Runs>, bytes: &[u8]) -> Result<()> {
+    lineate_service::json_size::check(bytes)?;
     let event: Event<'_> = serde_json::from_slice(bytes)
         .map_err(|cause| Error::Invalid(format!("this is not an event of OpenLineage: {cause}")))?;
     let subject = match (&event.run, &event.job, &event.dataset) {

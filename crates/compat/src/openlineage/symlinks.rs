@@ -97,12 +97,13 @@ fn names_by_path(datasets: &[&Dataset<'_>]) -> BTreeMap<DatasetId, Vec<DatasetId
     let fits = |(namespace, name): &DatasetId| namespace.len() + name.len() <= NAME_BYTES;
     let mut found: BTreeMap<DatasetId, Vec<DatasetId>> = BTreeMap::new();
     let mut taken = BTreeSet::new();
-    for dataset in datasets.iter().rev() {
+    // Each symlink has a copy of the name of its dataset.
+    for dataset in datasets.iter().rev().filter(|dataset| fits(&dataset.id())) {
         let Some(symlinks) = dataset.symlinks() else { continue };
-        if symlinks.is_empty() && fits(&dataset.id()) {
+        if symlinks.len() == 0 {
             found.entry(dataset.id()).or_default();
         }
-        let usable = symlinks.into_iter().filter(|[path, name]| path != name && fits(path) && fits(name));
+        let usable = symlinks.filter(|[path, name]| path != name && fits(path) && fits(name));
         for [path, name] in usable.take(NAMES - 1) {
             if found.get(&path).is_none_or(|names| names.len() < NAMES - 1) && taken.insert(name.clone()) {
                 found.entry(path).or_default().push(name);

@@ -44,7 +44,8 @@ struct LookupReply<'a> {
     as_of: String,
     at: Option<String>,
     mode: Option<&'a str>,
-    entities: Vec<EntityReply<'a>>,
+    /// Each as text, since a tree of JSON takes many times the memory of vectors.
+    entities: Vec<Box<RawValue>>,
     notices: Value,
 }
 
@@ -127,14 +128,15 @@ fn written(answer: &Answer, entities: &[Entity], at: Option<TimestampUs>) -> Res
             let (status, time) = (found.status_word(), found.event_time.map(|time| time.to_string()));
             (found.name.to_owned(), json!({"value": found.value, "status": status, "event_time": time}))
         });
-        EntityReply { keys, features: features.collect() }
+        serde_json::value::to_raw_value(&EntityReply { keys, features: features.collect() })
+            .map_err(Failure::internal)
     };
     let reply = LookupReply {
         service: &answer.reply.service,
         as_of: TimestampUs(answer.reply.as_of_us).to_string(),
         at: at.map(|at| at.to_string()),
         mode: at.map(|_| answer.reply.mode.as_str()),
-        entities: entities.iter().enumerate().map(entity).collect(),
+        entities: entities.iter().enumerate().map(entity).collect::<Result<_>>()?,
         notices: super::notices(&answer.reply.notices),
     };
     serde_json::to_vec(&reply).map_err(Failure::internal)

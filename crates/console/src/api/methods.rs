@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use axum::{body::Body, http::HeaderMap, response::Response};
 use bytes::Bytes;
 use lineate_proto::{DESCRIPTORS, v1::ErrorDetail};
+use lineate_service::json_size;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};
 
@@ -49,6 +50,7 @@ impl Method {
             return Ok(Vec::new());
         }
         blocking(move || {
+            json_size::check(&bytes)?;
             let (name, mut json) = (input.name().to_owned(), serde_json::Deserializer::from_slice(&bytes));
             let message = DynamicMessage::deserialize(input, &mut json)
                 .and_then(|message| json.end().map(|()| message));

@@ -19,7 +19,7 @@ use axum::{
 };
 use bytes::Bytes;
 use lineate_proto::v1::{ErrorDetail, Notice};
-use lineate_service::App;
+use lineate_service::{App, json_size};
 use lineate_types::{ErrorKind, limits};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -117,6 +117,7 @@ async fn parsed<T: DeserializeOwned + Send + 'static>(bytes: Bytes, example: &'s
         if bytes.trim_ascii_start().starts_with(b"[") {
             return Err(wrong("it is a list".to_owned()));
         }
+        json_size::check_rows(&bytes)?;
         serde_json::from_slice(&bytes).map_err(|cause| wrong(cause.to_string()))
     };
     if is_small { parse() } else { blocking(parse).await }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use lineate_intake::values;
 use lineate_proto::{status, v1::SqlTicket};
+use lineate_segment::ipc::IpcLimits;
 use lineate_service::{App, sql, streams::RowStream};
 use serde::Deserialize;
 use serde_json::{Map, Value, json, value::RawValue};
@@ -22,6 +23,8 @@ use crate::{
 const EXAMPLE: &str = r#"{"statement": "SELECT * FROM sales WHERE customer_id = ?", "parameters": [7]}"#;
 /// A result is made in memory, so that its status says whether it is complete.
 const RESULT_BYTES: usize = 64 * 1024 * 1024;
+/// The most columns of the row of Arrow that carries the parameters.
+const PARAMETERS: usize = IpcLimits::PUSH.fields;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,9 +86,17 @@ fn encoded(parameters: &[Box<RawValue>]) -> Result<Bytes> {
     if parameters.is_empty() {
         return Ok(Bytes::new());
     }
+    if parameters.len() > PARAMETERS {
+        return Err(Failure::invalid(format!(
+            "there are {} parameters; send at most {PARAMETERS}",
+            parameters.len()
+        )));
+    }
     let column = |(value, number): (&RawValue, usize)| {
         let is_integer = !value.get().contains(['.', 'e', 'E']);
-        let column: Option<ArrayRef> = match serde_json::from_str(value.get()) {
+        // Lists and objects are refused unparsed, since they can have millions of values.
+        let scalar = if value.get().starts_with(['[', '{']) { "[]" } else { value.get() };
+        let column: Option<ArrayRef> = match serde_json::from_str(scalar) {
             Ok(Value::Null) => Some(Arc::new(NullArray::new(1))),
             Ok(Value::Bool(flag)) => Some(Arc::new(BooleanArray::from(vec![flag]))),
             Ok(Value::String(text)) => Some(Arc::new(StringArray::from(vec![text]))),

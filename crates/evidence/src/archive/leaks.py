@@ -7,6 +7,8 @@ usage: python leaks.py [VKEY]
 got when they arrived. Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
 other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
+The store corrects some results of DataFusion. A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
+It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
@@ -34,12 +36,18 @@ KNOWN_SINCE = {
     "served": "greatest(event, created, committed)",
 }
 # The newest rules for training sets that this script knows, and how many fields of a view.
-CONTRACT, VIEW_FIELDS = 2, 16
+CONTRACT, VIEW_FIELDS = 2, 18
+# The newest revision of definitions that it knows.
+REVISION = 2
 # Later than all times, and earlier.
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
 ARROW_TYPES = {"bytes": pa.binary(), "timestamp": pa.timestamp("us", "UTC"), "date": pa.date32(), "uuid": pa.binary(16), "json": pa.string()}
 ARROW_TYPES["duration(us)"] = pa.duration("us")
+
+
+class NotComputable(ValueError):
+    """DataFusion refuses an expression."""
 
 
 class Evidence:
@@ -75,6 +83,13 @@ def history(view: list) -> tuple:
 def optional(form: list, position: int):
     """A field that is left out at the end of a form if it has no value."""
     return form[position] if position < len(form) else None
+
+
+def revision(form: list, position: int = 17) -> int:
+    """The revision of a view, or of a service at position 5."""
+    found = optional(form, position) or 1
+    expect(found <= REVISION, f"the definition of {form[1]} is newer than this script")
+    return found
 
 
 def columns(view: list) -> list[tuple[str, str]]:
@@ -168,6 +183,7 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
     names = ", ".join(quoted(key) for key, _ in keys)
     is_expired = f"event < {time} - to_microseconds({view[7]})" if view[7] is not None else "false"
     same = " AND ".join(f"labels.{quoted(column)} = newest.{quoted(key)}" for key, column in keys)
+    order = "coalesce(created, committed)" if revision(view) > 1 and optional(view, 13) else "created NULLS FIRST"
     with duckdb.connect() as db:
         db.register("labels", numbered(labels, "__label"))
         db.register("history", numbered(rows, "__row"))
@@ -175,7 +191,7 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
             WITH ranked AS (
                 SELECT {names}, __row, __deleted, {quoted(view[5])} AS event, {created} AS created, __commit_time AS committed,
                     {KNOWN_SINCE[mode_of(dataset, view)]} AS since,
-                    row_number() OVER (ORDER BY event, created NULLS FIRST, committed, __ordinal) AS rank
+                    row_number() OVER (ORDER BY event, {order}, committed, __ordinal) AS rank
                 FROM history WHERE epoch_us(__commit_time) <= {dataset[7]}),
             newest AS (
                 SELECT * FROM ranked QUALIFY rank = max(rank) OVER (PARTITION BY {names} ORDER BY since RANGE UNBOUNDED PRECEDING))
@@ -186,7 +202,7 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
 
 
 def on_demand(labels: pa.Table, expression: str, kind: pa.DataType) -> pa.ChunkedArray:
-    """Computes a feature from the columns beside it, with the engine of the store. A row for which that fails has no value."""
+    """Computes a feature from the columns beside it, with DataFusion as it is published. A row for which that fails has no value."""
     import datafusion
 
     engine = datafusion.SessionContext(datafusion.SessionConfig().with_target_partitions(1))
@@ -194,7 +210,8 @@ def on_demand(labels: pa.Table, expression: str, kind: pa.DataType) -> pa.Chunke
     try:
         return engine.sql(f"SELECT {expression} AS value FROM labels").to_arrow_table()["value"].cast(kind)
     except Exception as error:  # It has no type of its own.
-        expect(len(labels) > 0, f"{expression} cannot be computed here: {error}")
+        if len(labels) == 0:
+            raise NotComputable(f"{expression} cannot be computed here: {error}") from error
     half = len(labels) // 2
     parts = [on_demand(part, expression, kind) for part in (labels[:half], labels[half:])] if half else [pa.chunked_array([[None]], kind)]
     return pa.chunked_array([chunk for part in parts for chunk in part.chunks], kind)
@@ -218,8 +235,8 @@ class Events:
     def column(self, name: str) -> pa.Array:
         return windows.plain(self.rows[self.stored[name]])
 
-    def timelines(self, dataset: dict, labels: pa.Table, keys: list) -> list[windows.Timeline]:
-        """`keys` are those of the aggregates, which can be features of the events."""
+    def timelines(self, dataset: dict, labels: pa.Table, keys: list, ties: list[pa.Array]) -> list[windows.Timeline]:
+        """`keys` are those of the aggregates, which can be features of the events. `ties` order the events of one time."""
         view, rows = self.view, self.rows
         kind, details = view[13]
         expect(kind in (0, 1), f"the identity of {view[1]} is newer than this script")
@@ -230,9 +247,18 @@ class Events:
         events |= {"ordinal": rows["__ordinal"], "deleted": rows["__deleted"]}
         events |= {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
         events |= {f"key{place}": rows[self.stored[key]] for place, (key, _) in enumerate(keys)}
+        events |= {f"tie{place}": windows.comparable(values) for place, values in enumerate(ties)}
         asked = {"time": labels[dataset[5][2]]} | {f"key{place}": labels[column] for place, (_, column) in enumerate(keys)}
         events, asked = (pa.table(one) if keys else with_one_key(pa.table(one), "key0") for one in (events, asked))
         return windows.timelines(events, numbered(asked, "number"), KNOWN_SINCE[mode_of(dataset, view)], dataset[7])
+
+    def ties(self, aggregates: list) -> list[pa.Array]:
+        """What orders the events of one time in the lists of a view: their ids, and then the listed values."""
+        listed = [form[1] for form in aggregates[14][2] if windows.FUNCTIONS[form[0][0]] == "last_k"]
+        if revision(aggregates) == 1 or not listed:
+            return []
+        kind, details = self.view[13]
+        return [*(windows.plain(self.rows[name]) for name in (details[0] if kind == 0 else ())), *map(self.evaluate, listed)]
 
     def evaluate(self, expression: list, is_only_counted: bool = False) -> pa.Array:
         text, kind, inputs = expression
@@ -297,6 +323,12 @@ class Expected:
         own = right(dataset, view)
         return "; ".join([own, *(f"of its key from {source}, {text}" for source, text in said.items() if text != own)])
 
+    def has_corrections(self, alias: str) -> bool:
+        """Whether its values or its keys can come from an expression that the store corrects."""
+        view, keys = self.uses[alias]
+        sources = [source[0] for key in keys if (source := optional(key, 2))]
+        return bool(optional(view, 14)) and revision(view) > 1 or any(map(self.has_corrections, sources))
+
     def with_keys(self, keys: list) -> tuple[pa.Table, list]:
         """The labels, with the keys that come from features. Also returns the column of each key."""
         labels, found = self.labels, []
@@ -330,7 +362,7 @@ class Expected:
             name, version, forms = aggregates
             if (alias, period) not in self.matched:
                 events = Events(self.views[name, version], rows)
-                self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys))
+                self.matched[alias, period] = events, events.timelines(dataset, *self.with_keys(keys), events.ties(view))
             events, timelines = self.matched[alias, period]
             return events.aggregate(forms[place], timelines, len(self.labels))
         if (alias, period) not in self.matched:
@@ -346,8 +378,17 @@ def differing(column: pa.ChunkedArray, expected: pa.ChunkedArray, what: str) -> 
     return f"{len(places)} values are not {what}, the first in row {places[0]}" if places else "some bits differ"
 
 
+def computed(labels: pa.Table, name: str, expression: str, inputs: list[str]) -> pa.ChunkedArray:
+    """The values that an on-demand feature must have."""
+    kind, rows = getattr(labels[name].type, "storage_type", labels[name].type), numbered(labels.select(inputs), "__label")
+    on_demand(rows[:0], expression, kind)
+    # Rows that fail should be beside each other, because they are found by halving.
+    order = np.argsort(labels[name].is_null().to_numpy(), kind="stable")
+    return on_demand(rows.take(order), expression, kind).take(pa.array(np.argsort(order)))
+
+
 def check(evidence: Evidence) -> int:
-    """Prints what is found in each column. Returns how many of them have wrong values."""
+    """Prints what is found in each column. Returns how many of them have other values than they should."""
     dataset, wrong = evidence.dataset, 0
     expect(dataset[8] <= CONTRACT, f"the training set follows version {dataset[8]} of the rules, which is newer than this script")
     labels, service = pq.read_table(HERE / "rows.parquet"), evidence.form(dataset[3])
@@ -359,28 +400,41 @@ def check(evidence: Evidence) -> int:
         if digests[name] != recorded:
             print(f"{name}: is not the recorded column")
             wrong += 1
+    listed = HERE / "corrected.txt"
+    corrected = listed.read_text().split() if listed.exists() else []
+    # Nobody has signed that list, and a leak differs just as a correction does. So it explains a difference, but excuses none.
+    undecided = []
+
+    def is_wrong(name: str, compute, certain: str, what: str, has_corrections: bool) -> bool:
+        unchecked.discard(name)
+        may_differ = has_corrections and name in corrected
+        try:
+            values = compute()
+        except NotComputable as error:
+            expect(may_differ, str(error))
+            print(f"{name}: {error}")
+        else:
+            if column_hash(types[name], values) == digests[name]:
+                print(f"{name}: {certain}")
+                return False
+            print(f"{name}: {differing(labels[name], values, what)}")
+        if may_differ:
+            print(f"{name}: not recomputed with the store's corrections to SQL, which could explain that")
+            undecided.append(name)
+        return True
+
     expected = Expected(evidence, labels, service)
     # The rows of all views may not fit into memory together.
     last_use = {name: place for place, feature in enumerate(service[3]) for name in expected.needed_by(feature[2])}
     for place, (_, _, alias, feature, _) in enumerate(service[3]):
-        column, values = f"{alias}__{feature}", expected.values(alias, feature)
-        is_right = column_hash(types[column], values) == digests[column]
-        print(f"{column}: {expected.certain(alias) if is_right else differing(labels[column], values, 'what was known then')}")
-        unchecked.discard(column)
-        wrong += not is_right
+        certain, has_corrections = expected.certain(alias), expected.has_corrections(alias)
+        wrong += is_wrong(f"{alias}__{feature}", lambda: expected.values(alias, feature), certain, "what was known then", has_corrections)
         expected.forget({name for name in expected.needed_by(alias) if last_use[name] == place})
-    for name, expression, _, inputs in service[4][1] if len(service) > 4 else ():
-        kind, rows = getattr(labels[name].type, "storage_type", labels[name].type), numbered(labels.select(inputs), "__label")
-        on_demand(rows[:0], expression, kind)
-        # Rows that fail should be beside each other, because they are found by halving.
-        order = np.argsort(labels[name].is_null().to_numpy(), kind="stable")
-        values = on_demand(rows.take(order), expression, kind).take(pa.array(np.argsort(order)))
-        is_right = column_hash(types[name], values) == digests[name]
+    for name, expression, _, inputs in service[4][1] if optional(service, 4) else ():
         what = f"the result of {expression}"
-        print(f"{name}: {f'every value is {what}' if is_right else differing(labels[name], values, what)}")
-        unchecked.discard(name)
-        wrong += not is_right
+        wrong += is_wrong(name, lambda: computed(labels, name, expression, inputs), f"every value is {what}", what, revision(service, 5) > 1)
     expect(not unchecked, f"the service has no features {', '.join(sorted(unchecked))}")
+    expect(not undecided or wrong > len(undecided), f"{', '.join(undecided)}; all other columns are right")
     return wrong
 
 

@@ -27,7 +27,7 @@ class Timeline:
     """The rows and the labels of one key. Times are microseconds."""
 
     rows: list[tuple[int, int, int, int | None]]
-    """By rank: the number, the event time, since when it is known, and since when a higher version of it is."""
+    """In order: the number, the event time, since when it is known, and since when a higher version of it is."""
     labels: list[tuple[int, int]]
     """By time: the time and the number."""
 
@@ -53,12 +53,14 @@ def timelines(events: pa.Table, labels: pa.Table, known_since: str, snapshot: in
 
     Both tables have the columns `key0`, `key1` and so on, and `number`. Labels have `time`. Events have `event`,
     `created`, `committed`, `ordinal` and `deleted`, and `id0`, `id1` and so on, which versions of an event share.
+    `tie0`, `tie1` and so on order the events of one time, before their ranks do.
     """
     keys = [name for name in labels.column_names if name.startswith("key")]
     ids = [name for name in events.column_names if name.startswith("id")]
     names, has_key = ", ".join(keys), " AND ".join(f"{key} IS NOT NULL" for key in keys)
     is_alone = " OR ".join(["false", *(f"{name} IS NULL" for name in ids)])
     same_event = ", ".join([*keys, *ids, "event", f"CASE WHEN {is_alone} THEN number END"])
+    ties = "".join(f"{name} NULLS FIRST, " for name in events.column_names if name.startswith("tie"))
     with duckdb.connect() as db:
         db.register("events", events)
         db.register("labels", labels)
@@ -72,7 +74,7 @@ def timelines(events: pa.Table, labels: pa.Table, known_since: str, snapshot: in
                     PARTITION BY {same_event} ORDER BY rank ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING) AS until
                 FROM ranked),
             rows_of_keys AS (
-                SELECT {names}, list((number, epoch_us(event), since, until) ORDER BY rank) AS found
+                SELECT {names}, list((number, epoch_us(event), since, until) ORDER BY event, {ties} rank) AS found
                 FROM versions WHERE deleted IS NOT TRUE GROUP BY {names}),
             labels_of_keys AS (
                 SELECT {names}, list((epoch_us(time), number) ORDER BY time) AS asked

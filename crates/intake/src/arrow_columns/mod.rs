@@ -76,6 +76,11 @@ pub(crate) fn convert(
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
     let array = &unpack(array)?;
+    let actual = crate::null_size::null_bytes(wanted).saturating_mul(array.len() as u64);
+    let limit = lineate_types::limits::INTAKE_COLUMN_BYTES as u64;
+    if actual > limit {
+        return Err(ConversionError::LimitExceeded { what: "bytes of an unpacked column", actual, limit });
+    }
     let is_lenient = options.dialect.tolerance == Tolerance::Lenient;
     match of_values(array, wanted, options) {
         // pandas gives a column without values the type of floats.

@@ -1,4 +1,4 @@
-//! Detects the format of a file from its content. The file name is ignored.
+//! Detects the format of a file from its content. The file name only matters if there is no content.
 
 use std::fmt;
 
@@ -75,6 +75,10 @@ const REFUSED: [(&[u8], &str); 20] = [
 const WORKBOOK_PARTS: [&[u8]; 4] =
     [b"[Content_Types].xml", b"xl/", b"docProps/", b"opendocument.spreadsheet"];
 
+/// The extensions of formats that have a header or a footer even without rows.
+const NEVER_EMPTY: [&str; 13] =
+    ["parquet", "parq", "pq", "arrow", "arrows", "feather", "ipc", "orc", "avro", "xlsx", "zip", "gz", "zst"];
+
 /// Whether a file or a stream with these first bytes is NDJSON in UTF-8, and not compressed.
 pub fn is_json_lines(head: &[u8]) -> bool {
     let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
@@ -90,6 +94,17 @@ pub(crate) fn spans_lines(head: &[u8]) -> bool {
 pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
     let packing = Packing::of(file)?;
     let head = packing.head(file, HEAD)?;
+    let extension = file.name().rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
+    if let Some(extension) = extension.filter(|extension| NEVER_EMPTY.contains(&extension.as_str()))
+        && packing.compression.is_none()
+        && file.bytes() <= HEAD as u64
+        && head.trim_ascii().is_empty()
+    {
+        return Err(Error::Format(format!(
+            "the file is empty, which a `.{extension}` file never is, even without rows; its export has probably failed, so write it \
+             again, or remove it"
+        )));
+    }
     let typed = match head.as_slice() {
         head if head.starts_with(b"PAR1") => FileFormat::Parquet,
         head if head.starts_with(b"ARROW1") => FileFormat::ArrowFile,

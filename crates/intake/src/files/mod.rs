@@ -14,6 +14,7 @@ mod handle;
 mod parquet;
 mod parquet_types;
 mod read_ahead;
+mod table_identity;
 mod unpacking;
 mod view_file;
 
@@ -21,6 +22,7 @@ pub use batches::IntakeBatches;
 pub use detect::{FileFormat, is_json_lines};
 pub use handle::ForeignFile;
 pub use read_ahead::{Read, read_ahead};
+pub use table_identity::RowOrder;
 
 pub(super) use batches::ConvertedBatches;
 pub(super) use detect::spans_lines;

@@ -10,6 +10,7 @@ use super::ForeignFile;
 use crate::{
     Error, Intake, NoticeKind, Reading, Result,
     dialect::{Change, Dialect},
+    names::refuse_change_feed,
     partitions::Partition,
     survey::{Load, Matched, Survey},
     text::Cells,
@@ -145,8 +146,10 @@ impl Intake {
             return Err(Error::ColumnType { column: DELETED_COLUMN.to_owned(), why });
         }
         let in_file = looking.positions(&names);
-        let in_path =
-            looking.positions(&partitions.iter().map(|partition| partition.name.clone()).collect::<Vec<_>>());
+        let of_path: Vec<String> = partitions.iter().map(|partition| partition.name.clone()).collect();
+        let in_path = looking.positions(&of_path);
+        let mut unused = of_path.iter().enumerate().filter(|(at, _)| !in_path.contains(&Some(*at)));
+        unused.try_for_each(|(_, name)| refuse_change_feed(name))?;
         let lacking =
             in_file.into_iter().zip(in_path).enumerate().filter(|(_, (in_file, _))| in_file.is_none());
         Ok(lacking.filter_map(|(at, (_, in_path))| Some((at, partitions.get(in_path?)?.clone()))).collect())

@@ -40,6 +40,31 @@ const LIFE: [&str; 16] = [
     "expiration",
     "deleted",
 ];
+/// Words that say that a number is a point in time.
+const INSTANTS: [&str; 9] = ["timestamp", "datetime", "date", "ts", "at", "event", "epoch", "unix", "utc"];
+/// Words that say that a number is a length of time.
+const LENGTHS: [&str; 12] = [
+    "duration", "elapsed", "spent", "total", "sum", "avg", "mean", "cpu", "dwell", "idle", "wait", "latency",
+];
+/// Activities whose "time" is usually how long they took.
+const ACTIVITIES: [&str; 10] =
+    ["play", "watch", "listen", "talk", "screen", "run", "response", "processing", "session", "travel"];
+/// Units of time.
+const UNITS: [&str; 13] = [
+    "s",
+    "sec",
+    "secs",
+    "seconds",
+    "ms",
+    "millis",
+    "milliseconds",
+    "us",
+    "micros",
+    "microseconds",
+    "ns",
+    "nanos",
+    "nanoseconds",
+];
 /// Words that the names of keys end with.
 const KEYS: [&str; 12] =
     ["id", "ids", "key", "code", "uuid", "guid", "sku", "symbol", "ticker", "station", "number", "no"];
@@ -113,6 +138,29 @@ pub(super) fn is_event_time(name: &str) -> bool {
         [first, rest @ ..] => first == "event" && rest.iter().all(is_time),
         [] => false,
     }
+}
+
+/// Whether the name of a column of numbers can be that of a length of time, as `play_time` can.
+pub(super) fn may_be_length(name: &str) -> bool {
+    let words = words(name);
+    let ends_as_instant = words.last().is_some_and(|last| INSTANTS.contains(&last.as_str()));
+    has_any(name, &LENGTHS) && !ends_as_instant || !has_any(name, &INSTANTS) && words != ["time"]
+}
+
+/// Whether such a name also has a unit, or a word such as `total` or `play`.
+pub(super) fn suggests_length(name: &str) -> bool {
+    let is_activity = has_any(name, &ACTIVITIES) && words(name).len() == 2;
+    may_be_length(name) && (has_any(name, &UNITS) || has_any(name, &LENGTHS) || is_activity)
+}
+
+/// Whether two names differ only in their words for times, as `order_time` and `order_date` do.
+pub(super) fn have_one_subject(one: &str, other: &str) -> bool {
+    let subject = |name| words(name).into_iter().filter(|word| !TIMES.contains(&word.as_str()));
+    subject(one).eq(subject(other))
+}
+
+fn has_any(name: &str, wanted: &[&str]) -> bool {
+    words(name).iter().any(|word| wanted.contains(&word.as_str()))
 }
 
 /// Whether a name is that of another time than the event's.

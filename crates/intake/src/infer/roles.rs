@@ -10,7 +10,7 @@ use super::{
     key_type, keys, names, position,
     rows::Counted,
 };
-use crate::{Error, Result, digit_dates::DigitDate, pandas_types::PERIOD_ADVICE};
+use crate::{Error, Result, digit_dates::DigitDate, names::refuse_change_feed, pandas_types::PERIOD_ADVICE};
 
 /// The maximum number of key candidates to compare.
 const MOST_KEYS: usize = 8;
@@ -41,6 +41,7 @@ pub(super) struct Chosen {
 
 /// Finds the event time by types and names, and every column that may be a key.
 pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> Result<Candidates> {
+    columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
     let times = || columns.iter().enumerate().filter(|(_, column)| has_times(column) && !column.is_index);
     let event_time = match &known.event_time {
         Some(name) => position(columns, name)?,
@@ -68,7 +69,12 @@ fn event_time(columns: &[Column]) -> Result<usize> {
     // Numbers are only guessed to be times. So they give way to real times that can be the event's, unless their name says more.
     let gives_way = |number: &Column| {
         let is_preferred = |real: &Column| {
-            real.is_type(&DataType::Timestamp)
+            // A date says less than a number that is a time, so the number's name must leave doubt.
+            let is_doubtful = names::may_be_length(&number.name)
+                && !names::have_one_subject(&number.name, &real.name)
+                && number.digit_dates.example().is_none()
+                && number.is_epoch;
+            (real.is_type(&DataType::Timestamp) || real.is_type(&DataType::Date) && is_doubtful)
                 && real.nulls == 0
                 && !names::is_other_time(&real.name)
                 && (names::has_word(&real.name, "event") || !names::has_word(&number.name, "event"))
@@ -95,10 +101,20 @@ fn event_time(columns: &[Column]) -> Result<usize> {
             return Err(digits_for_time(column, date));
         }
     }
-    let Some((at, _)) = complete else {
+    let Some((at, chosen)) = complete else {
         let with_gaps = best(|column| column.values >= column.nulls);
         return Err(with_gaps.map_or_else(|| no_time(columns), |(_, column)| time_with_gaps(column)));
     };
+    if !has_real_times(chosen)
+        && names::suggests_length(&chosen.name)
+        && let Some((_, real)) = usable().find(|(_, real)| has_real_times(real) || real.is_foreign_date)
+    {
+        return Err(Error::Invalid(format!(
+            "it is not clear which column says when its row happened: the numbers of `{}` may be durations, and `{}` may be another \
+             time; name the right column with --time",
+            chosen.name, real.name
+        )));
+    }
     for column in better() {
         let is_named = names::is_event_time(&column.name) && !gives_way(column);
         match &column.found {

@@ -160,6 +160,7 @@ fn view(
         naive_times_are_utc: true,
         sources: Some(used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<_>>()?),
         features: candidates.keys.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,
+        revision: lineate_types::Revision::FIRST,
     })
 }
 

@@ -40,6 +40,14 @@ impl TimeFormat {
         if has(is_year) { Ok(Self(variants)) } else { Err(wrong("it has no year, `%Y` or `%y`")) }
     }
 
+    /// Whether its years have no century.
+    pub(crate) fn has_short_years(&self) -> bool {
+        let has = |wanted: Numeric| {
+            self.0.iter().flatten().any(|item| matches!(item, Item::Numeric(found, _) if *found == wanted))
+        };
+        has(Numeric::YearMod100) && !has(Numeric::YearDiv100)
+    }
+
     /// `None` if the text does not have this format.
     pub(crate) fn read(&self, text: &str) -> Option<Readings> {
         self.0.iter().find_map(|items| {

@@ -13,10 +13,10 @@ use arrow::{
     datatypes::Field as ArrowField,
 };
 use lineate_segment::schema::{arrow_field, arrow_type, entries_field, entries_fields, struct_fields};
-use lineate_types::{DataType, Field};
+use lineate_types::{DataType, Field, limits};
 
 use super::options::TextOptions;
-use crate::{Error, Result, arrow_columns::ConversionOptions};
+use crate::{Error, Result, arrow_columns::ConversionOptions, null_size::null_bytes};
 
 /// A value is invalid. Contains its position inside the column.
 #[derive(Debug)]
@@ -44,6 +44,8 @@ impl ValueError {
 pub(crate) struct Builder {
     pub(super) column: Column,
     pub(super) options: TextOptions,
+    /// The least memory of one value.
+    pub(super) null_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -72,15 +74,29 @@ pub(super) enum Column {
 #[derive(Debug)]
 pub(super) struct Lengths {
     lengths: Vec<usize>,
+    /// Their sum.
+    elements: usize,
     nulls: NullBufferBuilder,
 }
 
 impl Lengths {
     fn new() -> Self {
-        Self { lengths: Vec::new(), nulls: NullBufferBuilder::new(0) }
+        Self { lengths: Vec::new(), elements: 0, nulls: NullBufferBuilder::new(0) }
+    }
+
+    /// Checks that the column has room for the elements of another list, before they are built.
+    pub(super) fn check_room(&self, length: usize, elements: &Builder) -> std::result::Result<(), String> {
+        let limit = limits::INTAKE_COLUMN_BYTES as u64;
+        if elements.null_bytes.saturating_mul((self.elements + length) as u64) <= limit {
+            return Ok(());
+        }
+        Err(format!(
+            "the elements up to here take more than {limit} bytes, even if they are null; leave out null elements"
+        ))
     }
 
     pub(super) fn push(&mut self, length: usize) {
+        self.elements += length;
         self.lengths.push(length);
         self.nulls.append_non_null();
     }
@@ -91,6 +107,7 @@ impl Lengths {
     }
 
     fn offsets(&mut self) -> OffsetBuffer<i32> {
+        self.elements = 0;
         OffsetBuffer::from_lengths(std::mem::take(&mut self.lengths))
     }
 }
@@ -141,7 +158,7 @@ impl Builder {
                 nulls: NullBufferBuilder::new(0),
             },
         };
-        Self { column, options: options.into() }
+        Self { column, options: options.into(), null_bytes: null_bytes(data_type) }
     }
 
     /// Appends a null.

@@ -17,7 +17,7 @@ impl Builder {
             self.push_null();
             return Ok(());
         }
-        let Self { column, options } = self;
+        let Self { column, options, .. } = self;
         match column {
             Column::Bool(values) => values.append_value(value::bool(text)?),
             Column::Int32(values) => values.append_value(options.integer(text, "int32")?),

@@ -16,6 +16,7 @@ use crate::{
     dialect::{Change, Dialect},
     files::Packing,
     names::FoundColumns,
+    null_size::batch_rows,
 };
 
 /// Parsed columns in file order; none for one that is left out.
@@ -206,6 +207,8 @@ pub(crate) struct CsvTable {
     points: Vec<Option<Points>>,
     header: Vec<String>,
     lines: Vec<u64>,
+    /// The most rows of a batch.
+    most_rows: usize,
     /// Whether all fields so far have quotes, also numbers and times. Then `""` is probably how the file spells null.
     quotes_all: bool,
 }
@@ -223,6 +226,7 @@ impl CsvTable {
             columns: Vec::new(),
             points: Vec::new(),
             lines: Vec::new(),
+            most_rows: limits::INTAKE_BATCH_ROWS,
             quotes_all: true,
         })
     }
@@ -237,6 +241,7 @@ impl CsvTable {
             .iter_mut()
             .flatten()
             .for_each(|column| column.options.separator = Some(self.records.layout.separator));
+        self.most_rows = batch_rows(columns.iter().flatten().map(|column| column.null_bytes).sum());
         self.columns = columns;
     }
 
@@ -248,7 +253,7 @@ impl CsvTable {
     pub(crate) fn next(&mut self) -> Result<Option<(Columns, &[u64])>> {
         self.lines.clear();
         let mut bytes = 0;
-        while self.lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
+        while self.lines.len() < self.most_rows && bytes < limits::INTAKE_TEXT_BYTES {
             let Some(record) = self.records.next()? else { break };
             for (((name, column), points), (text, quoted)) in
                 self.header.iter().zip(&mut self.columns).zip(&mut self.points).zip(record.fields())
@@ -331,6 +336,8 @@ impl CsvRows {
             }
         }
         table.set_columns(builders);
+        // Absent columns take memory, too.
+        table.most_rows = batch_rows(intake.least_row_bytes());
         Ok(Self { intake, table, found })
     }
 

@@ -41,7 +41,7 @@ impl Builder {
 
     /// Appends a value that is of the kind that JSON has for the type of the column.
     fn push_of_kind(&mut self, text: &str, json: Json) -> Result<(), ValueError> {
-        let Self { column, options } = self;
+        let Self { column, options, .. } = self;
         // Without the cost of an error for each string.
         let digits = || (!text.starts_with('"')).then(|| number(text, "").ok()).flatten();
         match column {
@@ -99,6 +99,7 @@ impl Builder {
             }
             Column::List { elements, lengths, .. } => {
                 let items = array(text, "a list")?;
+                lengths.check_room(items.len(), elements)?;
                 for (at, item) in items.iter().enumerate() {
                     elements.push_value(item, json).map_err(|error| error.inside(&format!("[{at}]")))?;
                 }
@@ -131,6 +132,7 @@ impl Builder {
                 if distinct.len() != entries.len() {
                     return Err(String::from("a key occurs twice in a map").into());
                 }
+                lengths.check_room(entries.len(), values)?;
                 for (key, raw) in &entries {
                     keys.append_value(key);
                     values

@@ -120,9 +120,13 @@ fn header(sample: &[Line], separator_of: impl Fn(&Line) -> u8) -> usize {
             let is_whole = fields.len() == names.len() || line.text.contains('"');
             is_whole && fields.iter().any(|field| spelled::is_value(bare(field)))
         });
-        // Below a line that can be the header, one with a number is more probably a row.
-        let may_be_row = are_names(&fields)
-            && !first.is_comment()
+        // Below a line that can be the header, one with a number is more probably a row. A header can begin like a comment: `#;date;amount`.
+        let is_marked_header = |above: &Line| {
+            let fields = above.fields(separator);
+            fields.len() == names.len() && filled(&fields) >= filled(&names) && are_names(&fields)
+        };
+        let may_be_row = (are_names(&fields) && !first.is_comment()
+            || above.last().is_some_and(is_marked_header))
             && names.iter().any(|name| spelled::is_value(bare(name)));
         if at > 0 && has_values && are_names(&names) && !may_be_row && above.iter().all(is_apart) {
             found = at;

@@ -45,9 +45,10 @@ pub use typed::{TYPED_LINE, typed_bytes};
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use bytes::Bytes;
-use lineate_segment::schema::CanonicalRows;
+use lineate_segment::{run::batch_bytes, schema::CanonicalRows};
+use lineate_types::limits;
 
-use crate::{FileFormat, ForeignFile, Intake, Result};
+use crate::{Error, FileFormat, ForeignFile, Intake, Result};
 use objects::Objects;
 
 impl Intake {
@@ -67,10 +68,18 @@ impl Intake {
     /// line numbers in error messages only.
     ///
     /// # Errors
-    /// A line is not a valid row of the view. The message contains the line and the column.
+    /// A line is not a valid row of the view. The message contains the line and the column. Or the rows take far more memory than a push may.
     pub fn rows_of_ndjson(&self, text: Bytes, first_row: u64) -> Result<CanonicalRows> {
         let text = std::io::Cursor::new(text);
-        let batches = self.ndjson(text, first_row.saturating_add(1)).collect::<Result<Vec<_>>>()?;
+        let (mut batches, mut actual, limit) = (Vec::new(), 0, 2 * limits::INTAKE_BATCH_BYTES as u64);
+        for batch in self.ndjson(text, first_row.saturating_add(1)) {
+            let batch = batch?;
+            actual += batch_bytes(&batch) as u64;
+            if actual > limit {
+                return Err(Error::LimitExceeded { what: "bytes of an unpacked batch", actual, limit });
+            }
+            batches.push(batch);
+        }
         let batch = match batches.as_slice() {
             [batch] => batch.clone(),
             batches => concat_batches(self.schema().arrow(), batches)?,

@@ -20,6 +20,7 @@ use crate::{
     conversion_error::{RowNumbers, excerpt, hint},
     dialect::Change,
     names::{WHOLE_DELETIONS, mapping_hint},
+    null_size::batch_rows,
 };
 
 /// The text of a JSON value.
@@ -94,7 +95,8 @@ impl NdjsonTable {
     pub(crate) fn next(&mut self) -> Result<Option<(Vec<ArrayRef>, usize, RowNumbers<'_>)>> {
         self.row_lines.clear();
         let mut bytes = 0;
-        while self.row_lines.len() < limits::INTAKE_BATCH_ROWS && bytes < limits::INTAKE_TEXT_BYTES {
+        let most_rows = batch_rows(self.columns.iter().map(|column| column.null_bytes).sum());
+        while self.row_lines.len() < most_rows && bytes < limits::INTAKE_TEXT_BYTES {
             let Some(object @ Object { text, place, json }) = self.objects.next()? else { break };
             bytes += text.len() + 1;
             let raws = self.names.row(object)?;

@@ -24,7 +24,7 @@ pub(super) struct TextOptions {
     pub(super) dialect: Arc<Dialect>,
     /// What separates the fields of the file, if it is CSV.
     pub(super) separator: Option<u8>,
-    notices: Notices,
+    pub(super) notices: Notices,
     /// The conversion that was noted last.
     noted: Option<Conversion>,
     /// The changes that were noted. There are only a few different ones.

@@ -4,6 +4,7 @@ use lineate_types::{DateOrder, DecimalMark};
 
 use super::{options::TextOptions, value::Parsed};
 use crate::{
+    NoticeKind,
     conversion_error::excerpt,
     spelled::{numbers, times},
 };
@@ -60,6 +61,7 @@ impl TextOptions {
         let (mark, is_assumed) = match (number.decided(), known) {
             (None, _) if !number.is_ambiguous() => return Ok(None),
             (Some(mark), _) | (None, Some(mark)) => (mark, false),
+            (None, None) if settled.is_assumed && text.contains('.') => (DecimalMark::Point, true),
             (None, None) => self.find_mark(text, is_integer)?,
         };
         if let Some(other) = stated.or(settled.mark).filter(|other| *other != mark) {
@@ -92,6 +94,11 @@ impl TextOptions {
                 Some(_) => survey.and_then(|survey| survey.first_mark(&self.column)),
                 None => None,
             };
+            if found.is_none() && survey.is_some_and(|survey| survey.is_beside_commas(&self.column)) {
+                let why = "read with a decimal point, although another column has decimal commas; if the point separates thousands, say \
+                           `--decimal-mark comma`";
+                self.notices.add(NoticeKind::Converted, &self.column, why);
+            }
             return Ok((found.unwrap_or(DecimalMark::Point), found.is_none()));
         }
         let by_custom = (is_integer && self.separator == Some(b',')).then_some(DecimalMark::Point);

@@ -1,5 +1,7 @@
 //! Parses times and dates: in a stated format, in the plain spelling, as numbers, or in one of the usual spellings.
 
+use std::time::{Duration, SystemTime};
+
 use chrono::{NaiveDate, NaiveTime, Timelike};
 use lineate_types::DateOrder;
 
@@ -24,7 +26,7 @@ impl TextOptions {
     /// time without one, or a date.
     pub(super) fn timestamp(&mut self, text: &str) -> Parsed<i64> {
         if let Some(time) = self.dialect.formatted_time(text) {
-            self.change(Change::Formatted, text)?;
+            self.note_format(&time, text)?;
             return self.instant(&time, text);
         }
         if is_number(text) {
@@ -65,7 +67,7 @@ impl TextOptions {
                 }
                 let date = self.date_of(&time, text)?;
                 if formatted.is_some() {
-                    self.change(Change::Formatted, text)
+                    self.note_format(&time, text)
                 } else {
                     self.note_spelling(&time, text)
                 }?;
@@ -146,6 +148,25 @@ impl TextOptions {
             self.change(Change::Order(order), text)?;
         }
         time.date(order.unwrap_or(DateOrder::DayFirst)).ok_or_else(|| format!("{} is no date", excerpt(text)))
+    }
+
+    /// Notes that a time has a stated format, and if its century is doubtful. The clock only decides this notice, never a value.
+    fn note_format(&mut self, time: &Readings, text: &str) -> Parsed<()> {
+        let is_future = || {
+            let day_before = time
+                .date(DateOrder::DayFirst)
+                .and_then(|date| u64::try_from(midnight_us(date) - DAY_US).ok());
+            day_before.map(Duration::from_micros) > SystemTime::UNIX_EPOCH.elapsed().ok()
+        };
+        if self
+            .dialect
+            .formats
+            .iter()
+            .any(|format| format.has_short_years() && is_future() && format.read(text).is_some())
+        {
+            self.change(Change::FutureYears, text)?;
+        }
+        self.change(Change::Formatted, text)
     }
 
     /// Notes a spelling that is not plain, unless its order or its rounding says so.

@@ -133,7 +133,7 @@ impl Builder {
     }
 
     fn push_tagged(&mut self, tagged: Tagged<'_>) -> std::result::Result<(), ValueError> {
-        let Self { column, options } = self;
+        let Self { column, options, .. } = self;
         match (tagged, &mut *column) {
             (Tagged::Float(float), Column::Float32(_) | Column::Float64(_)) => {
                 if float.is_nan() {

@@ -18,6 +18,7 @@ mod packed_labels;
 mod parquet_types;
 mod spines;
 mod stored_rows;
+mod table_identity;
 mod text;
 mod typed;
 
@@ -61,6 +62,7 @@ fn weather(features: &[(&str, &str)]) -> ViewDefinition {
             .iter()
             .map(|(feature, text)| Feature::new(name(feature), text.parse().expect(text)))
             .collect(),
+        revision: lineate_types::Revision::FIRST,
     }
 }
 

@@ -24,6 +24,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate apply features.yaml --plan     show what would change
   lineate apply features.yaml            show it, then apply it
+  lineate apply features.yaml --upgrade  also correct definitions of an earlier release
   lineate infer sales.csv | lineate apply -
 
 A file:
@@ -53,8 +54,8 @@ list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
 A view keeps its rows if features are added or renamed (`was: OLD_NAME`), if it gets an `identity` and has no \
 deletions, or if `ttl`, `retention`, `from`, `files` or `naive_times` changes. After any other change it starts empty, \
-unless that undoes an earlier one; `lineate fill` loads earlier rows. `apply` asks before a service would answer \
-differently, or rows are removed.";
+unless that undoes a rename or a change that emptied it; `lineate fill` loads earlier rows. `apply` asks before a \
+service would answer differently, or rows are removed.";
 
 /// What the progress line says while the change is applied.
 const COMMITTING: &str = "committing";
@@ -72,6 +73,9 @@ pub(crate) struct Arguments {
     /// Do not ask for confirmation if services answer differently or rows are removed
     #[arg(long)]
     yes: bool,
+    /// Give the latest revision to the definitions that a correction could affect, as new versions
+    #[arg(long)]
+    upgrade: bool,
     /// The content of the files, once they are read
     #[arg(skip)]
     definitions: Vec<DefinitionFile>,
@@ -99,38 +103,39 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { definitions, plan: plan_only, yes, .. } = arguments;
+    let Arguments { definitions, plan: plan_only, yes, upgrade, .. } = arguments;
+    let request = Request { client, definitions, upgrade };
     if plan_only {
-        output.report(&make_plan(client, definitions).await?)?;
+        output.report(&request.plan().await?)?;
         return Ok(Outcome::Done);
     }
     if output.format() == Format::Json {
         let applied = match yes {
             true => {
-                let planned = make_plan(client, definitions.clone()).await?;
-                let applied = commit(client, definitions, Some(&planned)).await?;
+                let planned = request.plan().await?;
+                let applied = request.commit(Some(&planned)).await?;
                 Plan { old_rows: planned.old_rows, ..applied }
             }
-            false => commit(client, definitions, None).await?,
+            false => request.commit(None).await?,
         };
         output.report(&applied)?;
         return Ok(Outcome::Done);
     }
     // The plan is printed even if applying it is refused.
-    let planned = make_plan(client, definitions.clone()).await?;
+    let planned = request.plan().await?;
     let mut page = Page::default();
     changes(&mut page, &planned);
     output.text(page.as_str())?;
     let mut applied = match question(&planned) {
-        Some(_) if yes => commit(client, definitions, Some(&planned)).await?,
+        Some(_) if yes => request.commit(Some(&planned)).await?,
         Some(question) if confirm::can_ask() => {
             if !confirm::confirmed(question.to_owned()).await? {
                 return Err(Error::Usage("nothing was applied".to_owned()));
             }
-            commit(client, definitions, Some(&planned)).await?
+            request.commit(Some(&planned)).await?
         }
         // Refused if services answer differently, even if that became true only after the plan was made.
-        _ => commit(client, definitions, None).await?,
+        _ => request.commit(None).await?,
     };
     if applied.repeated {
         // The plan was printed, and the server cannot report the changes again.
@@ -156,20 +161,33 @@ pub(crate) async fn run(
     Ok(Outcome::Done)
 }
 
-async fn make_plan(client: &Client, definitions: Vec<DefinitionFile>) -> Result<Plan, Error> {
-    Ok(progress::patiently(PLANNING, client.plan_with_progress(definitions, progress::advance)).await?)
+struct Request<'a> {
+    client: &'a Client,
+    definitions: Vec<DefinitionFile>,
+    upgrade: bool,
 }
 
-async fn commit(
-    client: &Client,
-    definitions: Vec<DefinitionFile>,
-    confirmed: Option<&Plan>,
-) -> Result<Plan, Error> {
-    Ok(progress::patiently(
-        COMMITTING,
-        client.apply_with_progress(definitions, confirmed, progress::advance_to),
-    )
-    .await?)
+impl Request<'_> {
+    async fn plan(&self) -> Result<Plan, Error> {
+        let (client, files) = (self.client, self.definitions.clone());
+        Ok(match self.upgrade {
+            true => progress::patiently(PLANNING, client.plan_upgrade(files, progress::advance)).await?,
+            false => {
+                progress::patiently(PLANNING, client.plan_with_progress(files, progress::advance)).await?
+            }
+        })
+    }
+
+    async fn commit(self, confirmed: Option<&Plan>) -> Result<Plan, Error> {
+        let Self { client, definitions, upgrade } = self;
+        let applying = async {
+            match upgrade {
+                true => client.apply_upgrade(definitions, confirmed, progress::advance_to).await,
+                false => client.apply_with_progress(definitions, confirmed, progress::advance_to).await,
+            }
+        };
+        Ok(progress::patiently(COMMITTING, applying).await?)
+    }
 }
 
 /// What has to be confirmed before a plan is applied, if anything.

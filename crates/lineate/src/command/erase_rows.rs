@@ -100,7 +100,8 @@ impl Report for Rows {
         let views = views.iter().map(|count| ("view", count));
         let datasets = datasets.iter().map(|count| ("training set", count));
         for (what, Count { name, rows }) in views.chain(datasets) {
-            table.row([number::count(*rows), format!("{what} {name}")]);
+            let note = if *rows == 0 && what != "view" { ": only values in the rows of others" } else { "" };
+            table.row([number::count(*rows), format!("{what} {name}{note}")]);
         }
         page.table(&table);
         let erased = if self.is_planned { "query to erase" } else { "query erased" };

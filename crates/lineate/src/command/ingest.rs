@@ -42,7 +42,7 @@ Examples:
   lineate ingest weather 2013/ '2014/**/*.csv.gz'    many files, one atomic load
   lineate ingest weather weather.parquet --plan    what would change, and for which live models
   lineate ingest spend sales.csv --column amount='Total Amount'
-  lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__history GROUP BY id\"
+  lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__events GROUP BY id\"
 
 Columns are matched by name, also in directories such as city=Bonn: keys, times, every feature, and optionally the \
 boolean `__deleted`, which deletes the key and needs no features. Rows may be late and in any order. A null created time \
@@ -178,6 +178,9 @@ pub(super) async fn upload(
     Ok((client, uploaded))
 }
 
+/// The advice about files that were skipped.
+const AGAIN: &str = "unless the view has `identity: row`, --again loads them anyway";
+
 /// A finished load, and how long the caller waited for it.
 pub(crate) struct Loaded {
     pub(crate) report: LoadReport,
@@ -201,7 +204,7 @@ impl Report for Loaded {
             if report.sources.len() > 1 {
                 self.files(page);
             }
-            page.note("use --again to load them anyway");
+            page.note(AGAIN);
             notices::text(page, &report.notices);
             return;
         }
@@ -224,9 +227,7 @@ impl Report for Loaded {
         let skipped = report.sources.iter().filter(|source| source.skipped).count();
         if skipped > 0 {
             let of = number::counted(report.sources.len() as u64, "file");
-            page.note(&format!(
-                "skipped {skipped} of {of} that are already in the view; use --again to load them anyway"
-            ));
+            page.note(&format!("skipped {skipped} of {of} that are already in the view; {AGAIN}"));
         }
         live_models::text(page, &report.live_models);
         notices::text(page, &report.notices);
@@ -369,13 +370,13 @@ mod tests {
               FILE                  FORMAT      ROWS   CONTENT           LOADED
               weather_log.parquet   parquet   26,115   b3:6437b3ac3846   now
               2012.csv              parquet        4   b3:6437b3ac3846   2012-06-01T12:00:00.000000Z
-              skipped 1 of 2 files that are already in the view; use --again to load them anyway
+              skipped 1 of 2 files that are already in the view; unless the view has `identity: row`, --again loads them anyway
 
             ✓ weather@v1 already has these files  nothing was loaded
               rows    26,115
               loaded  2013-06-01T12:00:00.000000Z
               record  b3:11
-              use --again to load them anyway
+              unless the view has `identity: row`, --again loads them anyway
         "#]]
         .assert_eq(page.as_str());
     }

@@ -152,6 +152,7 @@ impl Unfinished {
             | Command::Ui(_)
             | Command::Tutorial(_)
             | Command::Cluster(cluster::Command::Up(_) | cluster::Command::Certificates(_))
+            | Command::Schema(_)
             | Command::Ledger(ledger::Command::NewKey(_)) => always(UNCHANGED),
         }
     }

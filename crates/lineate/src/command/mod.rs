@@ -38,6 +38,7 @@ mod remove;
 mod restore;
 mod retire;
 mod run;
+mod schema;
 mod search;
 mod serve;
 mod served_model;
@@ -92,6 +93,8 @@ pub(crate) enum Command {
     Infer(infer::Arguments),
     /// Define entities, feature views and feature services
     Apply(apply::Arguments),
+    /// Print the JSON Schema of definition files, for editors
+    Schema(schema::Arguments),
     /// Choose the project of names that are written without one
     DefaultProject(default_project::Arguments),
     /// Show definitions, or the record of one node
@@ -216,6 +219,7 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
             cluster::run_certificates(&arguments, output)
         }
         Command::Ledger(ledger::Command::NewKey(arguments)) => ledger::run_new_key(arguments, output),
+        Command::Schema(arguments) => schema::run(&arguments, output),
         Command::Demo(arguments) => demo::run(arguments, &global, output, interrupts).await,
         Command::Init(arguments) => interrupts.run(init::run(arguments, &global, output)).await,
         Command::Cluster(cluster::Command::Grow(arguments)) => {
@@ -338,6 +342,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         | Command::Serve(_)
         | Command::Ui(_)
         | Command::Infer(_)
+        | Command::Schema(_)
         | Command::Push(_)
         | Command::Restore(_)
         | Command::Upgrade(_) => Ok(Outcome::Done),

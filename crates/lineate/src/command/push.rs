@@ -16,7 +16,7 @@ use clap::Args;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_client::{
     Client, IntoView, PushSummary, Rows,
-    v1::{Progress, PushOpen, progress::Unit},
+    v1::{self, Progress, PushOpen, progress::Unit},
 };
 use lineate_intake::is_json_lines;
 use serde_json::{Value, json};
@@ -114,10 +114,13 @@ impl Push<'_> {
                 self.stream(path, Box::new(tokio::io::stdin()), None).await
             }
             [path] if path.exists() && !path.is_dir() => {
-                let is_in_partition =
-                    path.parent().is_some_and(|above| above.to_string_lossy().contains('='));
-                if is_in_partition && path.is_file() {
-                    let files = self.files_of(paths).await?;
+                let inputs = if path.is_file() { Inputs::find(paths).await? } else { Inputs::default() };
+                if path.metadata().is_ok_and(|file| file.is_file() && file.len() == 0) {
+                    // As a stream, a failed export would pass for no lines of JSON.
+                    inputs.open(0)?.format()?;
+                }
+                if inputs.files().iter().any(|file| !lineate_intake::partitions_in(&file.name()).is_empty()) {
+                    let files = PushedFiles::new(self.client, &self.open, inputs).await?;
                     if files.has_partitions()? {
                         return self.files(files).await;
                     }
@@ -191,8 +194,12 @@ impl Push<'_> {
     async fn files(&self, files: PushedFiles) -> Result<PushSummary, Error> {
         let (rows, notices) = files.check().await?;
         let (mut bar, mut progress) = (Bar::new(), pushing(Some(rows), Unit::Rows));
-        // The rows are converted and checked, so the server only has to find their columns.
-        let open = PushOpen { strict: false, file_options: None, allow_absent: false, ..self.open.clone() };
+        // The rows are converted and checked, so the server only has to find their columns, and to derive created times in their zone.
+        let zone = self.open.file_options.as_ref().map(|stated| v1::FileOptions {
+            time_zone: stated.time_zone.clone(),
+            ..v1::FileOptions::default()
+        });
+        let open = PushOpen { strict: false, file_options: zone, allow_absent: false, ..self.open.clone() };
         let pushed = self.client.push_with(open, files.batches(), |ack| {
             self.written.borrow_mut().rows += ack.rows;
             progress.done += ack.rows;

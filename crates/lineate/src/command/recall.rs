@@ -68,8 +68,11 @@ impl Report for RecallReply {
                 number::count(*changed),
                 number::counted(*rows, "label")
             ));
-            let columns =
-                columns.iter().map(|column| format!("{} ({})", column.name, number::count(column.changed)));
+            let columns = columns.iter().map(|column| {
+                // An on-demand feature, whose name has no view, is counted whenever one of its inputs changes.
+                let bound = if column.name.contains("__") { "" } else { "up to " };
+                format!("{} ({bound}{})", column.name, number::count(column.changed))
+            });
             page.facts([("columns", columns.collect::<Vec<_>>().join(", ")), ("models", models.join(", "))]);
         }
     }

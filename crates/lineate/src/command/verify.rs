@@ -163,6 +163,7 @@ fn erasures(erasures: &[Erasure]) -> Table {
     ]);
     for erasure in erasures {
         let what = match erasure.rows {
+            Some(0) => "values".to_owned(),
             Some(rows) => number::counted(rows, "row"),
             None => number::counted(erasure.texts, "text"),
         };

@@ -26,7 +26,7 @@ const DOCUMENT_EXTENSIONS: [&str; 12] =
 /// # Errors
 /// There is none, a directory cannot be read or is not just the parts of a table, or there are too many entries.
 pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, Error> {
-    let mut walk = Walk { argument: path, files: BTreeSet::new(), entries: 0 };
+    let mut walk = Walk { argument: path, files: BTreeSet::new(), checked: BTreeSet::new(), entries: 0 };
     let has_pattern = path.symlink_metadata().is_err() && is_pattern(&path.to_string_lossy());
     match has_pattern {
         true => walk.add_matches(PathBuf::new(), &path.iter().collect::<Vec<_>>())?,
@@ -39,12 +39,18 @@ pub(super) fn files_of(path: &Path) -> Result<Vec<PathBuf>, Error> {
         };
         return Err(unreadable(path, std::io::Error::new(std::io::ErrorKind::NotFound, why)));
     }
-    Ok(walk.files.into_iter().collect())
+    // If the working directory is in a partition, such as `city=Berlin`, its value counts like those in the argument.
+    let partition =
+        std::env::current_dir().ok().filter(|directory| directory.to_string_lossy().contains('='));
+    let above = partition.unwrap_or_default();
+    Ok(walk.files.into_iter().map(|file| above.join(file)).collect())
 }
 
 struct Walk<'a> {
     argument: &'a Path,
     files: BTreeSet<PathBuf>,
+    /// The real paths of directories that are neither a table with a log, nor in one.
+    checked: BTreeSet<PathBuf>,
     /// How many entries were looked at.
     entries: usize,
 }
@@ -52,6 +58,7 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Adds a file, or all files below a directory. `above` has the real paths of the directories that led to it.
     fn add(&mut self, path: &Path, above: &mut Vec<PathBuf>) -> Result<(), Error> {
+        self.refuse_part_of_table(path)?;
         if !path.is_dir() {
             check_input(path)?;
             self.files.insert(path.to_owned());
@@ -60,10 +67,6 @@ impl Walk<'_> {
         let real = fs::canonicalize(path).map_err(|source| unreadable(path, source))?;
         if above.contains(&real) {
             return Err(refusal(path, "links to a directory that it is in; remove the link"));
-        }
-        if let Some(format) = table_format(path) {
-            let why = "and can have files whose rows were deleted or replaced; export its rows to Parquet, and name that";
-            return Err(refusal(path, &format!("is a table of {format}, {why}")));
         }
         above.push(real);
         for entry in self.entries(path)?.into_iter().filter(|entry| !is_hidden(entry)) {
@@ -74,6 +77,31 @@ impl Walk<'_> {
             self.add(&entry, above)?;
         }
         above.pop();
+        Ok(())
+    }
+
+    /// Refuses a path in a table whose log says which files count, also if a link leads into the table or out of it.
+    fn refuse_part_of_table(&mut self, path: &Path) -> Result<(), Error> {
+        // An open pipe has no real path.
+        let Ok(real) = fs::canonicalize(path) else { return Ok(()) };
+        let parent = path
+            .parent()
+            .filter(|_| path.is_symlink())
+            .and_then(|parent| fs::canonicalize(listed(parent)).ok());
+        let directories = real.ancestors().skip(usize::from(!real.is_dir()));
+        for directory in directories.chain(parent.iter().flat_map(|parent| parent.ancestors())) {
+            if self.checked.insert(directory.to_owned())
+                && let Some(format) = table_format(directory)
+            {
+                let inside = if directory == real {
+                    String::new()
+                } else {
+                    format!("in {}, which is ", directory.display())
+                };
+                let why = "and can have files whose rows were deleted or replaced; export its rows to Parquet, and name that";
+                return Err(refusal(path, &format!("is {inside}a table of {format}, {why}")));
+            }
+        }
         Ok(())
     }
 
@@ -157,10 +185,15 @@ fn is_document(entry: &Path) -> bool {
 fn table_format(directory: &Path) -> Option<&'static str> {
     let mut metadata =
         fs::read_dir(directory.join("metadata")).into_iter().flatten().flatten().take(MOST_ENTRIES);
+    // Iceberg numbers these files. Other tools describe a document in one, such as `report.pdf.metadata.json`.
+    let is_of_iceberg = |name: &str| {
+        name.ends_with(".metadata.json")
+            && name.strip_prefix('v').unwrap_or(name).starts_with(|first: char| first.is_ascii_digit())
+    };
     match () {
         () if directory.join("_delta_log").is_dir() => Some("Delta Lake"),
         () if directory.join(".hoodie").is_dir() => Some("Hudi"),
-        () if metadata.any(|entry| name(&entry.path()).ends_with(".metadata.json")) => Some("Iceberg"),
+        () if metadata.any(|entry| is_of_iceberg(&name(&entry.path()))) => Some("Iceberg"),
         () => None,
     }
 }

@@ -181,7 +181,7 @@ fn bar_style(unit: Unit, bounded: bool) -> ProgressStyle {
             "{spinner:.cyan} {msg} {bar:32.cyan/dim} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left"
         }
         (Unit::Bytes, false) => "{spinner:.cyan} {msg} {binary_bytes} {binary_bytes_per_sec}",
-        (Unit::Unspecified, _) => "{spinner:.cyan} {msg} {elapsed}",
+        (Unit::Unspecified, false) => "{spinner:.cyan} {msg} {elapsed}",
         (_, true) => "{spinner:.cyan} {msg} {bar:32.cyan/dim} {human_pos}/{human_len} {rate} {eta} left",
         (_, false) => "{spinner:.cyan} {msg} {human_pos} {rate}",
     };

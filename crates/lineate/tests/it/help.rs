@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::program::run_in;
 
-const COMMANDS: [&str; 75] = [
+const COMMANDS: [&str; 76] = [
     "demo",
     "tutorial",
     "init",
@@ -12,6 +12,7 @@ const COMMANDS: [&str; 75] = [
     "ui",
     "infer",
     "apply",
+    "schema",
     "default-project",
     "show",
     "search",

@@ -3,6 +3,18 @@
 use lineate_state::catalog::{Change, ChangedAnswers};
 use lineate_types::{DurationUs, Name};
 
+/// What to do with a plan. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Intent {
+    /// Only return it.
+    Plan,
+    /// Apply it if no live service changes its answers, and no rows are removed.
+    Apply,
+    /// Apply it, whatever it changes, if it was made at this version of the catalog.
+    ApplyConfirmed(u64),
+}
+
 /// The effects of applying a definition file.
 #[derive(Debug, Clone, Default)]
 pub struct DefinitionChanges {

@@ -29,7 +29,7 @@ use crate::{
     Result,
     background::{Background, Compactor, OldRowRemover, Sealer},
     work::{Work, running::WorkList},
-    write::{FairQueue, RecentNotices, Uploads},
+    write::{FairQueue, Pauses, RecentNotices, Uploads},
 };
 
 pub use admin::{ClusterHandle, HealthHandle, MaintenanceHandle, TasksHandle, TimeHandle};
@@ -51,6 +51,7 @@ struct Inner {
     uploads: Arc<Uploads>,
     notices: RecentNotices,
     fair_queue: FairQueue,
+    pauses: Pauses,
     files: StoredFiles,
     work: Work,
     running: Arc<WorkList>,

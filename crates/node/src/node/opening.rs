@@ -19,7 +19,7 @@ use crate::{
     background::{Background, DeltaTables, SegmentPlace},
     meta,
     work::{Work, running::WorkList},
-    write::{FairQueue, RecentNotices, Uploads},
+    write::{FairQueue, Pauses, RecentNotices, Uploads},
 };
 
 /// The maximum number of attempts to wait for the log. Each one lasts as long as consensus waits.
@@ -225,6 +225,7 @@ impl Inner {
             uploads: Arc::new(Uploads::new(dir.tmp_dir(), reserve)),
             notices: RecentNotices::default(),
             fair_queue: FairQueue::default(),
+            pauses: Pauses::default(),
             files,
             work,
             running,

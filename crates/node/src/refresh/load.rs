@@ -1,28 +1,27 @@
 //! Runs the query of one refresh, writes its rows to segments, and commits them with one command.
 
-use std::{ops::Bound, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use arrow::array::RecordBatch;
 use futures::StreamExt;
-use lineate_bulk::{RangeWriter, SegmentPool, Target};
-use lineate_ledger::document::ContentHashes;
-use lineate_replica::{Cancellation, ErasedKeys, Replica, system};
-use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo};
-use lineate_state::command::{Advance, Command, Load, RefreshPosition, Reply, ViewPosition};
-use lineate_storage::blob::Lease;
-use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
-use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
+use lineate_replica::{Cancellation, system};
+use lineate_state::command::{RefreshChange, RefreshPosition, Reply};
+use lineate_types::{Hash, Principal, TimestampUs};
+use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
-    rows::RefreshRows,
-    steps::{Step, next_period},
+    change::{HistoryChange, KeyCounts},
+    foreign_tombstones,
+    steps::{KnownFrom, Step, inputs, next_period},
+    timeline::RefreshTimes,
 };
 use crate::{
     Error, Node, Result,
-    api::{OnProgress, Progress},
+    api::OnProgress,
     sql::{Derivation, Query, QueryRows, ScannedRows, SqlEngine},
 };
 
+/// The reason in the record of a refresh that is withdrawn for its replacement.
+const REPLACED: &str = "computed from rows that were withdrawn";
 /// How often progress is reported and cancellation is checked while a query returns no rows.
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -63,174 +62,88 @@ impl RefreshContext {
     }
 }
 
-/// What the state says before a refresh reads anything. Its command is refused if the position has changed since.
-struct Before {
-    position: Option<RefreshPosition>,
-    /// The last period that is done afterwards.
-    period: Option<TimestampUs>,
-    /// The time of the next refresh in event time.
-    following: Option<TimestampUs>,
-    inputs: Vec<ViewDefinition>,
-}
-
-/// A query that is running, and where its rows go.
-struct Writing {
-    view: ViewDefinition,
+/// A refresh whose query is running.
+struct RunningRefresh {
+    step: Step,
+    change: HistoryChange,
     result: QueryRows,
     scanned: Arc<ScannedRows>,
-    rows: RefreshRows,
-    following: Option<TimestampUs>,
-    progress: OnProgress,
-    runtime: Handle,
+    /// The period of the schedule that it completes.
+    period: Option<TimestampUs>,
 }
 
-/// The rows in the segments of a refresh.
-struct WrittenRows {
-    /// The logical hash of all rows, in the order of their ordinals.
-    logical: Hash,
-    rows: u64,
-    vanished: u64,
-}
-
-/// Carries out one refresh, all or nothing.
+/// Carries out one refresh, all or nothing, unless it is done.
 ///
 /// # Errors
 /// The query fails, its result does not fit the view, the disk is full, or the command is refused.
-pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) -> Result<Refreshed> {
-    let RefreshContext { node, engine, .. } = context;
-    let (view, at) = (step.view.clone(), step.at);
+pub(super) async fn run(context: &RefreshContext, step: Step, now: TimestampUs) -> Result<Option<Refreshed>> {
+    let RefreshContext { node, engine, principal, progress } = context;
+    let (view, at) = (&step.view, step.at);
     let derived = view.derived().ok_or_else(|| Error::Internal(format!("{view} has no query")))?;
     let listed = node.tasks().list_work("refresh", Some(view.project.clone()), view.to_string());
-    let progress = listed.following(context.progress.clone());
     node.replica().commands.check_space()?;
-    let Before { position, period, following, inputs } = Before::read(node, &step, now);
-    let erased = node.replica().erased_keys().await?;
-    let histories: Vec<HistoryId> = inputs.iter().chain([&view]).map(|read| read.history).collect();
-    let snapshot = node.reads().snapshot(None, &histories).await?;
-    let (up_to, number) = (snapshot.at(), position.map_or(1, |last| last.number + 1));
-    let query = Query::of_derived_view(&view.project, &derived.sql, Derivation::new(inputs, at));
+    foreign_tombstones::remove(node, principal, view, step.replaces(), at).await?;
+    let withdrawal = step.replaces().map(|load| (load, REPLACED.to_owned()));
+    let change =
+        HistoryChange::begin(node, principal, view, withdrawal, listed.following(progress.clone())).await?;
+    // After the position was read, so that a refresh that another leader commits is either seen here, or refuses this one.
+    if step.is_done(&node.meta().read()) {
+        return Ok(None);
+    }
+    let period = next_period(&node.meta().read(), view.history, now).filter(|period| *period == at);
+    let inputs = inputs(&node.meta().read(), view);
+    let query =
+        Query::of_derived_view(&view.project, &derived.sql, Derivation::revised(inputs, at, view.revision));
     let scanned = query.scanned.clone();
-    let result = engine.run(Query { up_to: Some(up_to), ..query }).await?;
-    let rows = RefreshRows::new(node.replica(), step, snapshot, &erased);
-    let writing = Writing { view, result, scanned, rows, following, progress, runtime: Handle::current() };
-    let positions = (position, RefreshPosition { number, at, up_to, period });
-    let (replica, principal) = (node.replica().clone(), context.principal.clone());
-    let committing = |cancellation: Cancellation| async move {
-        commit(&replica, &principal, writing, positions, &erased, cancellation).await
-    };
-    node.tasks().work(committing).await
+    let result = engine.run(Query { up_to: Some(change.snapshot.at()), ..query }).await?;
+    let running = RunningRefresh { step, change, result, scanned, period };
+    let finishing =
+        |cancellation| async move { spawn_blocking(move || running.finish(&cancellation)).await? };
+    node.tasks().work(finishing).await.map(Some)
 }
 
-async fn commit(
-    replica: &Replica,
-    principal: &Principal,
-    writing: Writing,
-    (expected, next): (Option<RefreshPosition>, RefreshPosition),
-    erased: &ErasedKeys,
-    cancellation: Cancellation,
-) -> Result<Refreshed> {
-    let (view, name, progress) = (writing.view.id, writing.view.to_string(), writing.progress.clone());
-    let lease = replica.blobs.lease();
-    let (segments, WrittenRows { logical, rows, vanished }) =
-        write(replica, &lease, writing, cancellation.clone()).await?;
-    replica.written.add_new(&segments);
-    cancellation.check()?;
-    progress(Progress { phase: "committing", ..Progress::default() });
-    replica.commands.copy_files(&lease, &segments).await?;
-    let texts = replica.commands.store_texts(principal, &[&ContentHashes::new([logical]).encode()]).await?;
-    let texts = texts.knowing(erased.erasures().begun());
-    let [hashes] = *texts.commitments() else {
-        return Err(Error::Internal("the hash of the rows has no commitment".into()));
-    };
-    let load = Load {
-        view,
-        sources: Vec::new(),
-        again: false,
-        hashes,
-        segments,
-        run: None,
-        filled_from: None,
-        copies: None,
-    };
-    let advance = Command::Advance(Advance {
-        view,
-        expected: expected.map(ViewPosition::Refresh),
-        next: ViewPosition::Refresh(next),
-        command: Box::new(Command::Load(load)),
-    });
-    match replica.commands.propose_with_texts(texts.with(&lease), None, advance).await?.reply {
-        Reply::Loaded { commit_time, record, .. } => {
-            Ok(Refreshed { view: name, at: next.at, rows, vanished, commit_time, record })
-        }
-        other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
-    }
-}
-
-async fn write(
-    replica: &Replica,
-    lease: &Lease,
-    writing: Writing,
-    cancellation: Cancellation,
-) -> Result<(Vec<SegmentInfo>, WrittenRows)> {
-    let blobs = replica.blobs.new_blobs(lease);
-    let writing = spawn_blocking(move || {
-        let target =
-            Target { blobs: &blobs, history: writing.view.history, schema: ViewSchema::of(&writing.view) };
-        SegmentPool::run(&target, SegmentPool::threads(), |pool| writing.write_to(pool, &cancellation))
-    });
-    writing.await?
-}
-
-impl Before {
-    fn read(node: &Node, step: &Step, now: TimestampUs) -> Self {
-        let meta = node.meta().read();
-        let refreshes = meta.refreshes(step.view.history);
-        let position = refreshes.map(|refreshes| refreshes.position);
-        let period = next_period(&meta, step.view.history, now).filter(|period| *period == step.at);
-        let later = (Bound::Excluded(step.at), Bound::Unbounded);
-        let inputs = step.view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input));
-        Self {
-            position,
-            period: period.or(position.and_then(|position| position.period)),
-            following: refreshes.and_then(|refreshes| refreshes.times.range(later).next().copied()),
-            inputs: inputs.cloned().collect(),
-        }
-    }
-}
-
-impl Writing {
-    /// Blocks until the query has ended and all segments are written.
-    fn write_to(self, pool: &SegmentPool, cancellation: &Cancellation) -> Result<WrittenRows> {
-        let Self { view, mut result, scanned, mut rows, following, progress, runtime } = self;
-        let schema = ViewSchema::of(&view);
-        let (mut writer, mut hasher) = (RangeWriter::new(pool, &schema), TableHasher::new(schema.arrow())?);
-        let mut take = |batch: &RecordBatch| -> Result<()> {
-            if batch.num_rows() > 0 {
-                hasher.update(batch)?;
-                writer.push(batch)?;
+impl RunningRefresh {
+    /// Blocks until the rows are committed.
+    fn finish(self, cancellation: &Cancellation) -> Result<Refreshed> {
+        let Self { step: Step { view, at, known }, mut change, mut result, scanned, period } = self;
+        let timeline = change.timeline(cancellation)?;
+        let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
+        let created = match known {
+            KnownFrom::Commit => None,
+            KnownFrom::EventTime => Some(at),
+            // Not null, which would rank below the created time of the rows that it replaces.
+            KnownFrom::Now => {
+                // A read at the time of the snapshot may have been answered without it.
+                Some(TimestampUs(timeline.last_known(at).map_or(now, |last| now.max(last)).0 + 1))
             }
-            cancellation.check()
+            KnownFrom::Time { known, .. } => Some(known),
         };
-        if let Some(at) = following {
-            rows.read_following(at, cancellation)?;
-        }
-        let mut stored = 0;
-        loop {
-            cancellation.check()?;
-            progress(scanned.progress());
-            match runtime.block_on(async { timeout(REPORT_PAUSE, result.batches.next()).await }) {
-                Ok(Some(batch)) => stored += rows.add(&batch?, &mut take)?,
-                Ok(None) => break,
-                Err(_elapsed) => {}
+        // The commit time is not known yet. An earlier time in its place can only add tombstones that are not needed.
+        let times = RefreshTimes { at, known: created.unwrap_or(now) };
+        let (written, KeyCounts { rows, vanished }) =
+            change.write_result(&timeline, times, created, cancellation, |take| {
+                loop {
+                    cancellation.check()?;
+                    (change.progress)(scanned.progress());
+                    match change
+                        .runtime
+                        .block_on(async { timeout(REPORT_PAUSE, result.batches.next()).await })
+                    {
+                        Ok(Some(batch)) => take(&batch?)?,
+                        Ok(None) => return Ok(()),
+                        Err(_elapsed) => {}
+                    }
+                }
+            })?;
+        drop(result);
+        change.complete_successors(&timeline, times, &written.segments, cancellation)?;
+        let next = change.next_position(at);
+        let next = RefreshPosition { period: period.or(next.period), ..next };
+        match change.commit(next, RefreshChange::Result { created }, Some(written))? {
+            Reply::Loaded { commit_time, record, .. } => {
+                Ok(Refreshed { view: view.to_string(), at, rows, vanished, commit_time, record })
             }
+            other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }
-        progress(Progress { phase: "finding keys that vanished", ..Progress::default() });
-        let vanished = rows.finish(&mut take)?;
-        writer.finish(|written| {
-            let (done, total) = (written.segments as u64, Some(written.of as u64));
-            progress(Progress { phase: "sorting and storing", done, total, unit: "segments", rows: 0 });
-            cancellation.check()
-        })?;
-        Ok(WrittenRows { logical: hasher.finish(), rows: stored, vanished })
     }
 }

@@ -2,27 +2,37 @@
 //!
 //! A refresh is a bulk load whose rows come from a query. Invariants:
 //! - it reads only what was visible at its time, and its derived inputs are refreshed before it;
-//! - its one command expects the position that was read before the query, so no refresh is committed twice.
+//! - its one command expects the position that was read before the query, so no refresh is committed twice;
+//! - a label gets the result of one refresh for all keys, in any order of refreshes and withdrawals (`change`).
 //!
 //! Deliberately absent: incremental maintenance, which would be a second query engine.
 
+mod change;
+mod foreign_tombstones;
 mod load;
+mod outdated;
 mod queries;
 mod rows;
 mod steps;
+mod timeline;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use lineate_state::{Refusal, meta::Meta};
-use lineate_types::{ErrorKind, HasKind, HistoryId, TimestampUs, ViewDefinition};
+use lineate_state::{LoadId, Refusal, command::WithdrawnRows, level::Level, meta::Meta};
+use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 
-use crate::{Error, Node, Result, api::Freshness};
+use crate::{
+    Error, Node, Result, WithdrawRequest,
+    api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
+};
+use change::HistoryChange;
 pub use load::{RefreshContext, Refreshed};
-pub use queries::plan_queries;
+pub use queries::{plan_queries, plan_queries_revising};
 use steps::{KnownFrom, Step, is_refreshed, next_period};
 
 /// How often a refresh is computed before giving up, if keys are erased or it is refreshed elsewhere in the meantime.
@@ -107,6 +117,81 @@ impl Refresher {
         Ok(refreshing.done)
     }
 
+    /// Computes the refreshes of a project again that a withdrawal or late rows have outdated, inputs first. With a view, only those of the
+    /// derived views that are this view or read it, and of their inputs. Returns what was committed, in order.
+    ///
+    /// # Errors
+    /// A node runs an earlier release, or a refresh fails. Those before it stay. If its query is at fault, the views that do not read its
+    /// view are brought up to date first.
+    #[doc(hidden)]
+    pub async fn refresh_outdated(
+        &self,
+        context: &RefreshContext,
+        project: &Name,
+        view: Option<&Name>,
+    ) -> Result<(Vec<Refreshed>, Vec<Notice>)> {
+        let node = &context.node;
+        node.replica().require_level(Level::REVISIONS).await?;
+        let views = outdated::derived_views(node.meta().read().catalog(), project, view);
+        let quiet = RefreshContext { progress: Arc::new(|_| {}), ..context.clone() };
+        let mut refreshing =
+            Refreshing { refresher: self, context: &quiet, now: node.time().now(), done: Vec::new() };
+        let (mut notices, mut failed, mut first_failure) = (Vec::new(), BTreeSet::<HistoryId>::new(), None);
+        for view in views {
+            let inputs = refreshing.read(|meta| steps::inputs(meta, &view));
+            if inputs.iter().any(|input| failed.contains(&input.history)) {
+                failed.insert(view.history);
+                continue;
+            }
+            match refreshing.outdated(&view, &context.progress).await {
+                Ok(of_view) => notices.extend(of_view),
+                // Otherwise a query that was corrected long ago would keep its later versions outdated.
+                Err(Error::Query { kind: ErrorKind::Invalid, why }) => {
+                    failed.insert(view.history);
+                    first_failure.get_or_insert(why);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let Some(why) = first_failure else { return Ok((refreshing.done, notices)) };
+        let why = format!(
+            "{why}; correct its input, withdraw that refresh or remove that version, and run this again (refreshes that were \
+             computed again: {})",
+            refreshing.done.len()
+        );
+        Err(Error::Query { kind: ErrorKind::Invalid, why })
+    }
+
+    /// Withdraws rows, and returns the record of that. If they are a refresh, later refreshes first get the tombstones that they need
+    /// without it.
+    ///
+    /// # Errors
+    /// They do not exist or are withdrawn already, or a node runs an earlier release.
+    #[doc(hidden)]
+    pub async fn withdraw(
+        &self,
+        node: &Node,
+        principal: &Principal,
+        request: &WithdrawRequest,
+    ) -> Result<Hash> {
+        let refresh = |meta: &Meta| {
+            let WithdrawnRows::Load(load) = request.rows else { return None };
+            let history = meta.load(load)?.history;
+            let view = meta.catalog().views().filter(|view| view.history == history).last()?;
+            (view.derived().is_some() && meta.level() >= Level::REVISIONS).then(|| (load, view.clone()))
+        };
+        let refresh = refresh(&node.meta().read());
+        let Some((load, view)) = refresh else { return node.writes().withdraw(principal, request).await };
+        let _alone = self.lock_of(view.history).lock_owned().await;
+        let mut attempt = 1;
+        loop {
+            match withdraw_refresh(node, principal, &view, load, &request.reason).await {
+                Err(error) if is_overtaken(&error) && attempt < ATTEMPTS => attempt += 1,
+                outcome => return outcome,
+            }
+        }
+    }
+
     fn lock_of(&self, history: HistoryId) -> Arc<tokio::sync::Mutex<()>> {
         self.locks.lock().entry(history).or_default().clone()
     }
@@ -119,6 +204,29 @@ impl Refreshing<'_> {
             return Ok(false);
         };
         self.run(step).await.map(|()| true)
+    }
+
+    /// Computes the outdated refreshes of one history again.
+    async fn outdated(&mut self, view: &ViewDefinition, progress: &OnProgress) -> Result<Vec<Notice>> {
+        let RefreshContext { node, principal, .. } = self.context;
+        progress(Progress { phase: "finding outdated refreshes", ..Progress::default() });
+        let alone = self.refresher.lock_of(view.history).lock_owned().await;
+        let copied = foreign_tombstones::remove(node, principal, view, None, TimestampUs::MIN).await?;
+        drop(alone);
+        let (steps, mut notices) = outdated::steps(node, view.clone()).await?;
+        if copied > 0 {
+            let message = format!(
+                "deletions for withdrawn refreshes of {view} were left over, and no longer hide keys"
+            );
+            let (file, column) = (String::new(), String::new());
+            notices.push(Notice { kind: NoticeKind::Replaced, file, column, message, rows: 0 });
+        }
+        let total = Some(steps.len() as u64);
+        for (done, step) in (0..).zip(steps) {
+            progress(Progress { phase: "refreshing", done, total, ..Progress::default() });
+            self.run_alone(step).await?;
+        }
+        Ok(notices)
     }
 
     /// Carries out a step after those of its inputs, unless it is done.
@@ -138,12 +246,10 @@ impl Refreshing<'_> {
         while !self.read(|meta| step.is_done(meta)) {
             match load::run(self.context, step.clone(), self.now).await {
                 Ok(refreshed) => {
-                    self.done.push(refreshed);
+                    self.done.extend(refreshed);
                     break;
                 }
-                Err(Error::Refused(Refusal::PositionChanged | Refusal::RowsErased)) if attempt < ATTEMPTS => {
-                    attempt += 1
-                }
+                Err(error) if is_overtaken(&error) && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(explain(&step, error)),
             }
         }
@@ -155,6 +261,23 @@ impl Refreshing<'_> {
     }
 }
 
+/// Tries once to withdraw a refresh.
+async fn withdraw_refresh(
+    node: &Node,
+    principal: &Principal,
+    view: &ViewDefinition,
+    load: LoadId,
+    reason: &str,
+) -> Result<Hash> {
+    foreign_tombstones::remove(node, principal, view, Some(load), TimestampUs::MIN).await?;
+    let withdrawal = Some((load, reason.to_owned()));
+    let change = HistoryChange::begin(node, principal, view, withdrawal, Arc::new(|_| {})).await?;
+    let withdrawing = move |cancellation| async move {
+        spawn_blocking(move || change.withdraw(load, &cancellation)).await?
+    };
+    node.tasks().work(withdrawing).await
+}
+
 /// The steps that compute a view again for a time: first those of its inputs that were refreshed for it, which late rows change, too.
 fn repeated_steps(meta: &Meta, view: &ViewDefinition, at: TimestampUs) -> Vec<Step> {
     let mut seen = BTreeSet::new();
@@ -164,6 +287,11 @@ fn repeated_steps(meta: &Meta, view: &ViewDefinition, at: TimestampUs) -> Vec<St
         false => (read.id == view.id).then(|| Step { view: read.clone(), at, known: KnownFrom::EventTime }),
     };
     views.filter_map(step).collect()
+}
+
+/// Whether a command was refused because of a change since its snapshot.
+fn is_overtaken(error: &Error) -> bool {
+    matches!(error, Error::Refused(Refusal::PositionChanged | Refusal::RowsErased))
 }
 
 /// Names the refresh in an error that its query or its result has caused.

@@ -1,17 +1,20 @@
 //! Plans the queries of the derived views in a definition file.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use arrow::datatypes::{DataType as ArrowType, Field, TimeUnit};
+use arrow::datatypes::{DataType as ArrowType, Field};
 use lineate_segment::schema::lineate_type;
 use lineate_state::{
     Error as StateError,
     catalog::{
-        Catalog, QueryOutcome,
+        Catalog, QueryOutcome, Revising,
         authored::{Definitions, QueryColumn, QueryPlan},
     },
 };
-use lineate_types::{DataType, ErrorKind, HasKind, Name, ViewDefinition, ViewId};
+use lineate_types::{DataType, ErrorKind, HasKind, Name, Revision, ViewDefinition, ViewId};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
@@ -28,18 +31,33 @@ pub async fn plan_queries(
     engine: &Arc<dyn SqlEngine>,
     file: Definitions,
 ) -> Result<Definitions> {
+    let revising = node.definitions().revising(false).await?;
+    Ok(plan_queries_revising(node, engine, file, revising).await?.0)
+}
+
+/// Like [`plan_queries`]. Also returns what the query of each view probably does not mean as it is written. Internal.
+#[doc(hidden)]
+pub async fn plan_queries_revising(
+    node: &Node,
+    engine: &Arc<dyn SqlEngine>,
+    file: Definitions,
+    revising: Revising,
+) -> Result<(Definitions, BTreeMap<Name, Vec<String>>)> {
     let (node, engine, runtime) = (node.clone(), engine.clone(), Handle::current());
     let planning = move || {
-        let plan_query = |catalog: &Catalog, project: &Name, sql: &str| {
+        let (project, mut warnings) = (&file.project, BTreeMap::new());
+        let plan_query = |catalog: &Catalog, name: &Name, sql: &str, revision: Revision| {
             let views = catalog.views().filter(|view| view.project == *project).cloned().collect();
-            let derivation = Derivation::new(views, node.time().now());
+            let derivation = Derivation::revised(views, node.time().now(), revision);
             let planned =
                 runtime.block_on(engine.plan(Query::of_derived_view(project, sql, derivation.clone())));
+            warnings.insert(name.clone(), derivation.warnings());
             let found = derivation.found();
             let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
             QueryOutcome { named: found.named.clone(), plan: plan.map_err(state_error) }
         };
-        Ok(node.catalog().plan_queries(&file, &plan_query)?)
+        let planned = node.catalog().plan_queries_revising(&file, revising, plan_query)?;
+        Ok((planned, warnings))
     };
     spawn_blocking(planning).await?
 }
@@ -76,7 +94,7 @@ fn feature_type(field: &Field, keeps_unsigned: bool) -> Option<DataType> {
     Some(match field.data_type() {
         ArrowType::Int8 | ArrowType::Int16 | ArrowType::UInt8 | ArrowType::UInt16 => DataType::Int32,
         ArrowType::UInt64 if keeps_unsigned => DataType::UInt64,
-        ArrowType::Duration(TimeUnit::Second | TimeUnit::Millisecond) => DataType::Duration,
+        ArrowType::Duration(_) => DataType::Duration,
         ArrowType::UInt32 | ArrowType::UInt64 => DataType::Int64,
         ArrowType::Float16 => DataType::Float32,
         ArrowType::LargeUtf8 => DataType::String,

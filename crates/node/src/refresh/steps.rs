@@ -1,6 +1,6 @@
 //! Decides which view is refreshed next, and for which time.
 
-use lineate_state::meta::Meta;
+use lineate_state::{LoadId, meta::Meta};
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
 use crate::{Error, Result};
@@ -26,6 +26,8 @@ pub(super) enum KnownFrom {
     EventTime,
     /// From now on. They replace rows with the same event time, which labels from before now keep.
     Now,
+    /// From the same time as other rows, whose place they take. The refresh `replaces` is withdrawn by the same command.
+    Time { known: TimestampUs, replaces: LoadId },
 }
 
 impl Step {
@@ -55,7 +57,17 @@ impl Step {
 
     /// Whether nothing is left to do.
     pub(super) fn is_done(&self, meta: &Meta) -> bool {
-        self.known != KnownFrom::Now && is_refreshed(meta, self.view.history, self.at)
+        match self.known {
+            KnownFrom::Commit | KnownFrom::EventTime => is_refreshed(meta, self.view.history, self.at),
+            KnownFrom::Now | KnownFrom::Time { .. } => {
+                self.replaces().and_then(|load| meta.withdrawn_at(meta.load(load)?)).is_some()
+            }
+        }
+    }
+
+    /// The refresh that it withdraws.
+    pub(super) fn replaces(&self) -> Option<LoadId> {
+        if let KnownFrom::Time { replaces, .. } = self.known { Some(replaces) } else { None }
     }
 
     /// A refresh of a derived input that must come before this one, and needs no other. An input with a schedule catches up with it, and
@@ -86,6 +98,11 @@ impl Step {
         }
         Ok(None)
     }
+}
+
+/// The view versions that the query of a view reads.
+pub(super) fn inputs(meta: &Meta, view: &ViewDefinition) -> Vec<ViewDefinition> {
+    view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input)).cloned().collect()
 }
 
 pub(super) fn is_refreshed(meta: &Meta, history: HistoryId, at: TimestampUs) -> bool {

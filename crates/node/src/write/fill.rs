@@ -18,11 +18,9 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Schema, TimestampMicrosecondType},
 };
 use lineate_bulk::{
-    RangeWriter, Screen, SegmentPool, SideRows, Target,
-    copied::{self, CopiedLoad},
-    same_feature, with_side_rows,
+    RangeWriter, Screen, SegmentPool, SideRows, Target, copied::CopiedLoad, same_feature, with_side_rows,
 };
-use lineate_intake::Intake;
+use lineate_intake::{CreatedTimeRule, Intake};
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
     read::{HistoryRuns, Snapshot},
@@ -36,14 +34,13 @@ use lineate_segment::{
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ViewSchema},
     segment::SegmentInfo,
 };
-use lineate_state::{command::FilledFrom, meta::Meta};
+use lineate_state::{catalog::watches::holds_rows_of, command::FilledFrom, meta::Meta};
 use lineate_storage::blob::Lease;
 use lineate_types::{
-    BucketRange, ClockCorrections, Hash, HistoryId, KnownAfter, Principal, TimestampUs, ViewDefinition,
-    Withdrawals,
+    BucketRange, ClockCorrections, Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals,
 };
 
-use super::ingest::without_created_time;
+use super::{CopyGuard, earlier_version::calendar_of, ingest::without_created_time};
 use crate::{
     Error, Result,
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
@@ -75,15 +72,16 @@ struct Rows {
 /// Fills a version with the rows of an earlier one, all or nothing, and returns what was converted. The snapshot is of both histories.
 ///
 /// # Errors
-/// The types do not allow it, a value does not fit, the caller disconnected, or the disk is full. Nothing is changed then.
+/// The types do not allow it, a value does not fit, a write has outdated it, the caller disconnected, or the disk is full.
+/// Nothing is changed then.
 pub(crate) async fn fill(
-    replica: &Replica,
-    principal: &Principal,
+    guard: &mut CopyGuard,
     versions: Versions,
     snapshot: Snapshot,
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<(FilledSource, Vec<Notice>)> {
+    let replica = &guard.replica;
     replica.commands.check_space()?;
     let (view, up_to) = (versions.from.id, snapshot.at());
     let (to, lease) = (versions.to.id, replica.blobs.lease());
@@ -97,7 +95,7 @@ pub(crate) async fn fill(
     let reader = Reader::new(versions, replica, &erased, screen.held.as_ref().map(|held| held.view.clone()));
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
-    let Rows { logical, rows, left_out, notices } = written;
+    let Rows { logical, rows, left_out, mut notices } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 && side.is_none() {
         return Ok((source, notices));
@@ -112,7 +110,8 @@ pub(crate) async fn fill(
         logical,
         side,
     };
-    let (commit_time, record) = copied::commit(replica, principal, &lease, &erased, load).await?;
+    let (commit_time, record, overwritten) = guard.commit(&lease, &erased, load).await?;
+    notices.extend(overwritten);
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 
@@ -186,7 +185,7 @@ struct Reader {
     corrections: ClockCorrections,
     /// An erasure may not have reached the earlier version yet.
     erased: ErasedEntities,
-    /// The view with the held rows of the new version. Those count as rows that it has.
+    /// The view with the held rows of the new version. Those that a fill has held count as rows that it has.
     held: Option<ViewDefinition>,
 }
 
@@ -198,8 +197,8 @@ impl Reader {
         };
         let intake =
             Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
-        let created_times =
-            CreatedTimes { before: versions.from.known_after(), now: versions.to.known_after() };
+        let rule = |view| CreatedTimeRule::of(view, calendar_of(&replica.meta(), view));
+        let created_times = CreatedTimes { before: rule(&versions.from), now: rule(&versions.to) };
         let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
         Self { versions, copied_from, copied_to, intake, created_times, corrections, erased, held }
@@ -220,7 +219,7 @@ impl Reader {
                 snapshot.withdrawn(view),
             )
         };
-        let present = [to].into_iter().chain(&self.held).map(present).collect::<Result<Vec<_>>>()?;
+        let (own, held) = (present(to)?, self.held.as_ref().map(present).transpose()?);
         let withdrawn = snapshot.withdrawn(from);
         let runs = snapshot.runs(from.history, range, TimestampUs::MAX)?;
         let runs: Vec<&dyn RowSource> = runs.iter().map(AsRef::as_ref).collect();
@@ -234,8 +233,7 @@ impl Reader {
             if withdrawn.has(rank.commit_time) {
                 return false;
             }
-            let is_known = rank.commit_time <= up_to
-                && present.iter().any(|present| self.is_known(present, key, rank, up_to));
+            let is_known = rank.commit_time <= up_to && self.is_known(&own, held.as_ref(), key, rank, up_to);
             left_out.set(left_out.get() + u64::from(is_known));
             rank.commit_time <= up_to && !is_known && !is_erased(key, rank)
         };
@@ -255,22 +253,37 @@ impl Reader {
     /// Whether the new version has a row already that must win over a row of the earlier one: a row with the same key
     /// and times that was not written earlier. Rows that came from the new version are known. Of other
     /// copied rows, those of the earlier version never win, and those of the new one count as written when their copy was read.
-    fn is_known(&self, present: &Present, key: KeyRef<'_>, rank: &Rank, up_to: TimestampUs) -> bool {
+    fn is_known(
+        &self,
+        own: &Present,
+        held: Option<&Present>,
+        key: KeyRef<'_>,
+        rank: &Rank,
+        up_to: TimestampUs,
+    ) -> bool {
         let Versions { from, to } = &self.versions;
         let written = match self.copied_from.0.get(&rank.commit_time) {
             Some(copied) if copied.history == to.history => return true,
+            // No row of any version had replaced it by then.
+            Some(copied) if copied.is_release => rank.commit_time,
             Some(_) => TimestampUs::MIN,
             None => rank.commit_time,
         };
         // Otherwise, created times do not tell the same rows apart in both.
         let has_created = from.created_time.is_some() && to.created_time.is_some();
         let created_time = self.created_times.of_row(rank.event_time, rank.created_time);
-        present.of_event_time(key, rank).any(|(run, entry)| {
+        // Other held rows may never be released, so they replace nothing.
+        let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
+        let held_by_fills = held.filter(|(run, entry)| {
+            !run.is_deleted(*entry) && self.copied_to.0.contains_key(&run.commit_time(*entry))
+        });
+        own.of_event_time(key, rank).chain(held_by_fills).any(|(run, entry)| {
             let committed = run.commit_time(entry);
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
             committed <= up_to
                 && rewritten >= written
-                && (!has_created || run.created_time(entry) == created_time)
+                && (!has_created
+                    || self.created_times.are_same(rank.event_time, run.created_time(entry), created_time))
         })
     }
 
@@ -389,16 +402,24 @@ impl Reader {
 /// definition does not say it.
 #[derive(Debug, Clone, Copy)]
 struct CreatedTimes {
-    before: Option<KnownAfter>,
-    now: Option<KnownAfter>,
+    before: Option<CreatedTimeRule>,
+    now: Option<CreatedTimeRule>,
 }
 
 impl CreatedTimes {
     /// The created time that a row of the earlier version has in the new one. One that was derived is derived again.
     fn of_row(self, event_time: TimestampUs, created_time: Option<TimestampUs>) -> Option<TimestampUs> {
         let Some(now) = self.now else { return created_time };
-        let derived = self.before.map(|before| before.created_time(event_time));
-        created_time.filter(|_| created_time != derived).or_else(|| Some(now.created_time(event_time)))
+        let is_derived =
+            |time| self.before.is_some_and(|before| before.in_each_calendar(event_time).contains(&time));
+        created_time.filter(|time| !is_derived(*time)).or_else(|| Some(now.created_time(event_time)))
+    }
+
+    /// Whether two created times of the new version are equal, or were both derived, in different calendars.
+    fn are_same(self, event_time: TimestampUs, one: Option<TimestampUs>, other: Option<TimestampUs>) -> bool {
+        let is_derived =
+            |time| self.now.is_some_and(|now| now.in_each_calendar(event_time).map(Some).contains(&time));
+        one == other || is_derived(one) && is_derived(other)
     }
 
     /// Like [`Self::of_row`], for whole columns.
@@ -421,6 +442,7 @@ struct Copied {
     history: HistoryId,
     /// The copy has what was committed there until then.
     up_to: TimestampUs,
+    is_release: bool,
 }
 
 impl Copies {
@@ -429,8 +451,9 @@ impl Copies {
         let copied = loads.filter_map(|(_, load)| {
             let FilledFrom { view, up_to } = load.filled_from?;
             // Rows that got new values in their own history were written then.
-            let from = Some(meta.catalog().view_by_id(view)?.history).filter(|from| *from != history)?;
-            Some((load.commit_time, Copied { history: from, up_to }))
+            let from = meta.catalog().view_by_id(view).filter(|from| from.history != history)?;
+            let is_release = holds_rows_of(from) == Some(meta.catalog().view_by_id(load.view)?.name.as_str());
+            Some((load.commit_time, Copied { history: from.history, up_to, is_release }))
         });
         Self(copied.collect())
     }

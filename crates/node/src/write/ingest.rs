@@ -4,6 +4,7 @@
 
 mod files;
 mod plan;
+mod recognition;
 mod sources;
 mod values;
 
@@ -26,6 +27,7 @@ use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinit
 pub(super) use self::files::without_created_time;
 use self::{
     files::{Files, LoadedRows},
+    recognition::recognise,
     sources::{Source, Sources},
 };
 pub(crate) use self::{plan::plan, values::ValueFill};
@@ -112,6 +114,7 @@ pub(crate) async fn ingest(
     let (mut receivers, mut attempt) = (find_receivers()?, 1);
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
     let sources = Sources::of(replica, request, &asked_for(&receivers)?.view, taken).await?;
+    let (sources, assumed) = recognise(replica, sources, request, &receivers, replaced, cancellation).await?;
     let requested = sources.files.iter();
     let requested =
         requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
@@ -144,7 +147,9 @@ pub(crate) async fn ingest(
             };
             let Some(answered) = committed else { continue };
             if is_new {
-                return report(&replica.meta(), notices, &answered, request.again, &requested);
+                let mut report = report(&replica.meta(), notices, &answered, request.again, &requested)?;
+                report.notices.extend(assumed);
+                return Ok(report);
             }
         }
         // The load that brought all files may have been a copy of this request.
@@ -153,7 +158,8 @@ pub(crate) async fn ingest(
             None => {
                 let report = report_already_loaded(&replica.meta(), &asked_for.view, &requested)?;
                 let files = requested.iter().map(|file| file.identity).collect();
-                Ok(LoadReport { notices: known_files::notices(replica, &asked_for.view, &files), ..report })
+                let notices = [assumed, known_files::notices(replica, &asked_for.view, &files)].concat();
+                Ok(LoadReport { notices, ..report })
             }
         };
     }

@@ -94,7 +94,15 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
             true => "the files lack some, or have other types",
             false => "loading the files again would count their events twice, so load them into a new view",
         };
-        let message = format!("features that {view} got after these files are null in their rows; {why}");
+        let is_filled = meta.loads().any(|(_, load)| {
+            load.history == view.history && load.fills_values() && meta.withdrawn_at(load).is_none()
+        });
+        let message = match is_filled {
+            true => format!(
+                "{view} got features after these files, so their rows have only the values that were filled in since"
+            ),
+            false => format!("features that {view} got after these files are null in their rows; {why}"),
+        };
         notices.push(notice(NoticeKind::Empty, message));
     }
     notices

@@ -3,21 +3,25 @@
 //! All expensive work happens before a command is proposed. Applying the command only adds the prepared rows to the
 //! state.
 
+mod copy_guard;
 mod earlier_version;
 mod fill;
 mod ingest;
 mod known_files;
 mod load_report;
+mod pauses;
 mod push;
 mod recent_notices;
 mod release;
 mod uploads;
 mod withdraw;
 
+pub(crate) use copy_guard::CopyGuard;
 pub(crate) use earlier_version::{Receiver, receivers};
 pub(crate) use fill::{Versions, fill};
 pub(crate) use ingest::{ValueFill, ingest, plan};
 pub(crate) use lineate_replica::fair_queue::FairQueue;
+pub(crate) use pauses::Pauses;
 pub use push::{InputRows, Push, Pusher, Written};
 pub use recent_notices::RecentNotices;
 pub(crate) use release::release;

@@ -32,7 +32,8 @@ use tracing::Instrument;
 
 use super::{
     FairQueue,
-    earlier_version::{EarlierVersion, Receiver},
+    earlier_version::{EarlierVersion, Receiver, calendar_of},
+    pauses::{MAX_PAUSE, Pauses},
 };
 use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation};
 
@@ -63,6 +64,7 @@ pub enum InputRows {
 pub struct Pusher {
     replica: Replica,
     fair_queue: FairQueue,
+    pauses: Pauses,
     principal: Principal,
     history: HistoryId,
     /// The view version that was asked for, then those that get its rows, too.
@@ -106,14 +108,16 @@ impl Pusher {
     pub(crate) fn new(
         replica: Replica,
         fair_queue: FairQueue,
+        pauses: Pauses,
         principal: Principal,
         receivers: Vec<Receiver>,
         reading: &Reading,
     ) -> Self {
         let history = receivers.first().map_or(HistoryId(0), |receiver| receiver.view.history);
         let options = receivers.first().and_then(|receiver| receiver.view.files.clone()).unwrap_or_default();
-        let targets = receivers.into_iter().map(|receiver| Target::of(receiver, reading, &options)).collect();
-        Self { replica, fair_queue, principal, history, targets, breaches: Arc::default() }
+        let targets =
+            receivers.into_iter().map(|receiver| Target::of(&replica, receiver, reading, &options)).collect();
+        Self { replica, fair_queue, pauses, principal, history, targets, breaches: Arc::default() }
     }
 
     /// Says how values that are text are read, and whether features that rows lack are null. The options of the view count for what is
@@ -205,6 +209,7 @@ impl Pusher {
             async move { answering.await? }.right_future()
         } else {
             self.wait_for_sealing().await?;
+            self.wait_while_paused(Instant::now()).await;
             self.replica.commands.check_space()?;
             self.replica.commands.submit_write(command, write)?.left_future()
         };
@@ -225,17 +230,30 @@ impl Pusher {
         command: Bytes,
         write: PreparedWrite,
     ) -> Result<JoinHandle<Result<Answered>>> {
+        let since = Instant::now();
         let permit = loop {
             // Wait without a permit, so that pushes to other views continue.
             self.wait_for_sealing().await?;
+            self.wait_while_paused(since).await;
             let permit = self.fair_queue.acquire(command.len()).await;
-            if self.has_room() {
+            if self.has_room() && !self.is_paused(since) {
                 break permit;
             }
         };
         self.replica.commands.check_space()?;
         let answered = self.replica.commands.submit_write(command, write)?;
         Ok(tokio::spawn(answered.inspect(move |_| drop(permit))))
+    }
+
+    /// Whether a push that has waited since some time must wait on for a fill or a release.
+    fn is_paused(&self, since: Instant) -> bool {
+        self.pauses.has(self.history) && since.elapsed() < MAX_PAUSE
+    }
+
+    async fn wait_while_paused(&self, since: Instant) {
+        while self.is_paused(since) {
+            sleep(SEALING_POLL).await;
+        }
     }
 
     /// Whether there is room for more unsealed rows.
@@ -268,13 +286,14 @@ impl Pusher {
 }
 
 impl Target {
-    fn of(receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
+    fn of(replica: &Replica, receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view)
             .with_reading(reading)
             .with_rounding(earlier.is_none())
             .with_file_options(options.clone())
+            .with_calendar(calendar_of(&replica.meta(), &view))
             .for_pushes()
             .with_second_keys(&second_keys);
         Self { view, intake, earlier }

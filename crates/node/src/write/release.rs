@@ -1,21 +1,18 @@
 //! Releases held rows that pass today's rules (`docs/design/checks.md#held-rows`).
 //!
-//! One command adds them to their view, and a tombstone with the same values to the view that held them. A held row counts until it has such
-//! a tombstone, so each is released once, also if events have the same key and times.
+//! One command adds them to their view, and a tombstone with the same values to the view that held them.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, BooleanArray, RecordBatch, new_null_array},
+    array::{ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray, new_null_array},
     compute::filter_record_batch,
-    datatypes::DataType as ArrowType,
+    datatypes::{DataType as ArrowType, TimestampMicrosecondType},
 };
 use lineate_bulk::{
-    Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target,
-    copied::{self, CopiedLoad},
-    with_side_rows,
+    Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target, copied::CopiedLoad, with_side_rows,
 };
-use lineate_intake::{Intake, Notice, NoticeKind};
+use lineate_intake::{CreatedTimeRule, Intake, Notice, NoticeKind};
 use lineate_replica::{
     Cancellation, ErasedEntities, Replica,
     rules::{self, Breaches, Rules},
@@ -26,9 +23,10 @@ use lineate_state::{
     level::Level,
 };
 use lineate_storage::blob::BlobStore;
-use lineate_types::{BucketRange, Principal, TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition, limits};
+use tokio::task::spawn_blocking;
 
-use super::{Versions, receivers};
+use super::{CopyGuard, Versions, earlier_version::calendar_of, ingest::without_created_time, receivers};
 use crate::{
     Error, Result,
     api::{FilledSource, OnProgress, Progress},
@@ -39,26 +37,30 @@ struct Release {
     versions: Versions,
     held: HeldRows,
     intake: Intake,
+    /// The intake lacks it, because it is among the names that the columns have in the data.
+    created_rule: Option<CreatedTimeRule>,
     rules: Option<Arc<Rules>>,
     erased: ErasedEntities,
     breaches: Breaches,
     /// The numbers of held rows that are [`Fate::Replaced`] and [`Fate::Undecided`].
     replaced: u64,
     undecided: u64,
+    /// The number of events that are released without the created time that their view declares.
+    undated: u64,
 }
 
-/// Releases the rows that were held up to a commit time, all or none.
+/// Releases the rows that were held up to a commit time and are due, all or none.
 ///
 /// # Errors
-/// A value does not fit, rows are being erased or released, the caller disconnected, or the disk is full.
+/// A value does not fit, rows are being erased, a write has outdated it, the caller disconnected, or the disk is full.
 pub(crate) async fn release(
-    replica: &Replica,
-    principal: &Principal,
+    guard: &mut CopyGuard,
     versions: Versions,
     up_to: TimestampUs,
     progress: &OnProgress,
     cancellation: &Cancellation,
 ) -> Result<(FilledSource, Vec<Notice>)> {
+    let replica = &guard.replica;
     replica.require_level(Level::WATCHES).await?;
     replica.commands.check_space()?;
     let (erased, lease) = (replica.erased_keys().await?, replica.blobs.lease());
@@ -70,27 +72,23 @@ pub(crate) async fn release(
     let mut notices = earlier_versions(replica, &versions.to);
     let (worker, blobs) = (replica.clone(), replica.blobs.new_blobs(&lease));
     let (report, stop) = (progress.clone(), cancellation.clone());
-    let writing = tokio::task::spawn_blocking(move || {
+    let writing = spawn_blocking(move || {
         let mut release = Release::open(&worker, versions, up_to, of_view)?;
         let load = release.write(&worker, &blobs, up_to, &report, &stop)?;
         Ok::<_, Error>((load, release))
     });
     let (load, release) = writing.await??;
-    let left_out = release.replaced;
     let rows = load.segments.iter().map(|segment| segment.rows).sum();
     notices.retain(|_| rows > 0);
     notices.extend(release.notices());
-    let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
+    let source = FilledSource { from, rows, left_out: release.replaced, commit_time: None, record: None };
     if load.side.is_none() {
         return Ok((source, notices));
     }
     cancellation.check()?;
     progress(Progress { phase: "committing", ..Progress::default() });
-    let (commit_time, record) = copied::commit(replica, principal, &lease, &erased, load).await?;
-    let reader = replica.clone();
-    notices.extend(
-        tokio::task::spawn_blocking(move || release.held.overwritten(&reader, up_to, commit_time)).await?,
-    );
+    let (commit_time, record, overwritten) = guard.commit(&lease, &erased, load).await?;
+    notices.extend(overwritten);
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 
@@ -120,14 +118,17 @@ impl Release {
         erased: ErasedEntities,
     ) -> Result<Self> {
         let Versions { from, to } = &versions;
+        let calendar = calendar_of(&replica.meta(), to);
         Ok(Self {
             held: HeldRows::open(replica, from, to, up_to)?,
             intake: Intake::new(&ViewDefinition { sources: None, ..to.clone() }).with_rounding(false),
+            created_rule: CreatedTimeRule::of(to, calendar),
             rules: replica.rules_of(to)?,
             erased,
             breaches: Breaches::default(),
             replaced: 0,
             undecided: 0,
+            undated: 0,
             versions,
         })
     }
@@ -153,7 +154,7 @@ impl Release {
                     pools.iter().zip(&of_copies).map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
                 let mut writer = RangeWriter::new(pool, &target.schema).with_copies(writers.collect());
                 let mut hasher = TableHasher::new(target.schema.arrow())?;
-                for range in BucketRange::all() {
+                for range in self.held.steps(0..limits::BUCKETS)? {
                     self.read(range, mark, &mut |rows| {
                         hasher.update(rows)?;
                         writer.push(rows)?;
@@ -186,17 +187,28 @@ impl Release {
     }
 
     /// Passes the released rows of a range of buckets to `take`, and a tombstone for each row that is no longer held to `mark`.
-    fn read(&mut self, range: BucketRange, mark: &mut TakeRows<'_>, take: &mut TakeRows<'_>) -> Result<()> {
-        let (fates, mut read) = (self.held.fates(range)?, 0);
+    fn read(&mut self, range: Range<u16>, mark: &mut TakeRows<'_>, take: &mut TakeRows<'_>) -> Result<()> {
+        let (decisions, mut read) = (self.held.decide(range.clone())?, 0);
         let (held, schema) = (self.held.rows.clone(), ViewSchema::of(&self.versions.from));
-        held.read(range.buckets(), &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
-            let own = || fates.get(read..).unwrap_or_default().iter().take(rows.num_rows());
+        held.read(range, &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
+            let own = || decisions.get(read..).unwrap_or_default().iter().take(rows.num_rows());
             let with = |wanted| {
-                filter_record_batch(&rows, &own().map(|fate| Some(*fate == wanted)).collect::<BooleanArray>())
+                filter_record_batch(&rows, &own().map(|it| Some(it.fate == wanted)).collect::<BooleanArray>())
             };
-            let ((released, marked), replaced) = (self.judge(with(Fate::Due)?)?, with(Fate::Replaced)?);
+            let (rule, events) = (self.created_rule, rows.column(schema.event_time()));
+            let events = events.as_primitive::<TimestampMicrosecondType>().values().iter();
+            let created = own().zip(events).filter(|(it, _)| it.fate == Fate::Due).map(|(it, event)| {
+                let derived = || rule.map(|rule| rule.created_time(TimestampUs(*event)));
+                it.created_time.or_else(derived).map(|time| time.0)
+            });
+            let created = Arc::new(created.collect::<TimestampMicrosecondArray>().with_timezone("UTC"));
+            let ((released, marked), replaced) =
+                (self.judge(with(Fate::Due)?, created)?, with(Fate::Replaced)?);
             self.replaced += replaced.num_rows() as u64;
-            self.undecided += own().filter(|fate| **fate == Fate::Undecided).count() as u64;
+            self.undecided += own().filter(|it| it.fate == Fate::Undecided).count() as u64;
+            if self.versions.to.identity.is_some() {
+                self.undated += without_created_time(self.intake.schema(), &released);
+            }
             read += rows.num_rows();
             for rows in [replaced, marked].iter().filter(|rows| rows.num_rows() > 0) {
                 mark(&tombstones(rows, &schema)?)?;
@@ -213,8 +225,12 @@ impl Release {
                 self.replaced,
             ),
             (
-                "rows stay held, because others with the same keys and times may be later, such as in the same load; load the right ones",
+                "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these",
                 self.undecided,
+            ),
+            (
+                "events without a created time count as created now, because their view is read in revision 1; a correction of one needs no created time, or a later one",
+                self.undated,
             ),
         ];
         let own = counted
@@ -225,7 +241,7 @@ impl Release {
     }
 
     /// Returns the held rows that pass, as rows of the view and as they are held.
-    fn judge(&mut self, held: RecordBatch) -> Result<(RecordBatch, RecordBatch)> {
+    fn judge(&mut self, held: RecordBatch, created: ArrayRef) -> Result<(RecordBatch, RecordBatch)> {
         let Versions { from, to } = &self.versions;
         if held.num_rows() == 0 {
             return Ok((RecordBatch::new_empty(self.intake.schema().arrow().clone()), held));
@@ -239,11 +255,11 @@ impl Release {
             .iter()
             .zip(&self.held.sources)
             .map(|(feature, source)| (&feature.name, source.as_ref()));
-        let times = [(&to.event_time, Some(&from.event_time))].into_iter();
-        let times = times.chain(to.created_time.iter().map(|created| (created, from.created_time.as_ref())));
+        let times = [(&to.event_time, Some(&from.event_time))];
         let named = to.keys.iter().map(|key| (&key.name, Some(&key.name))).chain(features).chain(times);
         let named =
             named.map(|(name, source)| (name.as_str(), column(source.map(|source| source.as_str())), true));
+        let named = named.chain(to.created_time.as_ref().map(|name| (name.as_str(), created, true)));
         let rows = self.intake.convert(&RecordBatch::try_from_iter_with_nullable(named)?, 0)?;
         let (kept, marked) = match &self.rules {
             None => (rows, held),

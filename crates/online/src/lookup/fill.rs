@@ -294,13 +294,15 @@ impl Online {
                 continue;
             }
             for part in wanted.chunks(rows_at_once) {
-                let (deleted, live): (Vec<&WantedRow<'_>>, Vec<&WantedRow<'_>>) =
+                let (deleted, mut live): (Vec<&WantedRow<'_>>, Vec<&WantedRow<'_>>) =
                     part.iter().partition(|row| row.header.deleted);
                 let tombstones = deleted.iter().map(|row| (PackedRow::tombstone(&row.header), row.hash));
                 history.add(tombstones, now.at);
                 if live.is_empty() {
                     continue;
                 }
+                // In the order of events, a later winner can be an earlier row of its source.
+                live.sort_unstable_by_key(|row| row.row);
                 let rows: Vec<u32> = live.iter().map(|row| row.row).collect();
                 let batch = source.gather(&rows, layout.schema())?;
                 let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();
@@ -334,11 +336,10 @@ impl Online {
             let Some(key) = keys.keys().get(position) else { continue };
             let hash = self.hot().hash(key.bytes);
             let skyline = Skyline::around(now.at, |from| {
-                Skyline::of_run(keys, position, &visibility, from, limits::CACHED_ROWS_PER_KEY)
+                Skyline::of_run(keys, position, history.order, &visibility, from, limits::CACHED_ROWS_PER_KEY)
             });
             rows.extend(skyline.rows.iter().map(|row| {
-                let (rank, visible_at) = (row.rank, visibility.visible_at(&row.rank));
-                let header = RowHeader { key: key.bytes, rank, visible_at, deleted: row.deleted };
+                let header = RowHeader::new(key.bytes, row.rank, row.deleted, history.order, &visibility);
                 WantedRow { row: row.place, header, hash }
             }));
             if skyline.until < FOREVER {

@@ -18,7 +18,7 @@ use super::Online;
 use crate::{
     found_rows::value_column,
     row::{PackedRow, RowLayout},
-    table::CachedRow,
+    table::{CachedRow, TableId},
 };
 
 impl Online {
@@ -34,7 +34,7 @@ impl Online {
         up_to: TimestampUs,
         columns: &[usize],
     ) -> Result<Option<RecordBatch>> {
-        let Some(history) = self.hot().history(view.history) else { return Ok(None) };
+        let Some(history) = self.hot().history(TableId::of(view)) else { return Ok(None) };
         let corrections = self.replica.commands.clock_corrections();
         let at = corrections.time_of(up_to);
         // The table compares times of day. After a correction of the clock, later commits can have the same one.
@@ -76,7 +76,7 @@ fn unpack(
     let mut before_features = Vec::new();
     key.visit(|value| before_features.push(key_column(value))).map_err(lineate_segment::Error::from)?;
     before_features.push(time_column(Some(row.event_time())));
-    before_features.extend(schema.created_time().map(|_| time_column(row.rank().created_time)));
+    before_features.extend(schema.created_time().map(|_| time_column(row.created_time())));
     let column = |position: &usize| -> Result<ArrayRef> {
         if let Some(column) = before_features.get(*position) {
             return Ok(column.clone());

@@ -7,6 +7,7 @@ mod fill;
 mod forget;
 mod hot_row;
 mod nodes;
+mod size;
 mod steps;
 mod stored_rows;
 
@@ -42,6 +43,7 @@ use crate::{
     table::{CachedRow, HotTable, Table},
 };
 use nodes::Nodes;
+use size::Size;
 
 /// Entities whose on-demand features are computed without a handoff to another thread.
 const COMPUTED_INLINE: usize = 64;
@@ -242,6 +244,8 @@ impl Online {
         if entities > limits::LOOKUP_ENTITIES {
             return Err(Error::TooManyEntities { entities });
         }
+        // Absent values take room, too.
+        Size(entities.saturating_mul(plan.reply_bytes)).check()?;
         if !plan.is_plain {
             return self.look_up_in_steps(plan, keys, moment, reply).await;
         }
@@ -259,7 +263,7 @@ impl Online {
         let mut found = Vec::new();
         if moment.is_now && !self.nodes.has_all_ranges() {
             let views: Vec<_> = plan.views.iter().map(|view| (&view.rows, keys.built(view.keys))).collect();
-            found = self.find_on_nodes(&views, &moment).await;
+            found = self.find_on_nodes(&views, &moment).await?;
             let is_known = found.iter().all(|view| view.unknown.is_empty());
             let copies = found.iter().map(|view| &view.rows);
             if is_known
@@ -365,11 +369,16 @@ impl Online {
         reply: F,
     ) -> std::result::Result<T, F> {
         let tables: Vec<_> = plan.tables.iter().map(|history| history.read()).collect();
+        let mut size = Size::default();
         let mut rows = FoundRows::new(plan, moment, keys.entities());
         for (view, of_view) in plan.views.iter().zip(&plan.service.views) {
             let Some(table) = view.table.and_then(|table| tables.get(table)) else { return Err(reply) };
             let visibility = moment.visibility(of_view);
-            if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row, &visibility)) {
+            let has_all = table.find_all(keys.built(view.keys), moment.at, |row| {
+                size.add(row);
+                rows.push(row, &visibility);
+            });
+            if !has_all || !size.fits() {
                 return Err(reply);
             }
         }
@@ -386,11 +395,16 @@ impl Online {
         keys: &LookupKeys,
         moment: &Moment,
     ) -> Option<Vec<RowCopies>> {
-        let mut copies = Vec::with_capacity(plan.views.len());
+        let (mut copies, mut size) = (Vec::with_capacity(plan.views.len()), Size::default());
         for view in &plan.views {
             let table = plan.tables.get(view.table?)?.read();
             let mut rows = Vec::with_capacity(keys.entities());
-            if !table.find_all(keys.built(view.keys), moment.at, |row| rows.push(row.cloned())) {
+            let has_all = table.find_all(keys.built(view.keys), moment.at, |row| {
+                if size.add(row) {
+                    rows.push(row.cloned());
+                }
+            });
+            if !has_all || !size.fits() {
                 return None;
             }
             copies.push(rows);
@@ -413,8 +427,11 @@ impl Online {
         found: Vec<KnownRows>,
         reply: impl FnOnce(&FoundRows<'_>) -> T,
     ) -> Result<T> {
-        let mut found = found.into_iter();
-        let copies = (0..plan.views.len()).map(|view| self.copy_rows(plan, view, keys, moment, found.next()));
+        let (mut found, mut size) = (found.into_iter(), Size::default());
+        let copies = (0..plan.views.len()).map(|view| {
+            let rows = self.copy_rows(plan, view, keys, moment, found.next())?;
+            size.add_all(&rows).map(|()| rows)
+        });
         reply_of(plan, keys, moment, &copies.collect::<Result<Vec<_>>>()?, reply)
     }
 
@@ -434,11 +451,15 @@ impl Online {
         if !moment.is_now {
             return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), moment);
         }
-        let found = found.unwrap_or_else(|| {
-            let mut found = KnownRows::default();
-            keys.chunks(KEYS_AT_ONCE).for_each(|some| found.append(self.find_known(table, some, moment)));
-            found
-        });
+        if let Some(found) = found {
+            return self.read_unknown(table, &keys, found, moment);
+        }
+        let (mut found, mut size) = (KnownRows::default(), Size::default());
+        for some in keys.chunks(KEYS_AT_ONCE) {
+            let known = self.find_known(table, some, moment);
+            size.add_all(&known.rows)?;
+            found.append(known);
+        }
         self.read_unknown(table, &keys, found, moment)
     }
 

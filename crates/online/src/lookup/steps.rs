@@ -68,7 +68,7 @@ impl Online {
         moment: &Moment,
     ) -> Result<Vec<RowCopies>> {
         let found = match moment.is_now {
-            true => self.find_on_nodes(views, moment).await,
+            true => self.find_on_nodes(views, moment).await?,
             false => views.iter().map(|(_, keys)| KnownRows::nothing(keys.len())).collect(),
         };
         if found.iter().all(|view| view.unknown.is_empty()) {
@@ -77,8 +77,10 @@ impl Online {
         let views: Vec<_> = views.iter().map(|(table, keys)| ((*table).clone(), (*keys).clone())).collect();
         let moment = moment.clone();
         self.on_blocking_thread(move |online| {
+            let mut size = super::Size::default();
             let read = |((table, keys), found): (&(Table, HashedKeys), KnownRows)| {
-                online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment)
+                let rows = online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment)?;
+                size.add_all(&rows).map(|()| rows)
             };
             views.iter().zip(found).map(read).collect()
         })

@@ -12,11 +12,12 @@ use lineate_segment::{
     matcher::{Candidate, Visibility},
     run::{HashedKey, KeyRef, RowSource, RunKeys},
     segment::{Segment, SegmentInfo},
+    versions::RowOrder,
 };
 use lineate_state::rows::{History, StreamRun};
 use lineate_types::{Bucket, TimestampUs, limits};
 
-use super::Online;
+use super::{Online, Size};
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader, RowLayout},
@@ -37,6 +38,7 @@ struct WantedKey<'k> {
 /// What rows are read for.
 struct Reading<'a> {
     layout: Arc<RowLayout>,
+    order: RowOrder,
     visibility: &'a Visibility,
     moment: &'a Moment,
 }
@@ -62,13 +64,17 @@ impl Online {
         let mut distinct = wanted.clone();
         distinct.sort_unstable();
         distinct.dedup();
-        let mut found = Vec::with_capacity(distinct.len());
+        let (mut found, mut read, mut copied) =
+            (Vec::with_capacity(distinct.len()), Size::default(), Size::default());
         for some in distinct.chunks(limits::LOAD_KEYS) {
-            found.extend(self.read_distinct(history, some, visibility, moment)?);
+            let rows = self.read_distinct(history, some, visibility, moment)?;
+            read.add_all(&rows)?;
+            found.extend(rows);
         }
         let row = |key: &WantedKey<'_>| {
             let position = distinct.binary_search(key).ok();
             let row = position.and_then(|position| found.get(position)).cloned();
+            copied.add_all(row.as_slice())?;
             row.ok_or_else(|| Error::Internal("a key that was read has no result".into()))
         };
         wanted.iter().map(row).collect()
@@ -97,7 +103,7 @@ impl Online {
             let rows = self.replica.rows();
             let of_history = rows.history(history.id);
             // After locking the rows, so that the layout has the columns of all of them.
-            let reading = Reading { layout: history.layout(), visibility, moment };
+            let reading = Reading { layout: history.layout(), order: history.order, visibility, moment };
             let segments = of_history.into_iter().flat_map(|history| history.sealed.values());
             let segments = segments.map(|sealed| sealed.segment.clone()).filter(|info| may_have(info, &refs));
             let segments: Vec<SegmentInfo> = segments.collect();
@@ -179,7 +185,10 @@ fn rows_in_memory(
         let key = HashedKey::of(key.bytes);
         reading.skyline(|from, most| {
             let parts = runs.iter().enumerate().map(|(number, run)| {
-                let rows = run.rows.descending(key);
+                let rows =
+                    reading
+                        .order
+                        .descending(run.rows.descending(key), &visibility.corrections, |row| row.rank);
                 let rows = rows.filter(|row| visibility.includes(row.rank.commit_time));
                 let contender = |row: Candidate| Contender {
                     visible_at: visibility.visible_at(&row.rank),
@@ -189,7 +198,12 @@ fn rows_in_memory(
                 };
                 Skyline::of(rows.map(contender), from, FOREVER, most)
             });
-            Skyline::merge(parts.collect(), from, most)
+            Skyline::merge(
+                parts.collect(),
+                |rank| reading.order.key(rank, &reading.visibility.corrections),
+                from,
+                most,
+            )
         })
     };
     let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
@@ -215,10 +229,15 @@ fn rows_in_segments(
         reading.skyline(|from, most| {
             let parts = runs.iter().enumerate().filter_map(|(number, run)| {
                 let position = run.keys().find(*key)?;
-                let rows = Skyline::of_run(run, position, reading.visibility, from, most);
+                let rows = Skyline::of_run(run, position, reading.order, reading.visibility, from, most);
                 Some(rows.map(|row| (number, row)))
             });
-            Skyline::merge(parts.collect(), from, most)
+            Skyline::merge(
+                parts.collect(),
+                |rank| reading.order.key(rank, &reading.visibility.corrections),
+                from,
+                most,
+            )
         })
     };
     let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
@@ -256,8 +275,8 @@ impl Reading<'_> {
             let mut rows: Vec<(usize, u32, RowHeader<'_>)> = Vec::new();
             for (number, (key, skyline)) in keys.iter().zip(&skylines).enumerate() {
                 for row in skyline.rows.iter().filter(|row| row.place.0 == source) {
-                    let (rank, visible_at) = (row.rank, self.visibility.visible_at(&row.rank));
-                    let header = RowHeader { key: key.bytes, rank, visible_at, deleted: row.deleted };
+                    let header =
+                        RowHeader::new(key.bytes, row.rank, row.deleted, self.order, self.visibility);
                     match row.deleted {
                         true => add(number, PackedRow::tombstone(&header)),
                         false => rows.push((number, row.place.1, header)),
@@ -267,6 +286,8 @@ impl Reading<'_> {
             if rows.is_empty() {
                 continue;
             }
+            // In the order of events, a later winner can be an earlier row of its source.
+            rows.sort_unstable_by_key(|(_, place, _)| *place);
             let places: Vec<u32> = rows.iter().map(|(_, place, _)| *place).collect();
             let batch = gather(source, &places)?;
             let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();

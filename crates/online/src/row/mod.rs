@@ -25,7 +25,7 @@ mod pack;
 use std::fmt;
 
 use bytes::Bytes;
-use lineate_segment::Rank;
+use lineate_segment::{Rank, matcher::Visibility, versions::RowOrder};
 use lineate_types::TimestampUs;
 
 pub(crate) use layout::{Cell, CellKind, RowLayout};
@@ -47,6 +47,8 @@ const FLAGS: usize = 46;
 
 const HAS_CREATED_TIME: u8 = 1;
 const IS_DELETED: u8 = 2;
+/// See [`RowHeader::is_undated`]. Only set in tables with [`RowOrder::Events`], which earlier releases never ask for.
+const IS_UNDATED: u8 = 4;
 
 /// The processor fetches memory in lines of at least this size.
 const CACHE_LINE_BYTES: usize = 64;
@@ -62,7 +64,10 @@ pub(crate) struct PackedRow(Box<[u8]>);
 pub(crate) struct RowHeader<'a> {
     /// The canonical bytes of the key.
     pub(crate) key: &'a [u8],
+    /// What the rows of its table are compared by.
     pub(crate) rank: Rank,
+    /// Whether the rank has a created time that the row lacks.
+    pub(crate) is_undated: bool,
     pub(crate) visible_at: TimestampUs,
     pub(crate) deleted: bool,
 }
@@ -84,7 +89,13 @@ impl PackedRow {
             commit_time: TimestampUs::MIN,
             ordinal: i64::MIN,
         };
-        Self::tombstone(&RowHeader { key, rank, visible_at: TimestampUs::MIN, deleted: true })
+        Self::tombstone(&RowHeader {
+            key,
+            rank,
+            is_undated: false,
+            visible_at: TimestampUs::MIN,
+            deleted: true,
+        })
     }
 
     /// A row without values.
@@ -127,6 +138,11 @@ impl PackedRow {
         self.time(COMMIT_TIME)
     }
 
+    pub(crate) fn created_time(&self) -> Option<TimestampUs> {
+        self.rank().created_time.filter(|_| self.flags() & IS_UNDATED == 0)
+    }
+
+    /// What the rows of its table are compared by.
     pub(crate) fn rank(&self) -> Rank {
         let has_created_time = self.flags() & HAS_CREATED_TIME != 0;
         Rank {
@@ -187,11 +203,27 @@ impl PackedRow {
     }
 }
 
-impl RowHeader<'_> {
+impl<'a> RowHeader<'a> {
+    /// The header of a stored row in a table with this order and visibility.
+    pub(crate) fn new(
+        key: &'a [u8],
+        stored: Rank,
+        deleted: bool,
+        order: RowOrder,
+        visibility: &Visibility,
+    ) -> Self {
+        let rank = order.key(stored, &visibility.corrections);
+        let is_undated = rank.created_time != stored.created_time;
+        Self { key, rank, is_undated, visible_at: visibility.visible_at(&stored), deleted }
+    }
+
     /// Starts a row with cells of zeros.
     fn begin(&self, cell_bytes: usize) -> Vec<u8> {
         let Rank { event_time, created_time, commit_time, ordinal } = self.rank;
         let mut flags = if created_time.is_some() { HAS_CREATED_TIME } else { 0 };
+        if self.is_undated {
+            flags |= IS_UNDATED;
+        }
         if self.deleted {
             flags |= IS_DELETED;
         }

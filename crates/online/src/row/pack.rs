@@ -211,6 +211,7 @@ mod tests {
             identity: None,
             computation: None,
             files: None,
+            revision: lineate_types::Revision::FIRST,
         }
     }
 
@@ -221,7 +222,7 @@ mod tests {
             commit_time: TimestampUs(3),
             ordinal: 4,
         };
-        RowHeader { key, rank, visible_at: TimestampUs(5), deleted: false }
+        RowHeader { key, rank, is_undated: false, visible_at: TimestampUs(5), deleted: false }
     }
 
     #[test]

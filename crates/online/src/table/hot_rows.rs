@@ -519,7 +519,7 @@ mod tests {
     fn row_of(key: &[u8], time: i64) -> PackedRow {
         let time = TimestampUs(time);
         let rank = Rank { event_time: time, created_time: None, commit_time: time, ordinal: 0 };
-        PackedRow::tombstone(&RowHeader { key, rank, visible_at: time, deleted: true })
+        PackedRow::tombstone(&RowHeader { key, rank, is_undated: false, visible_at: time, deleted: true })
     }
 
     /// Adds a row that was read for `now`, and is known to win until some time.

@@ -288,7 +288,7 @@ mod tests {
             ordinal: i64::try_from(number).expect("few"),
         };
         let visible_at = TimestampUs(visible_at);
-        PackedRow::tombstone(&RowHeader { key: b"key", rank, visible_at, deleted: true })
+        PackedRow::tombstone(&RowHeader { key: b"key", rank, is_undated: false, visible_at, deleted: true })
     }
 
     fn winner(rows: &KeyRows, at: i64) -> Option<Option<i64>> {

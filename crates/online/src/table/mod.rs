@@ -17,6 +17,7 @@ mod budget;
 mod coverage;
 mod events;
 mod hot_rows;
+mod id;
 mod key_rows;
 mod lock;
 
@@ -34,7 +35,7 @@ use arrow::array::ArrayRef;
 use foldhash::quality::RandomState;
 use lineate_aggregate::tree::{EventBatch, EventRow};
 use lineate_replica::{Error, Result, expressions::CompileExpression};
-use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema};
+use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema, versions::RowOrder};
 use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId, Withdrawals,
@@ -52,6 +53,7 @@ pub(crate) use coverage::Source;
 pub use events::bytes_per_event;
 pub(crate) use events::{EventTable, KeyedEvent, without_columns};
 pub(crate) use hot_rows::{CachedRow, HotRows};
+pub(crate) use id::TableId;
 pub(crate) use key_rows::{KeyRows, Winner};
 
 /// The hot tables of a store.
@@ -74,9 +76,9 @@ pub(crate) struct HotTable {
 #[derive(Default)]
 struct Known {
     catalog_version: u64,
-    histories: BTreeMap<HistoryId, Arc<HotHistory>>,
+    histories: BTreeMap<TableId, Arc<HotHistory>>,
     /// For each version of their views, where its rows go.
-    targets: BTreeMap<ViewId, Arc<Target>>,
+    targets: BTreeMap<(ViewId, RowOrder), Arc<Target>>,
     /// The tables of aggregates, by the histories of their views.
     events: BTreeMap<HistoryId, Arc<EventTable>>,
     /// For each version of their events or copies, the tables that get its rows.
@@ -90,9 +92,10 @@ pub(crate) enum Table {
     Events(Arc<EventTable>),
 }
 
-/// The table of one history.
+/// The table of one history in one order.
 pub(crate) struct HotHistory {
     pub(crate) id: HistoryId,
+    pub(crate) order: RowOrder,
     /// The default mode of its view. It is the same in all versions.
     default_mode: MatchMode,
     layout: RwLock<Arc<RowLayout>>,
@@ -115,6 +118,8 @@ const SHARD_BYTES: usize = 1024 * 1024;
 const SHARDS: (usize, usize) = (16, 1024);
 /// Rows are added under one lock, so that lookups do not wait long.
 const ROWS_AT_ONCE: usize = 64;
+/// The orders for which a history can have a table.
+const ORDERS: [RowOrder; 2] = [RowOrder::Stored, RowOrder::Events];
 
 impl HotTable {
     /// Tables without rows, which may take `capacity` bytes. A background task fills them.
@@ -150,14 +155,17 @@ impl HotTable {
         let views = features.filter_map(|feature| catalog.view_by_id(feature.view));
         let (aggregates, stored): (Vec<_>, Vec<_>) = views.partition(|view| view.aggregates().is_some());
         self.follow_aggregates(catalog, &aggregates);
-        let served: BTreeSet<HistoryId> = stored.iter().map(|view| view.history).collect();
-        let mut versions: BTreeMap<HistoryId, Vec<&ViewDefinition>> = BTreeMap::new();
-        for view in catalog.every_view().filter(|view| served.contains(&view.history)) {
-            versions.entry(view.history).or_default().push(view);
+        let served: BTreeSet<TableId> = stored.iter().map(|view| TableId::of(view)).collect();
+        let mut versions: BTreeMap<TableId, Vec<&ViewDefinition>> = BTreeMap::new();
+        for view in catalog.every_view() {
+            let tables = ORDERS.map(|order| TableId { history: view.history, order });
+            for id in tables.into_iter().filter(|id| served.contains(id)) {
+                versions.entry(id).or_default().push(view);
+            }
         }
         let mut known = self.known.write();
         known.catalog_version = catalog.version();
-        known.targets.retain(|_, target| served.contains(&target.history.id));
+        known.targets.retain(|_, target| served.contains(&target.history.table_id()));
         known.histories.retain(|id, history| {
             let is_served = served.contains(id);
             if !is_served {
@@ -167,11 +175,11 @@ impl HotTable {
             is_served
         });
         for (id, versions) in versions {
-            if versions.iter().all(|view| known.targets.contains_key(&view.id)) {
+            if versions.iter().all(|view| known.targets.contains_key(&(view.id, id.order))) {
                 continue;
             }
             if let Err(error) = self.learn(&mut known, id, &versions) {
-                tracing::error!(history = %id, %error, "lookups will read the rows of a history from segments");
+                tracing::error!(history = %id.history, %error, "lookups will read the rows of a history from segments");
             }
         }
         drop(known);
@@ -228,18 +236,24 @@ impl HotTable {
     }
 
     /// Adds view versions of a history.
-    fn learn(&self, known: &mut Known, id: HistoryId, versions: &[&ViewDefinition]) -> Result<()> {
+    fn learn(&self, known: &mut Known, id: TableId, versions: &[&ViewDefinition]) -> Result<()> {
         let layout = Arc::new(RowLayout::of(versions.iter().copied())?);
         let default_mode = versions.last().map_or(MatchMode::Event, |view| view.default_mode());
         let history = known.histories.entry(id).or_insert_with(|| {
             let rows = TableLock::new(HotRows::new(self.shards, self.budget.clone()));
-            Arc::new(HotHistory { id, default_mode, layout: RwLock::new(layout.clone()), rows })
+            Arc::new(HotHistory {
+                id: id.history,
+                order: id.order,
+                default_mode,
+                layout: RwLock::new(layout.clone()),
+                rows,
+            })
         });
         *history.layout.write() = layout.clone();
         let history = history.clone();
         for view in versions {
             let target = Target::new(history.clone(), layout.clone(), view);
-            known.targets.insert(view.id, Arc::new(target));
+            known.targets.insert((view.id, id.order), Arc::new(target));
         }
         Ok(())
     }
@@ -274,9 +288,10 @@ impl HotTable {
         commit_time: TimestampUs,
         corrections: &ClockCorrections,
     ) {
-        let (target, event_tables) = {
+        let (targets, event_tables) = {
             let known = self.known.read();
-            (known.targets.get(&part.view).cloned(), known.event_targets.get(&part.view).cloned())
+            let targets = ORDERS.map(|order| known.targets.get(&(part.view, order)).cloned());
+            (targets, known.event_targets.get(&part.view).cloned())
         };
         for table in event_tables.as_deref().unwrap_or_default() {
             if let Err(error) = self.offer_events(table, part, rows.clone(), commit_time, corrections) {
@@ -285,11 +300,12 @@ impl HotTable {
                 self.changed.notify_one();
             }
         }
-        let Some(target) = target else { return };
-        if let Err(error) = self.offer(&target, part, rows, commit_time, corrections) {
-            tracing::error!(history = %target.history.id, %error, "the hot table of a history is rebuilt");
-            target.history.write().end(false);
-            self.changed.notify_one();
+        for target in targets.into_iter().flatten() {
+            if let Err(error) = self.offer(&target, part, rows.clone(), commit_time, corrections) {
+                tracing::error!(history = %target.history.id, %error, "the hot table of a history is rebuilt");
+                target.history.write().end(false);
+                self.changed.notify_one();
+            }
         }
     }
 
@@ -319,8 +335,8 @@ impl HotTable {
                     commit_time,
                     ordinal: (rows.start + position) as i64,
                 };
-                let visible_at = visibility.visible_at(&rank);
-                headers.push((position, RowHeader { key: row.key, rank, visible_at, deleted: row.deleted }));
+                headers
+                    .push((position, RowHeader::new(row.key, rank, row.deleted, history.order, &visibility)));
                 hashes.push(hash);
             }
         }
@@ -358,7 +374,12 @@ impl HotTable {
             let rank =
                 Rank { event_time, created_time, commit_time, ordinal: (rows.start + position) as i64 };
             let visible_at = visibility.visible_at(&rank);
-            let row = EventRow { row: position, rank, visible_at, deleted: keyed.deleted };
+            let row = EventRow {
+                row: position,
+                rank: table.plan.rank_of(rank, &visibility),
+                visible_at,
+                deleted: keyed.deleted,
+            };
             KeyedEvent { key: keyed.key, hash: self.hash(keyed.key), row }
         });
         let batch = table.batch(&part.rows.batch().slice(rows.start, rows.len()))?;
@@ -390,13 +411,13 @@ impl HotTable {
     }
 
     /// The table of a history that a service reads.
-    pub(crate) fn history(&self, id: HistoryId) -> Option<Arc<HotHistory>> {
+    pub(crate) fn history(&self, id: TableId) -> Option<Arc<HotHistory>> {
         self.known.read().histories.get(&id).cloned()
     }
 
     /// The table of a history or of aggregates that a service reads.
-    pub(crate) fn table(&self, id: HistoryId) -> Option<Table> {
-        let of_events = || self.known.read().events.get(&id).cloned().map(Table::Events);
+    pub(crate) fn table(&self, id: TableId) -> Option<Table> {
+        let of_events = || self.known.read().events.get(&id.history).cloned().map(Table::Events);
         self.history(id).map(Table::Rows).or_else(of_events)
     }
 
@@ -502,11 +523,10 @@ impl HotTable {
 }
 
 impl Table {
-    /// The history of its view, which names it.
-    pub(crate) fn id(&self) -> HistoryId {
+    pub(crate) fn id(&self) -> TableId {
         match self {
-            Self::Rows(history) => history.id,
-            Self::Events(table) => table.id,
+            Self::Rows(history) => history.table_id(),
+            Self::Events(table) => TableId { history: table.id, order: RowOrder::Stored },
         }
     }
 
@@ -544,6 +564,10 @@ impl Table {
 }
 
 impl HotHistory {
+    pub(crate) fn table_id(&self) -> TableId {
+        TableId { history: self.id, order: self.order }
+    }
+
     /// Locks the table for reading. A thread must not do this twice.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, HotRows> {
         self.rows.read()

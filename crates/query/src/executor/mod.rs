@@ -8,7 +8,6 @@ mod derivation;
 mod functions;
 mod host;
 mod memory;
-mod null_subqueries;
 mod plain;
 mod planned;
 mod result;
@@ -28,12 +27,12 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
-use datafusion::execution::SessionState;
 use host::Host;
 use lineate_storage::blob::DirBlobs;
 use lineate_types::limits;
 use planned::Planned;
 use session::Session;
+use settings::Settings;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
@@ -63,8 +62,7 @@ struct Executor {
     blobs: DirBlobs,
     directory: PathBuf,
     runtime: Runtime,
-    /// Without tables.
-    state: SessionState,
+    settings: Settings,
 }
 
 /// Makes this process an executor of its parent. It exits when the parent does, and only returns if it cannot work.
@@ -120,8 +118,8 @@ impl Executor {
             .map_err(|cause| Error::exhausted(format!("cannot start the threads of a query: {cause}")))?;
         // No blob is written, so there is no directory for unfinished ones.
         let blobs = DirBlobs::open(&setup.blobs, &setup.blobs).map_err(lineate_node::Error::from)?;
-        let state = settings::state_without_tables(&host, setup)?;
-        Ok(Self { host, blobs, directory: setup.directory.clone(), runtime, state })
+        let settings = settings::of_process(&host, setup)?;
+        Ok(Self { host, blobs, directory: setup.directory.clone(), runtime, settings })
     }
 
     /// Answers a task, and says how it ended.
@@ -132,7 +130,8 @@ impl Executor {
                 Arc::new(Session::new(&self.host, &self.blobs, task, values::parameters(parameters)?));
             used = Arc::downgrade(&session);
             self.runtime.block_on(async {
-                let planned = Planned::new(session, self.state.clone(), &task.statement).await?;
+                let planned =
+                    Planned::new(session, self.settings.state(task.revision), &task.statement).await?;
                 match task.purpose {
                     Purpose::Describe => result::describe(&self.host, planned).await,
                     Purpose::Run => {
@@ -152,7 +151,7 @@ impl Executor {
     /// Waits for the tasks of a query. They were aborted, but one that is computing does not notice.
     fn becomes_idle(&self, session: &Weak<Session>) -> bool {
         let begun = Instant::now();
-        let memory = &self.state.runtime_env().memory_pool;
+        let memory = &self.settings.runtime.memory_pool;
         while session.strong_count() > 0
             || self.runtime.metrics().num_alive_tasks() > 0
             || memory.reserved() > 0

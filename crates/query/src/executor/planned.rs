@@ -16,7 +16,9 @@ use datafusion::{
 
 use super::{catalog::Schemas, derivation, functions, session::Session, table::Table, wildcard};
 use crate::{
-    Error, Result, plan_checks,
+    Error, Result,
+    corrections::{relational, warnings, with_written_names},
+    plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
 };
@@ -38,10 +40,11 @@ impl Planned {
     /// # Errors
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
     pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
-        let Parsed { statement, parameters } = statement::parse(sql)?;
+        let Parsed { mut statement, parameters } = statement::parse_in(sql, session.revision)?;
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas(session.clone())));
         functions::register(&mut state, &session)?;
+        relational::prepare(session.revision, &mut state, &mut statement)?;
         state.mark_start_execution();
         // `now()` is in whole microseconds, like the times of labels.
         if let Some(now) = &mut state.execution_props_mut().query_execution_start_time {
@@ -62,7 +65,7 @@ impl Planned {
         let plan = wildcard::plan(&state, statement).await?;
         plan_checks::check(&plan)?;
         let sources = session.is_derived.then(|| derivation::sources(&plan)).transpose()?;
-        Ok(Self { session, state, plan, parameters, sources })
+        Ok(Self { session, state, plan: with_written_names(plan)?, parameters, sources })
     }
 
     /// The columns of the result.
@@ -107,6 +110,16 @@ impl Planned {
         }
         let plan = if values.is_empty() { self.plan } else { self.plan.with_param_values(values)? };
         Ok((self.state, plan))
+    }
+
+    /// What its author should know about its operators.
+    pub(super) fn warnings(&self) -> Result<BTreeSet<String>> {
+        let analyzed = self.state.analyzer().execute_and_check(
+            self.plan.clone(),
+            self.state.config_options(),
+            |_, _| {},
+        )?;
+        Ok(warnings::of_plan(&analyzed)?)
     }
 
     /// The numbers of the tables that it reads.

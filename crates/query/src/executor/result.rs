@@ -24,6 +24,7 @@ const ROW_BYTES: usize = 8 * 1024 * 1024;
 pub(super) async fn describe(host: &Host, mut planned: Planned) -> Result<()> {
     if let Some(sources) = planned.sources.take() {
         host.send(&ToHost::Sources(sources), None)?;
+        host.send(&ToHost::Warnings(planned.warnings()?), None)?;
     }
     host.send(&ToHost::Inputs(planned.tables()?), None)?;
     let parameters = planned.parameter_types()?;

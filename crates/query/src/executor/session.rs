@@ -12,7 +12,7 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use datafusion::common::{ScalarValue, TableReference};
 use lineate_storage::blob::DirBlobs;
-use lineate_types::{EntityKey, TimestampUs};
+use lineate_types::{EntityKey, Revision, TimestampUs};
 
 use super::host::{Host, unexpected};
 use crate::{
@@ -37,6 +37,8 @@ pub(super) struct Session {
     pub(super) present: TimestampUs,
     /// Whether it is the query of a derived view.
     pub(super) is_derived: bool,
+    /// The rules by which the statement is read.
+    pub(super) revision: Revision,
     /// The values of `$1`, `$2` and so on. Empty if there are none yet.
     pub(super) parameters: Vec<ScalarValue>,
     opened: Mutex<HashMap<TableRef, Opened>>,
@@ -52,6 +54,7 @@ impl Session {
             schema,
             present: task.present,
             is_derived: task.is_derived,
+            revision: task.revision,
             parameters,
             opened: Mutex::default(),
             key_bytes: AtomicUsize::new(0),

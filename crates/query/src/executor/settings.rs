@@ -1,23 +1,21 @@
 //! The settings, functions and limits of all queries.
 
-use std::{num::NonZeroUsize, sync::Arc};
+use std::{cell::OnceCell, num::NonZeroUsize, sync::Arc};
 
 use datafusion::{
     execution::{
-        SessionState, SessionStateBuilder, SessionStateDefaults,
+        SessionState, SessionStateDefaults,
         disk_manager::{DiskManagerBuilder, DiskManagerMode},
         memory_pool::TrackConsumersPool,
-        runtime_env::RuntimeEnvBuilder,
+        runtime_env::{RuntimeEnv, RuntimeEnvBuilder},
     },
-    optimizer::Optimizer,
+    prelude::SessionConfig,
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
+use lineate_types::Revision;
 
-use super::{Setup, asof, host::Host, memory::SharedPool, null_subqueries::NullSubqueries};
-use crate::{
-    Error, Result, durations::DaysAsHours, optional_seconds::OptionalSeconds, separate_lists::SeparateLists,
-    statement, type_limits::StatementTypes,
-};
+use super::{Setup, asof, host::Host, memory::SharedPool};
+use crate::{Error, Result, corrections, statement};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -27,11 +25,19 @@ const MERGE_PARTS: usize = 100;
 /// file. Without a limit it would take all free memory, and the operators that read its rows would fail.
 const MERGED_FILE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Returns a state without tables. File formats are left out, so that no statement can name a file.
+/// What all queries of an executor start from. The revisions share its memory and disk.
+pub(super) struct Settings {
+    config: SessionConfig,
+    pub(super) runtime: Arc<RuntimeEnv>,
+    first: OnceCell<SessionState>,
+    latest: OnceCell<SessionState>,
+}
+
+/// Returns the settings of this process.
 ///
 /// # Errors
 /// It is called twice.
-pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<SessionState> {
+pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
     let Setup { memory_bytes, threads, .. } = *setup;
     let mut config = statement::config()
         .with_default_catalog_and_schema(CATALOG, SYSTEM)
@@ -57,23 +63,22 @@ pub(super) fn state_without_tables(host: &Arc<Host>, setup: &Setup) -> Result<Se
     let shown = NonZeroUsize::MIN.saturating_add(2);
     let memory = TrackConsumersPool::new(SharedPool::new(host.clone(), memory_bytes), shown);
     let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).with_memory_pool(Arc::new(memory));
-    let mut functions = SessionStateDefaults::default_scalar_functions();
-    functions.retain(|function| !LEFT_OUT.contains(&function.name()));
-    let mut rules = Optimizer::new().rules;
-    rules.insert(0, Arc::new(SeparateLists));
-    rules.insert(1, Arc::new(DaysAsHours));
-    rules.insert(0, Arc::new(NullSubqueries));
-    rules.insert(0, Arc::new(OptionalSeconds));
-    let state = SessionStateBuilder::new()
-        .with_config(config)
-        .with_optimizer_rules(rules)
-        .with_runtime_env(runtime.build_arc()?)
-        .with_query_planner(Arc::new(asof::Planner))
-        .with_type_planner(Arc::new(StatementTypes))
-        .with_expr_planners(SessionStateDefaults::default_expr_planners())
-        .with_scalar_functions(functions)
-        .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
-        .with_window_functions(SessionStateDefaults::default_window_functions())
-        .with_table_function_list(SessionStateDefaults::default_table_functions());
-    Ok(state.build())
+    Ok(Settings { config, runtime: runtime.build_arc()?, first: OnceCell::new(), latest: OnceCell::new() })
+}
+
+impl Settings {
+    /// Returns a state without tables. File formats are left out, so that no statement can name a file.
+    pub(super) fn state(&self, revision: Revision) -> SessionState {
+        let build = || {
+            let mut functions = SessionStateDefaults::default_scalar_functions();
+            functions.retain(|function| !LEFT_OUT.contains(&function.name()));
+            corrections::for_statements(revision, self.config.clone(), functions)
+                .with_runtime_env(self.runtime.clone())
+                .with_query_planner(Arc::new(asof::Planner))
+                .with_table_function_list(SessionStateDefaults::default_table_functions())
+                .build()
+        };
+        let state = if revision.is_first() { &self.first } else { &self.latest };
+        state.get_or_init(build).clone()
+    }
 }

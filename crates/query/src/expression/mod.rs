@@ -7,7 +7,7 @@
 mod few_steps;
 mod long_texts;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
@@ -18,40 +18,39 @@ use datafusion::{
         DFSchema,
         tree_node::{TreeNode, TreeNodeRecursion},
     },
-    execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
-    logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, Volatility, simplify::SimplifyContext},
-    optimizer::simplify_expressions::ExprSimplifier,
+    execution::{SessionState, SessionStateDefaults},
+    logical_expr::{Expr, Volatility},
+    optimizer::analyzer::type_coercion::TypeCoercionRewriter,
     physical_expr::{PhysicalExpr, expressions::cast},
     sql::sqlparser::ast::ExprWithAlias,
 };
-use lineate_node::expressions::{CompiledExpression, Expression};
+use lineate_node::expressions::{CompiledExpression, Expression, Review, revision_of};
 use lineate_segment::schema::{arrow_type, lineate_type, lineate_type_of};
-use lineate_types::DataType;
+use lineate_types::{DataType, Revision};
 pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
     Error, Result,
-    durations::{days_as_hours, has_computed_interval},
+    corrections::{self, warnings},
     plan_checks::{check_constants, check_size},
-    separate_lists::separate_lists,
     statement,
-    type_limits::TypeLimits,
 };
 
-/// The functions and settings of all expressions. They run in the server, so their functions are bounded.
-static ENGINE: LazyLock<SessionState> = LazyLock::new(|| {
-    SessionStateBuilder::new()
-        .with_config(statement::config())
-        .with_type_planner(Arc::new(TypeLimits))
-        .with_expr_planners(SessionStateDefaults::default_expr_planners())
-        .with_scalar_functions(long_texts::bounded(SessionStateDefaults::default_scalar_functions()))
-        .build()
-});
+/// The functions and settings of expressions. They run in the server, so their functions are bounded.
+fn engine(revision: Revision) -> &'static SessionState {
+    static FIRST: OnceLock<SessionState> = OnceLock::new();
+    static LATEST: OnceLock<SessionState> = OnceLock::new();
+    let engine = if revision.is_first() { &FIRST } else { &LATEST };
+    engine.get_or_init(|| {
+        let functions = long_texts::bounded(SessionStateDefaults::default_scalar_functions());
+        corrections::for_expressions(revision, statement::config(), functions).build()
+    })
+}
 
 /// Functions that are said to be constant, but change with the release.
 pub(crate) const OF_RELEASE: [&str; 1] = ["version"];
 
-/// Compiles an expression over some columns.
+/// Compiles an expression over some columns, by the revision that their metadata names, or else the latest one.
 ///
 /// # Errors
 /// The expression is invalid, too large, or has other values each time.
@@ -59,50 +58,50 @@ pub fn compile(text: &str, columns: &SchemaRef) -> lineate_node::Result<Compiled
     Ok(compiled(text, columns)?)
 }
 
-fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
-    let parsed = ExprWithAlias { expr: statement::parse_expression(text)?, alias: None };
-    let schema = DFSchema::try_from(columns.clone())?;
-    let planned = ENGINE.create_logical_expr_from_sql_expr(parsed, &schema)?;
+/// An expression as a revision reads it.
+struct Simplified {
+    expression: Expr,
+    /// The positions of the columns that it uses, and these columns.
+    inputs: Vec<usize>,
+    schema: DFSchema,
+}
+
+fn planned(revision: Revision, text: &str, schema: &DFSchema) -> Result<Expr> {
+    let parsed = ExprWithAlias { expr: statement::parse_expression(text, revision)?, alias: None };
+    let planned = engine(revision).create_logical_expr_from_sql_expr(parsed, schema)?;
     check(&planned)?;
     check_size(&planned)?;
-    let used = planned.column_refs().into_iter();
-    let mut inputs: Vec<usize> = used.filter_map(|column| schema.maybe_index_of_column(column)).collect();
-    inputs.sort_unstable();
+    Ok(planned)
+}
 
-    let columns = Arc::new(columns.project(&inputs).map_err(lineate_node::Error::from)?);
-    let schema = DFSchema::try_from(columns.clone())?;
-    let context = SimplifyContext::builder()
-        .with_schema(Arc::new(schema.clone()))
-        .with_config_options(ENGINE.config().options().clone());
-    let simplifier = ExprSimplifier::new(context.build());
-    let typed = separate_lists(simplifier.coerce(planned, &schema)?)?.data;
-    // Some functions exist only until they are simplified.
-    let mut simplified = simplifier.simplify(typed)?;
-    // Expressions without these types keep the types and values that they have in stored training sets.
-    let uses = |wanted: &DataType| {
-        columns.fields().iter().filter_map(|field| lineate_type(field)).any(|input| input.contains(wanted))
-    };
-    let keeps_unsigned = uses(&DataType::UInt64);
-    if keeps_unsigned {
-        check_unsigned(&simplified, &schema)?;
-    }
-    if uses(&DataType::Duration) {
-        simplified = days_as_hours(simplified, &schema)?.data;
-        if has_computed_interval(&simplified, &schema)? {
-            return Err(Error::Invalid(
-                "it computes with durations and intervals, which is not exact; compare a duration with a constant interval, or take its microseconds with `CAST(... AS BIGINT)`".into(),
-            ));
-        }
-    }
+fn simplified(revision: Revision, text: &str, columns: &SchemaRef) -> Result<Simplified> {
+    let all = DFSchema::try_from(columns.clone())?;
+    let planned = planned(revision, text, &all)?;
+    let used = planned.column_refs().into_iter();
+    let mut inputs: Vec<usize> = used.filter_map(|column| all.maybe_index_of_column(column)).collect();
+    inputs.sort_unstable();
+    let schema = DFSchema::try_from(columns.project(&inputs).map_err(lineate_node::Error::from)?)?;
+    let expression = corrections::simplified(revision, engine(revision), planned, &schema)?;
+    Ok(Simplified { expression, inputs, schema })
+}
+
+fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
+    let revision = revision_of(columns);
+    let Simplified { expression: simplified, inputs, schema } = simplified(revision, text, columns)?;
+    let columns = schema.inner().clone();
+    // Lengths and positions are unsigned in the engine, but `int64` as features.
+    let mut types = columns.fields().iter().filter_map(|field| lineate_type(field));
+    let keeps_unsigned = types.any(|input| input.contains(&DataType::UInt64));
     check_constants(&simplified)?;
-    let computed = ENGINE.create_physical_expr(simplified, &schema)?;
+    let computed = engine(revision).create_physical_expr(simplified, &schema)?;
     let found = computed.data_type(&columns)?;
-    let data_type = type_of(&found, keeps_unsigned).ok_or_else(|| {
-        Error::Invalid(format!(
-            "its values are of type {found}, but they must be numbers, text, times or other single values; use CAST"
-        ))
-    })?;
-    let expression = Computed(cast(computed, &columns, arrow_type(&data_type))?);
+    let data_type = match found {
+        // A difference with a constant time or a date. A node that only knows the first revision could not compile it.
+        ArrowType::Duration(TimeUnit::Nanosecond) if !revision.is_first() => DataType::Duration,
+        _ => type_of(&found, keeps_unsigned).ok_or_else(|| wrong_type(&found))?,
+    };
+    let physical = cast(computed, &columns, arrow_type(&data_type))?;
+    let expression = Computed { physical, text: text.to_owned(), schema };
     // What fails without rows always fails.
     expression.evaluate(&RecordBatch::new_empty(columns))?;
     Ok(CompiledExpression { data_type, inputs, expression: Arc::new(expression) })
@@ -119,23 +118,6 @@ fn check(expression: &Expr) -> Result<()> {
         Ok(if refused.is_some() { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
     })?;
     refused.map_or(Ok(()), |why| Err(Error::Invalid(why)))
-}
-
-/// Refuses arithmetic on unsigned integers, in which a negative result would become a huge one.
-fn check_unsigned(expression: &Expr, schema: &DFSchema) -> Result<()> {
-    let wraps = |part: &Expr| {
-        matches!(
-            part,
-            Expr::BinaryExpr(BinaryExpr { op: Operator::Plus | Operator::Minus | Operator::Multiply, .. })
-        ) && matches!(part.get_type(schema), Ok(ArrowType::UInt64))
-    };
-    match expression.exists(|part| Ok(wraps(part)))? {
-        true => Err(Error::Invalid(
-            "sums, differences and products of uint64 can wrap around; use `CAST(... AS DECIMAL(20, 0))`"
-                .into(),
-        )),
-        false => Ok(()),
-    }
 }
 
 /// Why a part of an expression is not allowed.
@@ -194,14 +176,52 @@ fn type_of(found: &ArrowType, keeps_unsigned: bool) -> Option<DataType> {
     })
 }
 
+fn wrong_type(found: &ArrowType) -> Error {
+    Error::Invalid(match found {
+        ArrowType::Interval(_) | ArrowType::Duration(_) => {
+            format!(
+                "its values are of type {found}, which no feature can have; take the seconds with `extract(epoch FROM …)`"
+            )
+        }
+        _ => format!(
+            "its values are of type {found}, but they must be numbers, text, times or other single values; use CAST"
+        ),
+    })
+}
+
 /// A compiled expression.
 #[derive(Debug)]
-struct Computed(Arc<dyn PhysicalExpr>);
+struct Computed {
+    physical: Arc<dyn PhysicalExpr>,
+    text: String,
+    schema: DFSchema,
+}
 
 impl Expression for Computed {
     fn evaluate(&self, rows: &RecordBatch) -> lineate_node::Result<ArrayRef> {
-        let values = self.0.evaluate(rows).and_then(|values| values.into_array_of_size(rows.num_rows()));
+        let values =
+            self.physical.evaluate(rows).and_then(|values| values.into_array_of_size(rows.num_rows()));
         Ok(values.map_err(Error::from)?)
+    }
+
+    fn review(&self) -> Review {
+        let Self { text, schema, .. } = self;
+        let read = |revision| simplified(revision, text, schema.inner()).ok().map(|read| read.expression);
+        let warnings = || -> Result<_> {
+            let written = planned(revision_of(schema.inner()), text, schema)?;
+            Ok(warnings::of_expression(
+                &written.rewrite(&mut TypeCoercionRewriter::new(schema))?.data,
+                schema,
+            )?)
+        };
+        let (first, latest) = (read(Revision::FIRST), read(Revision::LATEST));
+        Review {
+            warnings: warnings().into_iter().flatten().collect(),
+            is_corrected: first != latest,
+            differs_only: first.zip(latest).and_then(|(first, latest)| {
+                corrections::rare_difference(engine(Revision::FIRST), &first, latest, schema)
+            }),
+        }
     }
 }
 
@@ -234,6 +254,7 @@ mod tests {
             ("CAST(amount AS DECIMAL(10, 2))", "decimal(10,2)", vec![0]),
             ("character_length(country)", "int32", vec![1]),
             ("date_trunc('day', to_timestamp(country))", "timestamp", vec![1]),
+            ("to_timestamp(country) - DATE '2024-01-01'", "duration", vec![1]),
             ("1 + 1", "int64", vec![]),
         ] {
             let compiled = compile(text, &columns()).unwrap_or_else(|error| panic!("{text}: {error}"));

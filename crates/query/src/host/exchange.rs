@@ -6,7 +6,7 @@ use std::{sync::Arc, thread};
 
 use arrow::array::RecordBatch;
 use lineate_node::{Error as NodeError, sql::Query};
-use lineate_types::limits;
+use lineate_types::{Revision, limits};
 
 use super::{
     engine::{Caller, Output},
@@ -61,6 +61,7 @@ pub(super) fn answer(
         present: session.present(),
         disk_bytes: limits::SQL_DISK_BYTES.min(free_bytes / 2),
         is_derived: session.derivation.is_some(),
+        revision: session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision()),
     };
     let mut lease = executors.lease(caller.gone.clone())?;
     let (process, receiver) = lease.parts();
@@ -95,6 +96,7 @@ impl Exchange<'_> {
                     ToHost::Sources(sources) => {
                         required(session.derivation.as_ref())?.found().sources = sources
                     }
+                    ToHost::Warnings(warnings) => required(session.derivation.as_ref())?.warn(warnings),
                     ToHost::Inputs(tables) => session
                         .inputs()
                         .extend(tables.into_iter().filter_map(|table| self.tables.get(table)?.input())),

@@ -141,7 +141,8 @@ impl Session {
     /// # Errors
     /// The time is in the future.
     pub(crate) fn commit_time_at(&self, time: TimestampUs) -> Result<TimestampUs> {
-        let now = self.derived_at().unwrap_or_else(|| self.served.node.time().now());
+        // After a crash or an election, the read point can be ahead of the clock. Lookups return it as `as_of`.
+        let now = self.derived_at().unwrap_or_else(|| self.served.node.time().now().max(self.present()));
         if time > now {
             return Err(Error::Invalid(format!("{time} is in the future; the current time is {now}")));
         }

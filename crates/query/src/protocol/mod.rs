@@ -9,7 +9,9 @@ use std::{collections::BTreeSet, ops::Range};
 
 use datafusion::common::TableReference;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
-use lineate_types::{EntityKey, ErrorKind, HasKind, Name, TimestampUs, ViewDefinition, ViewId, limits};
+use lineate_types::{
+    EntityKey, ErrorKind, HasKind, Name, Revision, TimestampUs, ViewDefinition, ViewId, limits,
+};
 pub(crate) use link::{Receiver, Sender, link};
 use minicbor::{Decode, Encode};
 
@@ -90,6 +92,9 @@ pub(crate) enum ToHost {
     /// The numbers of the tables that the statement reads. Planning opens others, too.
     #[n(9)]
     Inputs(#[n(0)] BTreeSet<usize>),
+    /// What the author of a derived view should know about its operators.
+    #[n(10)]
+    Warnings(#[n(0)] BTreeSet<String>),
 }
 
 /// A statement.
@@ -111,6 +116,9 @@ pub(crate) struct Task {
     /// Whether it is the query of a derived view. Then `now()` is `present`.
     #[n(5)]
     pub(crate) is_derived: bool,
+    /// The rules by which it is read.
+    #[n(6)]
+    pub(crate) revision: Revision,
 }
 
 /// What is wanted of a statement.

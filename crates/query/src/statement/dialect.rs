@@ -7,6 +7,9 @@ use datafusion::sql::sqlparser::{
     dialect::{Dialect, GenericDialect},
     parser::{Parser, ParserError},
 };
+use lineate_types::Revision;
+
+use crate::corrections::syntax::distinct_from;
 
 /// Like [`GenericDialect`], also with `FROM view FOR SYSTEM_TIME AS OF time`.
 #[derive(Debug)]
@@ -14,6 +17,7 @@ pub(super) struct SqlDialect {
     /// The expressions that the parser may still begin. It tries some forms one after the other, each with everything inside. So
     /// without a limit, `position(position(position(…)))` would take twice as long with each level.
     pub(super) steps: Cell<usize>,
+    pub(super) revision: Revision,
 }
 
 /// Turns features of the parser on.
@@ -44,6 +48,10 @@ impl Dialect for SqlDialect {
         self.steps.set(steps.unwrap_or_default());
         // Other errors would make the parser try the next form.
         steps.is_none().then_some(Err(ParserError::RecursionLimitExceeded))
+    }
+
+    fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
+        if self.revision.is_first() { None } else { distinct_from(parser, left) }
     }
 
     supports! {

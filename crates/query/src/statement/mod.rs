@@ -19,10 +19,13 @@ use datafusion::sql::{
 };
 use dialect::SqlDialect;
 use expansion::{Expansion, expansion};
-use lineate_types::limits;
+use lineate_types::{Revision, limits};
 pub(crate) use selection::Selection;
 
-use crate::{BATCH_ROWS, Error, Result, optional_seconds::add_seconds};
+use crate::{
+    BATCH_ROWS, Error, Result,
+    corrections::{optional_seconds::add_seconds, syntax::refuse_samples},
+};
 
 /// The schema of the SQL standard that lists all others.
 pub(crate) const INFORMATION_SCHEMA: &str = "information_schema";
@@ -52,8 +55,8 @@ pub(crate) struct Parsed {
 ///
 /// # Errors
 /// The text is not one statement, or it is too large.
-pub(crate) fn parse(sql: &str) -> Result<Parsed> {
-    let mut parsed = parse_unchecked(sql)?;
+pub(crate) fn parse_in(sql: &str, revision: Revision) -> Result<Parsed> {
+    let mut parsed = parse_within(sql, limits::SQL_TERMS, revision)?;
     // Otherwise the new table would be looked up, and missed.
     if let Statement::Statement(statement) = &parsed.statement
         && matches!(**statement, ast::Statement::CreateTable(_))
@@ -76,18 +79,29 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
         let why = "write `GROUP BY ROLLUP (a, b)` instead of `GROUP BY a, b WITH ROLLUP`";
         return Err(Error::Invalid(why.to_owned()));
     }
+    if !revision.is_first() {
+        refuse_samples(&parsed.statement)?;
+    }
     nest_asof_joins(&mut parsed.statement);
     add_seconds(&mut parsed.statement);
     Ok(parsed)
+}
+
+/// Like [`parse_in`], for an ad hoc query.
+pub(crate) fn parse(sql: &str) -> Result<Parsed> {
+    parse_in(sql, Revision::LATEST)
 }
 
 /// Parses one expression.
 ///
 /// # Errors
 /// The text is not one expression, or it is too large.
-pub(crate) fn parse_expression(text: &str) -> Result<ast::Expr> {
+pub(crate) fn parse_expression(text: &str, revision: Revision) -> Result<ast::Expr> {
     let wrong = || Error::Invalid(format!("`{text}` is not one expression"));
-    let parsed = parse_within(&format!("SELECT {text}"), limits::EXPRESSION_TERMS)?;
+    let mut parsed = parse_within(&format!("SELECT {text}"), limits::EXPRESSION_TERMS, revision)?;
+    if !revision.is_first() {
+        add_seconds(&mut parsed.statement);
+    }
     let parts = expansion(&parsed.statement).parts;
     within("parts of expressions, with their copies for `ALL` and `ANY`", parts, PARTS)?;
     let Parsed { statement: Statement::Statement(statement), parameters: 0 } = parsed else {
@@ -106,13 +120,14 @@ pub(crate) fn parse_expression(text: &str) -> Result<ast::Expr> {
 }
 
 /// Like [`parse`], for a statement that may become much larger when it is planned.
+#[cfg(test)]
 fn parse_unchecked(sql: &str) -> Result<Parsed> {
-    parse_within(sql, limits::SQL_TERMS)
+    parse_within(sql, limits::SQL_TERMS, Revision::LATEST)
 }
 
-fn parse_within(sql: &str, terms: usize) -> Result<Parsed> {
+fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     within("bytes", sql.len(), limits::SQL_BYTES)?;
-    let dialect = SqlDialect { steps: Cell::new(0) };
+    let dialect = SqlDialect { steps: Cell::new(0), revision };
     let mut tokens = Tokenizer::new(&dialect, sql)
         .tokenize_with_location()
         .map_err(|cause| Error::Invalid(format!("this is not SQL: {cause}")))?;
@@ -259,6 +274,10 @@ fn number_placeholders(tokens: &mut [TokenWithSpan]) -> Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse_expression(text: &str) -> Result<ast::Expr> {
+        super::parse_expression(text, Revision::LATEST)
+    }
 
     fn text_of(sql: &str) -> String {
         parse(sql).expect(sql).statement.to_string()

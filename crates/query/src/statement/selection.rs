@@ -64,7 +64,10 @@ impl Selection {
 
 /// Whether the tokens of a statement are those of a selection. `None` if it has no such clauses at all.
 fn has_form(sql: &str) -> Option<bool> {
-    let tokens = Tokenizer::new(&SqlDialect { steps: Cell::new(0) }, sql).tokenize().ok()?;
+    let tokens =
+        Tokenizer::new(&SqlDialect { steps: Cell::new(0), revision: lineate_types::Revision::LATEST }, sql)
+            .tokenize()
+            .ok()?;
     let form: String = tokens.iter().filter_map(letter_of).collect();
     let (columns, rest) = form.strip_prefix('S')?.split_once('F')?;
     let (table, conditions) = rest.split_once('W')?;

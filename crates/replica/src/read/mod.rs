@@ -17,6 +17,8 @@ pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
+#[doc(hidden)]
+pub use pending::TiedRows;
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;

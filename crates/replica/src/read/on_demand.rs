@@ -8,8 +8,9 @@ use arrow::{
     array::ArrayRef,
     datatypes::{Field, FieldRef, Schema, SchemaRef},
 };
+use lineate_intake::Notice;
 use lineate_segment::schema::arrow_field;
-use lineate_types::{DataType, Name, OnDemand, OnDemandFeature};
+use lineate_types::{DataType, Name, OnDemand, OnDemandFeature, Revision};
 
 use super::row_expression::{ExpressionSource, ROWS_AT_ONCE, RowExpression};
 use crate::{Error, Result, expressions::CompileExpression};
@@ -55,13 +56,16 @@ impl OnDemandPlan {
     /// Returns an error if an expression uses a column that the service lacks. That would be a bug.
     pub(super) fn of(
         on_demand: &OnDemand,
+        revision: Revision,
         stored: &[Field],
         compile: Option<CompileExpression>,
     ) -> Result<Self> {
         let request: Vec<(Name, DataType)> =
             on_demand.request.iter().map(|column| (column.name.clone(), column.data_type.clone())).collect();
-        let columns =
-            on_demand.features.iter().map(|feature| OnDemandColumn::of(feature, &request, stored, compile));
+        let columns = on_demand
+            .features
+            .iter()
+            .map(|feature| OnDemandColumn::of(feature, revision, &request, stored, compile));
         let columns = columns.collect::<Result<Vec<OnDemandColumn>>>()?;
         let is_used = |feature: &usize| {
             columns.iter().any(|column| column.inputs.contains(&OnDemandInput::Feature(*feature)))
@@ -81,6 +85,10 @@ impl OnDemandPlan {
     #[inline]
     pub fn is_compiled(&self) -> bool {
         self.columns.iter().all(|column| column.expression.is_compiled())
+    }
+
+    pub(super) fn failures(&self) -> impl Iterator<Item = Notice> {
+        self.columns.iter().filter_map(|column| column.expression.failures())
     }
 
     /// Whether a stored feature, given by its position in the output, is an input.
@@ -108,6 +116,7 @@ impl OnDemandPlan {
 impl OnDemandColumn {
     fn of(
         feature: &OnDemandFeature,
+        revision: Revision,
         request: &[(Name, DataType)],
         stored: &[Field],
         compile: Option<CompileExpression>,
@@ -141,6 +150,7 @@ impl OnDemandColumn {
             name: feature.name.to_string(),
             role: "an on-demand feature".to_owned(),
             text: feature.expression.clone(),
+            revision,
             inputs: Arc::new(Schema::new(fields)),
             data_type: field.data_type().clone(),
         };
@@ -208,7 +218,7 @@ mod tests {
                 inputs: Vec::new(),
             };
             let on_demand = OnDemand { request: Vec::new(), features: vec![feature] };
-            let plan = OnDemandPlan::of(&on_demand, &[], Some(compile)).expect("resolves");
+            let plan = OnDemandPlan::of(&on_demand, Revision::LATEST, &[], Some(compile)).expect("resolves");
             let together = Barrier::new(THREADS);
             thread::scope(|scope| {
                 for _ in 0..THREADS {

@@ -2,19 +2,23 @@
 //!
 //! Invariant: a value depends only on the inputs of its row, not on the rows that are computed together with it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering},
+};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, RecordBatchOptions, new_null_array},
     compute::concat,
     datatypes::{DataType as ArrowType, SchemaRef},
 };
+use lineate_intake::{Notice, NoticeKind};
 use lineate_storage::catch_panic;
-use lineate_types::{ErrorKind, HasKind};
+use lineate_types::{ErrorKind, HasKind, Revision};
 
 use crate::{
     Error, Result,
-    expressions::{CompileExpression, Expression, WITHOUT_SQL},
+    expressions::{CompileExpression, Expression, FAILURES, WITHOUT_SQL, with_revision},
 };
 
 /// Rows that are computed at a time. Their intermediate results fit into the CPU cache.
@@ -26,6 +30,8 @@ pub(super) struct RowExpression {
     source: ExpressionSource,
     compile: Option<CompileExpression>,
     compiled: OnceLock<Compiled>,
+    /// The rows for which it has failed.
+    failures: AtomicU64,
 }
 
 /// What a definition says about an expression.
@@ -36,6 +42,7 @@ pub(super) struct ExpressionSource {
     /// What errors say that it is: "an on-demand feature".
     pub(super) role: String,
     pub(super) text: String,
+    pub(super) revision: Revision,
     /// The columns that it uses.
     pub(super) inputs: SchemaRef,
     pub(super) data_type: ArrowType,
@@ -47,7 +54,7 @@ type Compiled = std::result::Result<Arc<dyn Expression>, (ErrorKind, String)>;
 impl RowExpression {
     /// Without `compile`, it cannot be computed.
     pub(super) fn new(source: ExpressionSource, compile: Option<CompileExpression>) -> Self {
-        Self { source, compile, compiled: OnceLock::new() }
+        Self { source, compile, compiled: OnceLock::new(), failures: AtomicU64::new(0) }
     }
 
     #[inline]
@@ -81,17 +88,41 @@ impl RowExpression {
     }
 
     fn compile(&self) -> Result<Arc<dyn Expression>> {
-        let ExpressionSource { name, role, text, inputs, .. } = &self.source;
+        let ExpressionSource { name, role, text, inputs, revision, .. } = &self.source;
         let compile = self.compile.ok_or_else(|| {
             Error::Invalid(format!("`{name}` is {role}, which this program cannot compute: {WITHOUT_SQL}"))
         })?;
-        let compiled = compile(text, inputs)?;
+        let compiled = compile(text, &with_revision(inputs, *revision))?;
         if compiled.inputs.len() != inputs.fields().len() {
             return Err(Error::Internal(format!(
                 "`{name}` does not use the columns that its definition names"
             )));
         }
         Ok(compiled.expression)
+    }
+
+    /// Says how often it has failed, if it has.
+    pub(super) fn failures(&self) -> Option<Notice> {
+        let (ExpressionSource { name, role, .. }, count) =
+            (&self.source, self.failures.load(Ordering::Relaxed));
+        let times = match count {
+            0 => return None,
+            1 => "once".to_owned(),
+            _ => format!("{count} times"),
+        };
+        let message = format!(
+            "`{name}`, {role}, failed {times} and was null instead; run it in a query to see why, such as an overflow or a division by zero"
+        );
+        Some(Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 })
+    }
+
+    /// The cause is not logged, because it quotes values.
+    fn count_failure(&self) {
+        FAILURES.fetch_add(1, Ordering::Relaxed);
+        if self.failures.fetch_add(1, Ordering::Relaxed) == 0 {
+            let ExpressionSource { name, role, .. } = &self.source;
+            tracing::info!(name, role, "an expression failed for a row, so its value is null");
+        }
     }
 
     fn values(&self, expression: &dyn Expression, rows: &RecordBatch) -> Result<ArrayRef> {
@@ -105,7 +136,10 @@ impl RowExpression {
                 values.len(),
                 values.data_type()
             ))),
-            Err(_) if count <= 1 => Ok(new_null_array(&self.source.data_type, count)),
+            Err(_) if count <= 1 => {
+                (0..count).for_each(|_| self.count_failure());
+                Ok(new_null_array(&self.source.data_type, count))
+            }
             Err(_) => {
                 let (first, second) = (rows.slice(0, count / 2), rows.slice(count / 2, count - count / 2));
                 let (first, second) = (self.values(expression, &first)?, self.values(expression, &second)?);

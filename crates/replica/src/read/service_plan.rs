@@ -113,8 +113,9 @@ impl ServicePlan {
         });
         let views = views.collect::<Result<Vec<ViewPlan>>>()?;
         let on_demand = service.on_demand.as_ref();
-        let on_demand =
-            on_demand.map(|on_demand| OnDemandPlan::of(on_demand, &output, compile)).transpose()?;
+        let on_demand = on_demand
+            .map(|on_demand| OnDemandPlan::of(on_demand, service.revision, &output, compile))
+            .transpose()?;
         output.extend(on_demand.iter().flat_map(OnDemandPlan::fields).map(|field| field.as_ref().clone()));
         Ok(Self {
             service: service.clone(),
@@ -192,6 +193,13 @@ impl ServicePlan {
             }
         }
         Ok(columns)
+    }
+
+    /// A notice for each expression that has failed since this plan was resolved.
+    #[doc(hidden)]
+    pub fn failure_notices(&self) -> Vec<lineate_intake::Notice> {
+        let of_windows = self.views.iter().flat_map(|view| &view.events).flat_map(|events| events.failures());
+        of_windows.chain(self.on_demand.iter().flat_map(|features| features.failures())).collect()
     }
 }
 

@@ -16,6 +16,7 @@ use lineate_segment::{
     run::{OpenRun, RowSource, SortedRun, UnsortedRun},
     schema::COMMIT_TIME_COLUMN,
     segment::{ReadCounts, Segment, SegmentInfo, TimeRange},
+    versions::{RowOrder, id_fields},
 };
 use lineate_state::rows::History;
 use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits};
@@ -72,6 +73,8 @@ pub struct ViewRows {
     after: TimestampUs,
     /// Versions that were not visible at this time are not wanted.
     visible_at: Option<TimestampUs>,
+    /// Whether only the version that counts is wanted of each event.
+    has_events_once: bool,
     visibility: Visibility,
     runs: HistoryRuns,
     /// The first runs are these segments.
@@ -157,6 +160,7 @@ impl ViewRows {
             event_times,
             after,
             visible_at: None,
+            has_events_once: false,
             visibility,
             runs: Vec::new(),
             segments: Vec::new(),
@@ -210,6 +214,13 @@ impl ViewRows {
         }
         self.visibility = self.visibility.at_time(at);
         Self { visible_at: Some(at), ..self }
+    }
+
+    /// Of [`WantedVersions::All`], keeps only the version of each event that counts at a time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn events_at(self, at: TimestampUs) -> Self {
+        Self { visible_at: Some(at), has_events_once: true, ..self }
     }
 
     /// Leaves out these rows, instead of those that were withdrawn up to the commit time of the last wanted ones.
@@ -390,6 +401,7 @@ impl ViewRows {
         let is_committed = |times: TimeRange| self.after < times.min && times.max <= self.visibility.snapshot;
         self.rows >= UNMERGED_ROWS
             && self.versions == WantedVersions::All
+            && !self.has_events_once
             && self.keys.is_none()
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
@@ -463,9 +475,17 @@ impl ViewRows {
                 let is_committed =
                     |rank: &Rank| *after < rank.commit_time && visibility.includes(rank.commit_time);
                 let is_visible = |rank: &Rank| self.visible_at.is_none_or(|at| visibility.admits(rank, at));
-                scan.versions(|_, rank| is_committed(rank) && is_in_time(rank) && is_visible(rank), take)
+                let is_wanted = |rank: &Rank| is_committed(rank) && is_in_time(rank) && is_visible(rank);
+                if self.has_events_once {
+                    // All versions of an event have the same event time, so a range of times has all of them or none.
+                    let ids = id_fields(&self.view).map(|fields| Arc::new(Schema::new(fields)));
+                    return scan.events(ids.as_ref(), &visibility.corrections, is_wanted, take);
+                }
+                scan.versions(|_, rank| is_wanted(rank), take)
             }
-            WantedVersions::LatestAt(at) => scan.latest(at, visibility, is_in_time, take),
+            WantedVersions::LatestAt(at) => {
+                scan.latest_in(RowOrder::of(&self.view), at, visibility, is_in_time, take)
+            }
         }
     }
 

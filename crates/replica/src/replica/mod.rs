@@ -25,8 +25,8 @@ mod propose;
 use std::sync::Arc;
 
 use lineate_consensus::GroupStatus;
-use lineate_state::{meta::Meta, rows::Rows};
-use lineate_types::{Hash, Principal, RunRef, ViewDefinition};
+use lineate_state::{level::Level, meta::Meta, rows::Rows};
+use lineate_types::{Hash, Principal, Revision, RunRef, ViewDefinition};
 
 pub use apply::access::CurrentCallers;
 pub(crate) use apply::hashed_state::HashedState;
@@ -128,10 +128,11 @@ impl Replica {
             let Some(watch) = catalog.view_watch(view).filter(|watch| !watch.rules.is_empty()) else {
                 return Ok(None);
             };
-            if let Some(rules) = self.rule_cache.get(catalog.version(), view.id) {
+            let revision = if meta.level() >= Level::REVISIONS { Revision::LATEST } else { Revision::FIRST };
+            if let Some(rules) = self.rule_cache.get(catalog.version(), view.id, revision) {
                 return Ok(Some(rules));
             }
-            RuleSource::of(catalog, view, &watch.rules)
+            RuleSource::of(catalog, view, &watch.rules, revision)
         };
         let (version, rules) = (source.catalog_version, Arc::new(source.compile(view, self.expressions)?));
         self.rule_cache.keep(version, view.id, rules.clone());

@@ -15,6 +15,7 @@
 
 mod spine;
 mod spine_keys;
+mod undated;
 mod visibility;
 mod winners;
 
@@ -26,10 +27,11 @@ pub use spine::{Spine, SpinePart, SpineTimes};
 pub use spine_keys::{NumberedColumn, SpineKeys};
 pub use visibility::{Candidate, Outcome, Visibility, WithdrawalTimes};
 
-use self::winners::Winners;
+use self::{undated::UndatedRows, winners::Winners};
 use crate::{
     Result,
     run::{CommitTimes, KeyRef, RowSource, RunKeys, WantedTimes},
+    versions::RowOrder,
 };
 
 /// The winning row of one probe.
@@ -55,15 +57,31 @@ pub fn match_sources(
     part: &SpinePart<'_>,
     visibility: &Visibility,
 ) -> Result<Vec<Option<Winner>>> {
+    match_sources_in(RowOrder::Stored, runs, part, visibility)
+}
+
+/// Like [`match_sources`], in any order of rows. In another than the stored one, a later probe can get an earlier row of a run.
+///
+/// # Errors
+/// A run cannot be read.
+#[doc(hidden)]
+pub fn match_sources_in(
+    order: RowOrder,
+    runs: &[Arc<dyn RowSource>],
+    part: &SpinePart<'_>,
+    visibility: &Visibility,
+) -> Result<Vec<Option<Winner>>> {
     let mut latest_first: Vec<(u32, &Arc<dyn RowSource>)> = (0..).zip(runs).collect();
     latest_first
         .sort_by_key(|(_, run)| Reverse(run.event_times().map_or(TimestampUs::MAX, |times| times.max)));
-    let by_event_time = Winners::new(part, visibility);
-    let winners = search(&latest_first, by_event_time, WantedTimes::ToSee(visibility))?;
-    match winners.has_open_ties() {
-        true => Ok(search(&latest_first, Winners::by_rank(part, visibility), WantedTimes::All)?.finish()),
-        false => Ok(winners.finish()),
+    // In another order, even rows of one run must be compared by their ranks.
+    if order == RowOrder::Stored {
+        let winners = search(&latest_first, Winners::new(part, visibility), WantedTimes::ToSee(visibility))?;
+        if !winners.has_open_ties() {
+            return Ok(winners.finish());
+        }
     }
+    Ok(search(&latest_first, Winners::by_rank(order, part, visibility), WantedTimes::All)?.finish())
 }
 
 /// Searches some runs, given with their numbers. Reads a run only for keys for which it can have a better row than the runs before.
@@ -88,7 +106,18 @@ pub fn match_runs<'a>(
     part: &SpinePart<'_>,
     visibility: &Visibility,
 ) -> Vec<Option<Winner>> {
-    let mut winners = Winners::by_rank(part, visibility);
+    match_runs_in(RowOrder::Stored, runs, part, visibility)
+}
+
+/// Like [`match_runs`], in any order of rows. In another than the stored one, a later probe can get an earlier row of a run.
+#[doc(hidden)]
+pub fn match_runs_in<'a>(
+    order: RowOrder,
+    runs: impl IntoIterator<Item = &'a RunKeys>,
+    part: &SpinePart<'_>,
+    visibility: &Visibility,
+) -> Vec<Option<Winner>> {
+    let mut winners = Winners::by_rank(order, part, visibility);
     (0..).zip(runs).for_each(|(number, run)| winners.add(number, run));
     winners.finish()
 }
@@ -111,6 +140,7 @@ struct Found {
 
 /// Calls `found` for each probe that has a winner in this run.
 fn match_run(
+    order: RowOrder,
     run: &RunKeys,
     part: &SpinePart<'_>,
     visibility: &Visibility,
@@ -133,8 +163,11 @@ fn match_run(
             // A row that is skipped after its withdrawal can be visible before, so the cursor begins again there.
             for times in withdrawal_times.split(spine.times_of(probes)) {
                 let Some(mut cursor) = Cursor::new(run, run.rows_of(held), visibility) else { return };
+                let mut undated = UndatedRows::new(order, run, held);
                 for (probe, time) in (first..first + times.len()).zip(times).rev() {
-                    let Some(index) = cursor.seek(TimestampUs(*time)) else { break };
+                    let at = TimestampUs(*time);
+                    let Some(last) = cursor.seek(at) else { break };
+                    let index = undated.as_mut().map_or(last, |rows| rows.winner(last, at, visibility));
                     found(probe, Found { key: held, index });
                 }
                 first += times.len();

@@ -9,12 +9,14 @@ use crate::{
     Rank,
     run::{KeyRef, RunKeys},
     segment::TimeRange,
+    versions::RowOrder,
 };
 
 /// The winners of a part of a spine among the runs that were added.
 pub(super) struct Winners<'s> {
     part: &'s SpinePart<'s>,
     visibility: &'s Visibility,
+    order: RowOrder,
     /// For each probe of the part, its best row.
     best: Vec<Option<Best>>,
     /// The ranks of these rows. There are none if only event times are compared.
@@ -41,11 +43,19 @@ impl<'s> Winners<'s> {
     pub(super) fn new(part: &'s SpinePart<'s>, visibility: &'s Visibility) -> Self {
         let probes = part.probes();
         let best = vec![None; probes.len()];
-        Self { part, visibility, best, ranks: Vec::new(), first_probe: probes.start, has_open_ties: false }
+        Self {
+            part,
+            visibility,
+            order: RowOrder::Stored,
+            best,
+            ranks: Vec::new(),
+            first_probe: probes.start,
+            has_open_ties: false,
+        }
     }
 
     /// Compares rows with equal event times by their ranks, which all runs must have ([`RunKeys::has_ranks`]).
-    pub(super) fn by_rank(part: &'s SpinePart<'s>, visibility: &'s Visibility) -> Self {
+    pub(super) fn by_rank(order: RowOrder, part: &'s SpinePart<'s>, visibility: &'s Visibility) -> Self {
         let winners = Self::new(part, visibility);
         let unknown = Rank {
             event_time: TimestampUs::MIN,
@@ -53,21 +63,22 @@ impl<'s> Winners<'s> {
             commit_time: TimestampUs::MIN,
             ordinal: 0,
         };
-        Self { ranks: vec![unknown; winners.best.len()], ..winners }
+        Self { order, ranks: vec![unknown; winners.best.len()], ..winners }
     }
 
     /// Searches the keys of a run. `number` identifies the run.
     pub(super) fn add(&mut self, number: u32, run: &RunKeys) {
         let (best, ranks, has_open_ties) = (&mut self.best, &mut self.ranks, &mut self.has_open_ties);
-        match_run(run, self.part, self.visibility, |probe, found| {
+        match_run(self.order, run, self.part, self.visibility, |probe, found| {
             let place = probe - self.first_probe;
             let (best, rank) = (best.get_mut(place).expect(IN_PART), ranks.get_mut(place));
             let event_time = run.event_time(found.index);
+            let key = || self.order.key(run.rank(found.index), &self.visibility.corrections);
             let is_better = match best.as_ref().map(|held| held.event_time.cmp(&event_time)) {
                 None | Some(Ordering::Less) => true,
                 Some(Ordering::Greater) => false,
                 Some(Ordering::Equal) => match &rank {
-                    Some(held) => **held < run.rank(found.index),
+                    Some(held) => **held < key(),
                     None => {
                         *has_open_ties = true;
                         false
@@ -78,7 +89,7 @@ impl<'s> Winners<'s> {
                 let row = run.row_number(found.key, found.index);
                 *best = Some(Best { event_time, run: number, row, is_deleted: run.is_deleted(found.index) });
                 if let Some(rank) = rank {
-                    *rank = run.rank(found.index);
+                    *rank = key();
                 }
             }
         });

@@ -10,6 +10,7 @@ use crate::{
     Error, Rank, Result,
     matcher::{Outcome, Spine, Visibility},
     run::{KeyRef, RowSource, RunKeys, WantedTimes},
+    versions::RowOrder,
 };
 
 /// What to read of some runs. Rows come in run order, in batches of some megabytes. The keys and times of all scanned keys are in
@@ -51,7 +52,7 @@ impl ScannedKeys<'_> {
     }
 
     /// Runs may return more keys than they are asked for.
-    fn contains(&self, key: KeyRef<'_>) -> bool {
+    pub(super) fn contains(&self, key: KeyRef<'_>) -> bool {
         match self {
             Self::Buckets(buckets) => buckets.contains(&key.bucket.0),
             Self::Listed(spine) => spine.keys().find(key).is_some(),
@@ -86,6 +87,22 @@ impl Scan<'_> {
         at: TimestampUs,
         visibility: &Visibility,
         is_wanted: impl Fn(&Rank) -> bool,
+        take: impl FnMut(&RecordBatch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.latest_in(RowOrder::Stored, at, visibility, is_wanted, take)
+    }
+
+    /// Like [`Self::latest`], in any order of rows.
+    ///
+    /// # Errors
+    /// A run cannot be read, or `take` fails.
+    #[doc(hidden)]
+    pub fn latest_in<E: From<Error>>(
+        &self,
+        order: RowOrder,
+        at: TimestampUs,
+        visibility: &Visibility,
+        is_wanted: impl Fn(&Rank) -> bool,
         mut take: impl FnMut(&RecordBatch) -> Result<(), E>,
     ) -> Result<(), E> {
         let keys = self.read_keys()?;
@@ -97,7 +114,7 @@ impl Scan<'_> {
             if !self.keys.contains(key) {
                 continue;
             }
-            let Some(latest) = rows.latest(&keys, at, visibility) else { continue };
+            let Some(latest) = rows.latest(order, &keys, at, visibility) else { continue };
             let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
             if outcome != Outcome::Live || !is_wanted(&latest.rank) {
                 continue;
@@ -113,17 +130,26 @@ impl Scan<'_> {
         Ok(())
     }
 
-    fn read_keys(&self) -> Result<Vec<Arc<RunKeys>>> {
+    pub(super) fn read_keys(&self) -> Result<Vec<Arc<RunKeys>>> {
         self.runs.iter().map(|run| self.keys.read(*run)).collect()
     }
 }
 
 impl RowsOfKey {
     /// Returns the visible row with the highest rank.
-    fn latest(&self, keys: &[Arc<RunKeys>], at: TimestampUs, visibility: &Visibility) -> Option<Latest> {
+    fn latest(
+        &self,
+        order: RowOrder,
+        keys: &[Arc<RunKeys>],
+        at: TimestampUs,
+        visibility: &Visibility,
+    ) -> Option<Latest> {
         let of_run = |part: &RowsOfRun| -> Option<Latest> {
             let run = keys.get(part.run)?;
-            let mut entries = part.entries.clone().rev();
+            let mut entries =
+                order.descending(part.entries.clone().rev(), &visibility.corrections, |entry| {
+                    run.rank(*entry)
+                });
             let entry = entries.find(|entry| visibility.admits(&run.rank(*entry), at))?;
             Some(Latest {
                 run: part.run,
@@ -132,6 +158,9 @@ impl RowsOfKey {
                 is_deleted: run.is_deleted(entry),
             })
         };
-        self.parts.iter().filter_map(of_run).max_by_key(|latest| latest.rank)
+        self.parts
+            .iter()
+            .filter_map(of_run)
+            .max_by_key(|latest| order.key(latest.rank, &visibility.corrections))
     }
 }

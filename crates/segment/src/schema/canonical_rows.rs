@@ -68,6 +68,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: Vec::new(),
+            revision: lineate_types::Revision::FIRST,
         });
         let columns: Vec<ArrayRef> = vec![
             Arc::new(Int64Array::from(vec![7])),

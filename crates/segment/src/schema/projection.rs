@@ -65,6 +65,7 @@ mod tests {
                 .iter()
                 .map(|(feature, text)| Feature::new(name(feature), text.parse().expect("a type")))
                 .collect(),
+            revision: lineate_types::Revision::FIRST,
         })
     }
 

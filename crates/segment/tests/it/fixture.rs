@@ -62,6 +62,7 @@ pub(crate) fn view(with_created_time: bool) -> ViewDefinition {
         naive_times_are_utc: false,
         sources: None,
         features: vec![feature("id"), feature("value")],
+        revision: lineate_types::Revision::FIRST,
     }
 }
 

@@ -6,10 +6,11 @@
 use std::marker::PhantomData;
 
 use bytes::BufMut;
-use prost::Message;
+use lineate_proto::codec::BoundedCodec;
+use prost::Name;
 use tonic::{
     Status,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codec::{Codec, EncodeBuf, Encoder},
 };
 
 /// Decodes requests of one type, and sends replies as they are.
@@ -21,18 +22,18 @@ impl<Request> EncodedReplies<Request> {
     }
 }
 
-impl<Request: Message + Default + 'static> Codec for EncodedReplies<Request> {
+impl<Request: Name + Default + 'static> Codec for EncodedReplies<Request> {
     type Encode = Vec<u8>;
     type Decode = Request;
     type Encoder = Self;
-    type Decoder = Self;
+    type Decoder = BoundedCodec<(), Request>;
 
     fn encoder(&mut self) -> Self {
         Self::new()
     }
 
-    fn decoder(&mut self) -> Self {
-        Self::new()
+    fn decoder(&mut self) -> Self::Decoder {
+        BoundedCodec::default()
     }
 }
 
@@ -43,15 +44,5 @@ impl<Request> Encoder for EncodedReplies<Request> {
     fn encode(&mut self, reply: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         buffer.put_slice(&reply);
         Ok(())
-    }
-}
-
-impl<Request: Message + Default> Decoder for EncodedReplies<Request> {
-    type Item = Request;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Request>, Status> {
-        // gRPC prescribes this status for messages that cannot be parsed.
-        Request::decode(buffer).map(Some).map_err(|cause| Status::internal(cause.to_string()))
     }
 }

@@ -17,15 +17,16 @@ use lineate_proto::v1::{
     ListErasedRequest, ListModelsRequest, ListRunsRequest, Model, ModelListing, NodeDetail,
     OpenSessionRequest, OpenWriterRequest, Piece, Plan, PlanEvent, PromoteModelRequest, Promotion,
     ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
-    RefreshRequest, RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest,
-    RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest,
-    Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run, RunChecksEvent, RunChecksRequest,
-    RunEventRequest, RunListing, SearchReply, SearchRequest, Session, SetDefaultProjectRequest,
-    ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead, StartRunRequest,
-    StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply, UploadRequest,
-    VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest,
-    Writer, access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
-    checks_server::Checks, datasets_server::Datasets, ledger_server::Ledger, lineage_server::Lineage,
+    RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent,
+    RemoveNodeReply, RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
+    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run,
+    RunChecksEvent, RunChecksRequest, RunEventRequest, RunListing, SearchReply, SearchRequest, Session,
+    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
+    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
+    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
+    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
+    catalog_server::Catalog, checks_server::Checks, datasets_server::Datasets,
+    derived_views_server::DerivedViews, ledger_server::Ledger, lineage_server::Lineage,
     models_server::Models, online_server::Online, runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
@@ -103,6 +104,15 @@ grpc_service! {
         };
         fn link_delta_table(LinkDeltaTableRequest) -> LinkedDeltaTable =
             delta_tables::link(app, request.into_inner()).await?;
+    }
+}
+
+grpc_service! {
+    impl DerivedViews for Service, |Service(app), request| {
+        type RefreshOutdatedStream = Events<RefreshOutdatedEvent>;
+
+        fn refresh_outdated(RefreshOutdatedRequest) -> Events<RefreshOutdatedEvent> =
+            refreshes::refresh_outdated(app, &request.into_inner())?;
     }
 }
 

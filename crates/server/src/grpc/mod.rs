@@ -11,8 +11,9 @@ use axum::routing::post;
 use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
     catalog_server::CatalogServer, checks_server::ChecksServer, datasets_server::DatasetsServer,
-    ledger_server::LedgerServer, lineage_server::LineageServer, models_server::ModelsServer,
-    online_server::OnlineServer, runs_server::RunsServer, store_server::StoreServer,
+    derived_views_server::DerivedViewsServer, ledger_server::LedgerServer, lineage_server::LineageServer,
+    models_server::ModelsServer, online_server::OnlineServer, runs_server::RunsServer,
+    store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
@@ -46,6 +47,7 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(DatasetsServer, app))
         .add_service(bounded!(ModelsServer, app))
         .add_service(bounded!(ChecksServer, app))
+        .add_service(bounded!(DerivedViewsServer, app))
         .add_service(bounded!(RunsServer, app))
         .add_service(bounded!(LineageServer, app))
         .add_service(bounded!(LedgerServer, app))

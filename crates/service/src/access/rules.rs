@@ -94,6 +94,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/lineate.v1.Datasets/List", READ),
     ("/lineate.v1.Datasets/Show", READ),
     ("/lineate.v1.Datasets/Verify", READ),
+    ("/lineate.v1.DerivedViews/RefreshOutdated", WRITE),
     ("/lineate.v1.Ledger/Collect", READ),
     ("/lineate.v1.Ledger/Extend", READ),
     ("/lineate.v1.Ledger/Prove", READ),

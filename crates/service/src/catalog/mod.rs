@@ -1,6 +1,7 @@
 //! Definitions: applying, listing, searching and resolving them.
 
 mod any_case;
+mod apply;
 mod events;
 mod first_project;
 mod resolve;
@@ -11,157 +12,26 @@ mod yaml;
 use std::sync::Arc;
 
 use lineate_ledger::{graph::At, record::ColumnLink};
-use lineate_node::{
-    api::{DefinitionChanges, OnProgress},
-    refresh::plan_queries,
-};
 use lineate_proto::v1::{
-    Annotations, ApplyRequest, CatalogListing, Column, DefaultProject, Definition, DefinitionFile, Entity,
-    Plan, PlanEvent, Service as ServiceMessage, SetDefaultProjectRequest, View, definition,
-    plan::{self, Change, Kind},
-    plan_event::Event,
-    service::Feature,
-    view::ColumnSource,
+    Annotations, CatalogListing, Column, DefaultProject, Definition, Entity, Service as ServiceMessage,
+    SetDefaultProjectRequest, View, definition, service::Feature, view::ColumnSource,
 };
 use lineate_state::{
-    catalog::{Catalog as Definitions, ChangeKind, ChangedAnswers, authored},
+    catalog::{Catalog as Definitions, Reviewer},
     meta::column_links,
 };
 use lineate_types::{
     EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition,
 };
 
-use crate::{
-    App, Error, Result, blocking,
-    messages::parse,
-    streams::{Events, work},
-};
+use crate::{App, Error, Result, messages::parse};
 
-use first_project::SecondProject;
+pub use apply::{apply, apply_definitions, apply_with_progress, plan_with_progress};
 pub use first_project::ensure_project;
 pub use resolve::{
     has_project, has_service, newest_views, project, projects, snapshot, tags_of_view, versions, view,
     view_named,
 };
-
-/// Applies the definitions in some files, or only plans that.
-///
-/// # Errors
-/// They are invalid, or the caller lacks the role in their project.
-pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
-    let ApplyRequest { files, plan_only, position, confirmed_version } = request;
-    let requester = parse::requester(app.principal(), position)?;
-    let definitions = read(app, files).await?;
-    let second = SecondProject::of(app, &definitions.project);
-    let applied = match confirmed_version.filter(|_| !plan_only) {
-        Some(version) => app.node().definitions().apply_confirmed(requester, &definitions, version).await?,
-        None => app.node().definitions().apply(requester, &definitions, plan_only).await?,
-    };
-    let plan = watches::warn(app, &definitions, plan_message(applied)).await;
-    first_project::settle(app, second, plan, plan_only).await
-}
-
-/// Applies definitions that the server wrote for a caller.
-///
-/// # Errors
-/// They are invalid, or the caller lacks the role in their project.
-pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -> Result<()> {
-    app.for_writing()?.check_project(&definitions.project)?;
-    app.node().definitions().apply(app.principal(), definitions, false).await?;
-    Ok(())
-}
-
-/// Like [`apply`], but streams progress first.
-///
-/// # Errors
-/// The files are invalid, or the caller lacks the role in their project.
-pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
-    if request.plan_only {
-        return plan_with_progress(app, request).await;
-    }
-    let ApplyRequest { files, position, confirmed_version, .. } = request;
-    let requester = parse::requester(app.principal(), position)?;
-    let definitions = read(app, files).await?;
-    let (app, second) = (app.clone(), SecondProject::of(app, &definitions.project));
-    Ok(plan_events(|progress| async move {
-        let applying = app.node().definitions().apply_with_progress(
-            requester,
-            definitions.clone(),
-            confirmed_version,
-            progress,
-        );
-        let plan = watches::warn(&app, &definitions, plan_message(applying.await?)).await;
-        first_project::settle(&app, second, plan, false).await
-    }))
-}
-
-/// Plans definitions. Streams progress, then the plan.
-pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
-    let requester = parse::requester(app.principal(), None)?;
-    let definitions = read(app, request.files).await?;
-    let (app, second) = (app.clone(), SecondProject::of(app, &definitions.project));
-    Ok(plan_events(|progress| async move {
-        let planned = app.node().definitions().plan_with_progress(requester, definitions, progress).await?;
-        first_project::settle(&app, second, plan_message(planned), true).await
-    }))
-}
-
-/// Reads definition files for a caller, and plans their queries.
-async fn read(app: &App, files: Vec<DefinitionFile>) -> Result<authored::Definitions> {
-    let definitions = blocking(move || yaml::read(&files)).await?;
-    app.check_project(&definitions.project)?;
-    watches::check(app, &definitions).await?;
-    if definitions.views.iter().all(|view| view.derived().is_none()) {
-        return Ok(definitions);
-    }
-    Ok(plan_queries(app.node(), app.sql_engine().await?, definitions).await?)
-}
-
-/// Streams the progress of some work, and then its plan.
-fn plan_events<Working>(work: impl FnOnce(OnProgress) -> Working) -> Events<PlanEvent>
-where
-    Working: Future<Output = Result<Plan>> + Send + 'static,
-{
-    work::stream(
-        None,
-        work,
-        |progress| PlanEvent { event: Some(Event::Progress(progress)) },
-        |plan| PlanEvent { event: Some(Event::Report(plan)) },
-    )
-}
-
-fn plan_message(applied: DefinitionChanges) -> Plan {
-    let changed_answers = applied
-        .changed_answers
-        .into_iter()
-        .map(|ChangedAnswers { from, to, differences, .. }| plan::ChangedAnswers { from, to, differences });
-    let old_rows = applied.old_rows.into_iter().map(|old| plan::OldRows {
-        view: old.view.to_string(),
-        kept_for_us: old.kept_for.0,
-        rows: old.rows,
-        all: old.all,
-    });
-    let changes = applied.changes.into_iter().map(|change| Change {
-        kind: match change.kind {
-            ChangeKind::New => Kind::New,
-            ChangeKind::Changed => Kind::Changed,
-            ChangeKind::Unchanged => Kind::Unchanged,
-        }
-        .into(),
-        what: change.what.to_owned(),
-        name: change.name,
-        details: change.details,
-        consequences: change.breaks,
-    });
-    Plan {
-        changes: changes.collect(),
-        applied: applied.applied,
-        repeated: applied.repeated,
-        catalog_version: applied.catalog_version,
-        changed_answers: changed_answers.collect(),
-        old_rows: old_rows.collect(),
-    }
-}
 
 /// Sets the project of names without one.
 ///
@@ -279,7 +149,10 @@ impl<'a> Describer<'a> {
         let refreshed_at =
             self.app.node().meta().read().refreshes(view.history).and_then(|done| done.times.last().copied());
         let (rules, fresh_us) = watches::of_view(&self.catalog, view);
+        let engine = &self.app.node().definitions().expression_engine();
         View {
+            revision: view.revision.number(),
+            revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_view(view),
             rules,
             fresh_us,
             project: view.project.to_string(),
@@ -368,7 +241,10 @@ impl<'a> Describer<'a> {
             ..Feature::default()
         }));
         let request = service.request_columns().iter();
+        let engine = &self.app.node().definitions().expression_engine();
         Ok(ServiceMessage {
+            revision: service.revision.number(),
+            revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_service(service),
             project: service.project.to_string(),
             name: service.name.to_string(),
             version: service.version,

@@ -1,5 +1,7 @@
 //! Parses definition files in YAML.
 
+use std::{cell::Cell, rc::Rc};
+
 use lineate_proto::v1::DefinitionFile;
 use lineate_state::catalog::authored::Definitions;
 use lineate_types::limits;
@@ -7,14 +9,25 @@ use lineate_types::limits;
 use super::any_case::AnyCase;
 use crate::{Error, Result};
 
+/// The memory that the files of one request may take with their aliases expanded. The parser only limits each file.
+const EXPANDED_BYTES: usize = 128 * 1024 * 1024;
+/// The estimate for one value, beside its text.
+const NODE_BYTES: usize = 64;
+
 /// Parses files and merges them in order. All must belong to the same project.
 ///
 /// # Errors
 /// There is no file, one is invalid, or they belong to several projects.
 pub(crate) fn read(files: &[DefinitionFile]) -> Result<Definitions> {
     let mut all: Option<Definitions> = None;
+    let expanded_bytes = Rc::new(Cell::new(0));
     for file in files {
-        let definitions = parse(file)?;
+        let definitions = parse(file, expanded_bytes.clone())?;
+        if expanded_bytes.get() > EXPANDED_BYTES {
+            return Err(Error::Invalid(
+                "the files have too many values; apply the definitions in several steps".into(),
+            ));
+        }
         match &mut all {
             None => all = Some(definitions),
             Some(all) if all.project == definitions.project => {
@@ -35,7 +48,8 @@ pub(crate) fn read(files: &[DefinitionFile]) -> Result<Definitions> {
     all.ok_or_else(|| Error::Invalid("no definition file was given".into()))
 }
 
-fn parse(file: &DefinitionFile) -> Result<Definitions> {
+/// Parses a file, and adds its size to `expanded_bytes`.
+fn parse(file: &DefinitionFile, expanded_bytes: Rc<Cell<usize>>) -> Result<Definitions> {
     if file.yaml.len() > limits::DEFINITION_BYTES {
         return Err(Error::Invalid(format!(
             "{}: it has {} bytes; the limit for definitions is {}",
@@ -45,10 +59,29 @@ fn parse(file: &DefinitionFile) -> Result<Definitions> {
         )));
     }
     let yaml = file.yaml.strip_prefix('\u{feff}').unwrap_or(&file.yaml);
-    serde_saphyr::from_str(yaml).map(|AnyCase(definitions)| definitions).map_err(|cause| {
-        let why = cause.to_string();
-        Error::Invalid(format!("{}: {}", file.name, why.strip_prefix("error: ").unwrap_or(&why)))
-    })
+    let options = serde_saphyr::Options::default().with_budget_report(move |report| {
+        expanded_bytes.set(expanded_bytes.get() + report.total_scalar_bytes + report.nodes * NODE_BYTES);
+    });
+    serde_saphyr::from_str_with_options(yaml, options).map(|AnyCase(definitions)| definitions).map_err(
+        |cause| {
+            let why = cause.to_string();
+            Error::Invalid(format!(
+                "{}: {}",
+                file.name,
+                with_advice(why.strip_prefix("error: ").unwrap_or(&why))
+            ))
+        },
+    )
+}
+
+/// Adds advice to the first line of an error if its unknown field looks like the rest of an expression or a type.
+fn with_advice(why: &str) -> String {
+    let (first, excerpt) = why.split_at(why.find('\n').unwrap_or(why.len()));
+    let field = first.split_once("unknown field `").and_then(|(_, rest)| rest.split('`').next());
+    match field.is_some_and(|field| field.contains(['(', ')', '>', '\'']) || field.parse::<f64>().is_ok()) {
+        true => format!("{first}; inside {{ }}, put quotes around a value that contains a comma{excerpt}"),
+        false => why.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -92,6 +125,10 @@ mod tests {
             (vec![file("a.yaml", "")], "a.yaml"),
             (vec![file("a.yaml", "project: p\nviws: []\n")], "a.yaml: line 2 column 1: unknown field `viws`"),
             (vec![file("a.yaml", "project: P\n")], "not a name"),
+            (
+                vec![file("a.yaml", "project: p\nchecks: [{name: c, fails: SELECT round(x, 2)}]\n")],
+                "put quotes",
+            ),
             (
                 vec![file(
                     "a.yaml",

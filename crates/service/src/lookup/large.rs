@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt};
 use lineate_node::{EncodedFeatures, Error as NodeError, FoundRows};
 use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest, Piece};
-use lineate_types::limits;
-use prost::Message;
+use lineate_types::{ErrorKind, HasKind, limits};
+use prost::{Message, Name};
 use tokio::{runtime::Handle, time::timeout};
 use tonic::{Code, Status};
 
@@ -61,7 +61,15 @@ pub async fn get_features_in_pieces(
                 ..without_features(&planned, rows, found.statuses)
             };
             let looking_up = super::encoded(&reader, &plan, plan.keys_of(&part)?, time.clone(), reply);
-            let mut reply = PastLookup::new(&reader, &plan, &time).add_to(runtime.block_on(looking_up)?);
+            let found = match runtime.block_on(looking_up) {
+                // These entities can have far longer values than those before.
+                Err(error) if error.kind() == ErrorKind::ResourceExhausted && part.num_rows() > 1 => {
+                    at_once = part.num_rows() / 2;
+                    continue;
+                }
+                found => found?,
+            };
+            let mut reply = PastLookup::new(&reader, &plan, &time).add_to(found);
             reply.notices.append(&mut notices);
             let encoded = Bytes::from(reply.encode_to_vec());
             at_once = (part.num_rows() * PART_BYTES / encoded.len().max(1)).clamp(1, limits::LOAD_KEYS);
@@ -89,6 +97,7 @@ async fn receive(pieces: impl Stream<Item = Result<Piece, Status>>) -> Result<Ge
         }
         request.extend_from_slice(&data);
         if is_last {
+            lineate_proto::codec::check(GetFeaturesRequest::full_name, &request).map_err(Error::Invalid)?;
             let decoded = GetFeaturesRequest::decode(request.freeze());
             return decoded.map_err(|cause| Error::Invalid(format!("the pieces are not a request: {cause}")));
         }

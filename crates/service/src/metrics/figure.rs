@@ -80,6 +80,7 @@ pub(super) const FIGURES: &[Figure] = figures![
     Number "cache_entries" "Keys in memory" |reading| reading.cache.entries;
     Bytes "cache" "Memory from which lookups are answered" |reading| reading.cache.bytes;
     Bytes "cache_capacity" "Maximum of that memory" |reading| reading.cache.capacity_bytes;
+    Count "expression_failures" "Values of on-demand features and inputs of windows that were null because their expression failed" |_| lineate_node::expressions::failures();
     Count "remote_joins" "Ranges of buckets that other nodes joined for training sets of this one" |reading| reading.remote_joins;
     Count "failed_joins" "Ranges of buckets that were joined again, because another node failed to join them for this one" |reading| reading.failed_joins;
     Count "reused_joins" "Ranges of buckets that this node did not join again for another one, because it had kept the output" |reading| reading.kept_outputs.reused;

@@ -287,7 +287,7 @@ mod tests {
         encode(&mut text, &Metrics::new().registry).expect("a string takes it");
         let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
         let types = types.filter(|(name, _)| !text.contains(&format!("# HELP {name} Deprecated")));
-        let (page, mut known) = (read("docs/configuration.md"), Vec::new());
+        let (page, mut known) = (read("docs/reference/metrics.md"), Vec::new());
         for (name, kind) in types {
             let suffixes: &[&str] = match kind {
                 "counter" => &["_total"],
@@ -296,7 +296,7 @@ mod tests {
             };
             known.extend(suffixes.iter().map(|suffix| format!("{name}{suffix}")));
             let written = if kind == "counter" { format!("{name}_total") } else { name.to_owned() };
-            assert!(named(&page).any(|word| word == written), "docs/configuration.md lacks {written}");
+            assert!(named(&page).any(|word| word == written), "metrics.md lacks {written}");
         }
         for word in named(&read("cluster/alerts.yaml")) {
             // Metrics with labels are only in the text once they have a value.

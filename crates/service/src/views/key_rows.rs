@@ -10,10 +10,14 @@ use arrow::{
 use lineate_ledger::graph;
 use lineate_node::{ViewRows, WantedRows, WantedVersions, api::Freshness, ranked_history_schema};
 use lineate_segment::{
+    Rank,
     schema::{EntityKeys, ViewSchema},
     segment::TimeRange,
+    versions::RowOrder,
 };
-use lineate_types::{DurationUs, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    ClockCorrections, DurationUs, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits,
+};
 
 use super::activity::{LoadedFile, file_of};
 use crate::{App, Error, Result, blocking, lookup};
@@ -21,8 +25,6 @@ use crate::{App, Error, Result, blocking, lookup};
 /// The rows that are returned.
 pub const MOST_ROWS: usize = 100;
 
-/// Event time, created time, commit time and ordinal. The greatest one wins.
-type Rank = (i64, Option<i64>, i64, i64);
 /// The rows with the greatest ranks, each as a batch.
 type Newest = BTreeMap<Reverse<Rank>, RecordBatch>;
 
@@ -80,6 +82,7 @@ pub async fn read(
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
     let (stored, keys) = (Arc::new(stored_view(app, view)?), Some(vec![encode(view, key)?]));
     let window = window(view, feature);
+    let order = if window.is_some() { RowOrder::Events } else { RowOrder::of(view) };
     let event_times = match window {
         Some(window) => {
             TimeRange { min: at.saturating_sub(window), max: TimestampUs(at.0.saturating_sub(1)) }
@@ -94,13 +97,13 @@ pub async fn read(
     let (app, history) = (app.clone(), view.recorded_history());
     blocking(move || {
         let _permit = permit;
-        let visible = newest(&stored, &all.clone().seen_at(at, mode))?;
+        let visible = newest(&stored, order, &all.clone().seen_at(at, mode))?;
         let returned = match window {
             Some(_) => Newest::new(),
-            None => newest(&stored, &latest.seen_at(at, mode))?,
+            None => newest(&stored, order, &latest.seen_at(at, mode))?,
         };
         // A row that was withdrawn since is only among the visible ones.
-        let present = newest(&stored, &all)?;
+        let present = newest(&stored, order, &all)?;
         let mut rows = present.clone();
         rows.extend(visible.clone());
         let loads: BTreeMap<i64, _> = {
@@ -112,8 +115,8 @@ pub async fn read(
         };
         let has_more = rows.len() > MOST_ROWS;
         let row = |(rank, values): (Reverse<Rank>, RecordBatch)| {
-            let Reverse((_, _, committed, ordinal)) = rank;
-            let load = loads.get(&committed).copied();
+            let Reverse(Rank { commit_time, ordinal, .. }) = rank;
+            let load = loads.get(&commit_time.0).copied();
             let usage = match (returned.contains_key(&rank), visible.contains_key(&rank)) {
                 (true, _) => Usage::Returned,
                 (false, true) => Usage::Visible,
@@ -141,12 +144,8 @@ pub fn window(view: &ViewDefinition, feature: &str) -> Option<DurationUs> {
 
 /// The view whose rows are found by the keys of this one.
 fn stored_view(app: &App, view: &ViewDefinition) -> Result<ViewDefinition> {
-    let Some(aggregates) = view.aggregates() else { return Ok(view.clone()) };
-    let catalog = app.catalog();
-    let events = catalog.view_by_id(aggregates.events).filter(|events| events.history == view.read_history());
-    let copy = || catalog.every_copy().filter(|copy| copy.history == view.read_history()).last();
-    events
-        .or_else(copy)
+    app.catalog()
+        .view_with_rows(view)
         .cloned()
         .ok_or_else(|| Error::Stopped(format!("the events of {view} are not defined")))
 }
@@ -171,7 +170,7 @@ fn encode(view: &ViewDefinition, texts: &[String]) -> Result<EntityKey> {
 }
 
 /// Reads all rows, and keeps one more than are returned.
-fn newest(view: &ViewDefinition, rows: &ViewRows) -> Result<Newest> {
+fn newest(view: &ViewDefinition, order: RowOrder, rows: &ViewRows) -> Result<Newest> {
     let columns: Vec<usize> = (0..ranked_history_schema(view).fields().len()).collect();
     let (event, features) = (view.keys.len(), ViewSchema::of(view).features().start);
     let mut newest = Newest::new();
@@ -183,8 +182,16 @@ fn newest(view: &ViewDefinition, rows: &ViewRows) -> Result<Newest> {
         };
         let ordinals = batch.column(columns.len() - 1).as_primitive::<Int64Type>().values();
         let parts = times(event).flatten().zip(created).zip(times(columns.len() - 2).flatten()).zip(ordinals);
-        let ranks = parts
-            .map(|(((event, created), committed), ordinal)| Reverse((event, created, committed, *ordinal)));
+        let ranks = parts.map(|(((event, created), committed), ordinal)| {
+            let shown = Rank {
+                event_time: TimestampUs(event),
+                created_time: created.map(TimestampUs),
+                commit_time: TimestampUs(committed),
+                ordinal: *ordinal,
+            };
+            // Commit times are shown with their corrections.
+            Reverse(order.key(shown, &ClockCorrections::default()))
+        });
         let mut ranked: Vec<(Reverse<Rank>, u32)> = ranks.zip(0..).collect();
         ranked.sort_unstable();
         for (rank, row) in ranked.into_iter().take(MOST_ROWS + 1) {

@@ -92,6 +92,25 @@ pub async fn converted(
     Ok(read_rows(app, permit, schema, move |send| convert(opened, send)))
 }
 
+/// Streams a column of the rows that `held` still holds for a view. `column` is a position in its history.
+///
+/// # Errors
+/// Those of [`converted`].
+#[doc(hidden)]
+pub async fn still_held(
+    app: &App,
+    held: ViewDefinition,
+    view: ViewDefinition,
+    column: usize,
+) -> Result<RowStream> {
+    check_readable(app, &held)?;
+    let permit = app.stream_permit()?;
+    let schema = Arc::new(history_schema(&held).project(&[column]).map_err(NodeError::from)?);
+    let up_to = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
+    let opened = app.node().reads().open_held(held, view, up_to).await?;
+    Ok(read_rows(app, permit, schema, move |send| Ok(opened.read_waiting(&[column], send)?)))
+}
+
 /// The number of rows of a history up to a commit time. `None` if a segment also has later ones, or if rows are withdrawn.
 fn rows_up_to(app: &App, history: HistoryId, up_to: TimestampUs) -> Option<i64> {
     if !app.node().meta().read().withdrawn(history).is_empty() {

@@ -3,11 +3,15 @@
 use std::time::Instant;
 
 use lineate_node::refresh::{RefreshContext, RefreshTime, Refreshed, due_views};
-use lineate_proto::v1::{RefreshEvent, RefreshReport, RefreshRequest, refresh_event::Event, refresh_report};
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_proto::v1::{
+    RefreshEvent, RefreshOutdatedEvent, RefreshOutdatedReport, RefreshOutdatedRequest, RefreshReport,
+    RefreshRequest, refresh_event::Event, refresh_outdated_event, refresh_report,
+};
+use lineate_types::{Name, TimestampUs, ViewDefinition};
 
 use crate::{
     App, Error, Result, blocking, catalog,
+    messages::{self, parse},
     streams::{Events, work},
     trace,
 };
@@ -41,6 +45,41 @@ pub fn refresh(app: &App, request: RefreshRequest) -> Result<Events<RefreshEvent
         },
         |progress| RefreshEvent { event: Some(Event::Progress(progress)) },
         |report| RefreshEvent { event: Some(Event::Report(report)) },
+    )
+}
+
+/// Computes the refreshes again that a withdrawal or late rows have outdated. Streams progress, then the report.
+///
+/// # Errors
+/// The view or the project does not exist, or the caller lacks the role in it.
+#[doc(hidden)]
+pub fn refresh_outdated(app: &App, request: &RefreshOutdatedRequest) -> Result<Events<RefreshOutdatedEvent>> {
+    use refresh_outdated_event::Event;
+    trace::about("view", &request.view);
+    let (project, view) = match request.view.as_str() {
+        "" => (project_named(app, &request.project)?, None),
+        view if parse::reference("view", view)?.name.version.is_some() => {
+            return Err(Error::Invalid(format!(
+                "all versions of a view are brought up to date; write `{view}` without its version"
+            )));
+        }
+        view => catalog::view_named(app, view).map(|view| (view.project, Some(view.name)))?,
+    };
+    let worker = app.clone();
+    work::run(
+        app,
+        |progress| async move {
+            let (node, principal) = (worker.node().clone(), worker.principal().clone());
+            let context =
+                RefreshContext { node, engine: worker.sql_engine().await?.clone(), principal, progress };
+            let (done, notices) =
+                worker.refreshes().refresher.refresh_outdated(&context, &project, view.as_ref()).await?;
+            count_rows(&worker, &done);
+            let refreshes = done.into_iter().map(|refreshed| message(&worker, refreshed)).collect();
+            Ok(RefreshOutdatedReport { refreshes, notices: messages::notices(notices) })
+        },
+        |progress| RefreshOutdatedEvent { event: Some(Event::Progress(progress)) },
+        |report| RefreshOutdatedEvent { event: Some(Event::Report(report)) },
     )
 }
 
@@ -82,8 +121,22 @@ async fn run(
     time: RefreshTime,
 ) -> Result<Vec<Refreshed>> {
     let done = app.refreshes().refresher.refresh(context, view, time).await?;
-    app.metrics().rows_written(done.iter().map(|refreshed| refreshed.rows + refreshed.vanished).sum());
+    count_rows(app, &done);
     Ok(done)
+}
+
+fn count_rows(app: &App, done: &[Refreshed]) {
+    app.metrics().rows_written(done.iter().map(|refreshed| refreshed.rows + refreshed.vanished).sum());
+}
+
+/// Returns a project in which the caller has the role; the default one for an empty text.
+fn project_named(app: &App, text: &str) -> Result<Name> {
+    let named = (!text.is_empty()).then(|| parse::unversioned("project", text)).transpose()?;
+    let meta = app.node().meta().read();
+    let project = meta.catalog().project(named.as_ref().map(|(_, name)| name))?;
+    app.check_project(&project)?;
+    meta.catalog().check_project(&project)?;
+    Ok(project)
 }
 
 fn message(app: &App, refreshed: Refreshed) -> refresh_report::Refresh {

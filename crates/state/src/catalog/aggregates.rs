@@ -53,6 +53,12 @@ pub(super) fn identity(
     Ok(Some(EventIdentity::Columns(columns)))
 }
 
+/// How many features an aggregate has. Too many buckets count as one, because [`features`] has a better error for them.
+pub(super) fn feature_count(authored: &authored::Aggregate) -> usize {
+    let buckets = Some(bucket_count(authored)).filter(|count| *count <= limits::AGGREGATE_BUCKETS);
+    authored.over.len().saturating_mul(buckets.unwrap_or(1))
+}
+
 /// Returns the features of an aggregate: one for each bucket and window.
 ///
 /// # Errors
@@ -199,7 +205,7 @@ fn windows(over: &[String]) -> Result<Vec<(&str, DurationUs)>, String> {
 
 /// Returns all combinations of the values in `for_each`. Without any, there is one bucket of all events.
 fn buckets(authored: &authored::Aggregate, events: &ViewDefinition) -> Result<Vec<Vec<BucketValue>>, String> {
-    let count = authored.for_each.values().map(Vec::len).fold(1, usize::saturating_mul);
+    let count = bucket_count(authored);
     if !(1..=limits::AGGREGATE_BUCKETS).contains(&count) {
         return Err(format!(
             "for_each: there are {count} buckets, but must be 1 to {}; for many values, make the column a key of the entity",
@@ -217,6 +223,10 @@ fn buckets(authored: &authored::Aggregate, events: &ViewDefinition) -> Result<Ve
     Ok(buckets)
 }
 
+fn bucket_count(authored: &authored::Aggregate) -> usize {
+    authored.for_each.values().map(Vec::len).fold(1, usize::saturating_mul)
+}
+
 fn bucket_value(
     column: &Name,
     value: &authored::BucketValue,
@@ -226,6 +236,9 @@ fn bucket_value(
     let (_, data_type) =
         events.stored_column(column.as_str()).ok_or_else(|| no_column(events, column.as_str()))?;
     let value = match (&data_type, value) {
+        (_, Text(text)) if text.len() > limits::KEY_BYTES => {
+            return Err(format!("a value of `{column}` has more than {} bytes", limits::KEY_BYTES));
+        }
         (DataType::String, Text(text)) => text.clone(),
         (DataType::Int64, Integer(number)) => number.to_string(),
         (DataType::Int32, Integer(number)) if i32::try_from(*number).is_ok() => number.to_string(),

@@ -3,11 +3,11 @@
 //! Callers that name no version get the newest one. So a new version changes the answers of a live service, unless it only
 //! adds columns behind those it had (`docs/design/definitions.md#live-answers-change-only-when-confirmed`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{DurationUs, HistoryId, ServiceDefinition, ServiceFeature, ViewDefinition};
 
-use super::{Catalog, on_demand};
+use super::{Catalog, Reviewer, on_demand, revisions};
 
 /// A service whose callers would get different answers as soon as a plan is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,10 +25,11 @@ pub struct ChangedAnswers {
 /// What callers of a service notice if the new version answers in place of the old one; none if they only get further
 /// columns.
 pub(super) fn changed(
-    catalog: &Catalog,
+    reviewer: Reviewer<'_>,
     old: &ServiceDefinition,
     new: &ServiceDefinition,
 ) -> Option<ChangedAnswers> {
+    let catalog = reviewer.catalog;
     let mut differences = Vec::new();
     for feature in &old.features {
         match new.features.iter().find(|other| column(other) == column(feature)) {
@@ -37,6 +38,7 @@ pub(super) fn changed(
         }
     }
     differences.extend(on_demand::changed_answers(old, new));
+    differences.extend(corrections(reviewer, old, new));
     let stay = columns(old).zip(columns(new)).all(|(was, is)| was == is);
     if differences.is_empty() && !stay {
         differences.push("the columns are in another order".into());
@@ -52,6 +54,31 @@ pub(super) fn changed(
         differences,
         histories,
     })
+}
+
+/// The aggregates and on-demand features that a later revision could compute differently.
+fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDefinition) -> Vec<String> {
+    let views = |service: &ServiceDefinition| -> BTreeMap<_, _> {
+        let features = service.features.iter();
+        features
+            .filter_map(|feature| Some((feature.alias.clone(), reviewer.catalog.view_by_id(feature.view)?)))
+            .collect()
+    };
+    let (new_views, mut columns) = (views(new), Vec::new());
+    for (alias, was) in views(old).into_iter().filter(|(_, view)| view.aggregates().is_some()) {
+        let Some(is) = new_views.get(&alias).filter(|is| is.revision != was.revision) else { continue };
+        // A service can also go back to an earlier version of a view.
+        let corrected = &reviewer.corrected_in_view(was) | &reviewer.corrected_in_view(is);
+        let features = old
+            .features
+            .iter()
+            .filter(|feature| feature.alias == alias && corrected.contains(&feature.feature));
+        columns.extend(features.map(column));
+    }
+    if old.revision != new.revision {
+        columns.extend(reviewer.corrected_in_service(old).iter().map(ToString::to_string));
+    }
+    columns.iter().map(|column| format!("{column} is computed by another revision")).collect()
 }
 
 /// Why a column would have other values.
@@ -76,6 +103,9 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
             None => format!("{} is null until {new} has rows", was.alias),
         });
         return lines;
+    }
+    if !revisions::ranks_alike(old, new, None) {
+        lines.push(format!("{}: another row can count among those with one event time", was.alias));
     }
     if old.ttl != new.ttl {
         lines.push(format!("{}: rows count {} instead of {}", was.alias, valid(new.ttl), valid(old.ttl)));

@@ -32,6 +32,16 @@ impl Catalog {
         self.views_of(service).any(|view| self.incomplete_copies.contains_key(&view.read_history()))
     }
 
+    /// The view version whose rows are found by the keys of a view: itself, or for aggregates their events or the copy of these.
+    #[doc(hidden)]
+    pub fn view_with_rows<'c>(&'c self, view: &'c ViewDefinition) -> Option<&'c ViewDefinition> {
+        let Some(aggregates) = view.aggregates() else { return Some(view) };
+        let is_read = |other: &&ViewDefinition| other.history == aggregates.read_history;
+        self.view_by_id(aggregates.events)
+            .filter(is_read)
+            .or_else(|| self.every_copy().filter(is_read).last())
+    }
+
     /// Notes that a copy lacks the events that were committed before a time.
     pub(crate) fn begin_copy(&mut self, copy: HistoryId, since: TimestampUs) {
         self.incomplete_copies.insert(copy, since);

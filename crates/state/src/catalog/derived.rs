@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{HistoryId, Schedule, ViewDefinition};
+use lineate_types::{HistoryId, Schedule, ServiceDefinition, ViewDefinition};
 
 use super::Catalog;
 
@@ -19,13 +19,52 @@ impl Catalog {
         found.into_values().collect()
     }
 
+    /// The view versions that a service reads, and all that these are computed from; some of them more than once.
+    pub(super) fn inputs_of(&self, service: &ServiceDefinition) -> impl Iterator<Item = &ViewDefinition> {
+        let read: BTreeMap<_, _> = self.views_of(service).map(|view| (view.id, view)).collect();
+        read.into_values().flat_map(|view| self.with_inputs(view))
+    }
+
+    /// Whether a live service reads a history without a derived view between them.
+    #[doc(hidden)]
+    pub fn is_served_directly(&self, history: HistoryId) -> bool {
+        self.live_services()
+            .flat_map(|service| self.views_of(service))
+            .any(|view| view.recorded_history() == history)
+    }
+
+    /// Says for each derived view that is computed from a history whether it still gets new rows once these go to another history. `added`
+    /// are the view versions of the plan that causes this.
+    #[doc(hidden)]
+    pub fn effects_on_derived_views(&self, history: HistoryId, added: &[ViewDefinition]) -> Vec<String> {
+        let served: BTreeMap<_, _> = self
+            .live_services()
+            .flat_map(|service| self.inputs_of(service).map(move |view| (view.history, service)))
+            .collect();
+        let newest: BTreeMap<_, _> =
+            self.views().chain(added).map(|view| ((&view.project, &view.name), view.id)).collect();
+        let derived: BTreeMap<_, _> =
+            self.views().filter(|view| view.derived().is_some()).map(|view| (view.history, view)).collect();
+        let effect = |view: &ViewDefinition| {
+            let input = self.with_inputs(view).into_iter().find(|input| input.history == history)?;
+            let is_newest = newest.get(&(&view.project, &view.name)) == Some(&view.id);
+            match served.get(&view.history).or(served.get(&history).filter(|_| is_newest)) {
+                Some(service) => Some(format!("{view} is computed from {input}, which keeps getting rows while {service} reads it")),
+                None => is_newest.then(|| {
+                    format!("{view} is computed from {input}, which gets no more rows; apply the definition of `{}` again", view.name)
+                }),
+            }
+        };
+        derived.into_values().filter_map(effect).collect()
+    }
+
     /// The schedule of the history of a derived view: that of its newest version.
     pub fn schedule_of(&self, history: HistoryId) -> Option<Schedule> {
         self.views().filter(|view| view.history == history).last()?.derived()?.schedule
     }
 
     /// The newest version of each history that the leader refreshes on a schedule. After a view got another query, that includes its
-    /// earlier history as long as a service reads it.
+    /// earlier history as long as a service reads it, at any depth.
     pub fn scheduled_views(&self) -> Vec<&ViewDefinition> {
         let derived = || self.views().filter(|view| view.derived().is_some());
         let of_histories: BTreeMap<_, _> = derived().map(|view| (view.history, view)).collect();
@@ -33,7 +72,7 @@ impl Catalog {
             return Vec::new();
         }
         let of_names: BTreeMap<_, _> = derived().map(|view| ((&view.project, &view.name), view)).collect();
-        let served = self.live_services().flat_map(|service| self.views_of(service));
+        let served = self.live_services().flat_map(|service| self.inputs_of(service));
         let used: BTreeSet<HistoryId> =
             served.chain(of_names.into_values()).map(|view| view.history).collect();
         let is_scheduled = |view: &&ViewDefinition| {

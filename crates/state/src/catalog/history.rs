@@ -86,6 +86,7 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         files: old.files.clone(),
         retention: old.retention,
         identity: old.identity.clone(),
+        revision: old.revision,
         ..new.clone()
     };
     old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
@@ -97,20 +98,68 @@ pub(super) fn earlier<'a>(
     present: &ViewDefinition,
     authored: &authored::View,
     view: &ViewDefinition,
+    is_wanted: impl Fn(&ViewDefinition, &ViewDefinition) -> bool,
 ) -> Option<(&'a ViewDefinition, ViewDefinition)> {
     let mut seen = BTreeSet::from([present.history]);
-    let mut versions: Vec<&ViewDefinition> = catalog
-        .views()
-        .filter(|other| (&other.project, &other.name) == (&view.project, &view.name))
-        .collect();
+    let mut versions = catalog.view_versions(&view.project, &view.name);
     versions.reverse();
     versions.into_iter().filter(|base| seen.insert(base.history)).find_map(|base| {
-        let (id, version, history) = (base.id, base.version, base.history);
-        let mut reused = ViewDefinition { id, version, history, ..view.clone() };
-        keep_columns(catalog, base, authored, &mut reused).ok()?;
-        reads_the_same_rows(base, &reused)
+        let reused = with_rows_of(catalog, base, authored, view)?;
+        is_wanted(base, &reused)
             .then_some((base, ViewDefinition { id: view.id, version: view.version, ..reused }))
     })
+}
+
+/// Returns a view with the id, version, history and stored columns of `base`, if it can use those rows. Its features can also have the
+/// names that they had earlier in that history, which undoes a rename.
+pub(super) fn with_rows_of(
+    catalog: &Catalog,
+    base: &ViewDefinition,
+    authored: &authored::View,
+    view: &ViewDefinition,
+) -> Option<ViewDefinition> {
+    let (id, version, history) = (base.id, base.version, base.history);
+    let versions = catalog.view_versions(&view.project, &view.name).into_iter().rev();
+    let mut namings =
+        versions.filter(|other| other.history == history && other.features.len() == base.features.len());
+    namings.find_map(|naming| {
+        let mut reused = ViewDefinition { id, version, history, ..view.clone() };
+        keep_columns(catalog, naming, authored, &mut reused).ok()?;
+        reads_the_same_rows(base, &reused).then_some(reused)
+    })
+}
+
+/// If a view only lacks features that were added to the history of `present`, says how it keeps its rows. It cannot share that history,
+/// because rows are sealed and compacted with the columns of the newest version.
+pub(super) fn undone_addition(
+    catalog: &Catalog,
+    present: &ViewDefinition,
+    view: &ViewDefinition,
+) -> Option<String> {
+    let is_restored = |earlier: &&ViewDefinition| {
+        let (id, version, history) = (earlier.id, earlier.version, present.history);
+        earlier.features.len() == view.features.len()
+            && reads_the_same_rows(earlier, &ViewDefinition { id, version, history, ..view.clone() })
+    };
+    let earlier = catalog.view_versions(&view.project, &view.name).into_iter().rfind(is_restored)?;
+    Some(format!(
+        "the rows of {earlier} do not return, because they have the features of {present} now; to keep them, leave the view as it \
+         is, and let services read `{earlier}`"
+    ))
+}
+
+/// Whether a view undoes the removal of a feature: it adds one to `present` that `base` has, and `base` has all the others.
+pub(super) fn restores_feature(
+    base: &ViewDefinition,
+    present: &ViewDefinition,
+    view: &ViewDefinition,
+) -> bool {
+    let is_stored_in = |view: &ViewDefinition, feature: &Feature| {
+        view.features.iter().any(|other| other.column == feature.column)
+    };
+    let mut added = view.features.iter().filter(|feature| !is_stored_in(present, feature));
+    added.any(|feature| base.feature(feature.name.as_str()).is_some())
+        && present.features.iter().all(|feature| is_stored_in(base, feature))
 }
 
 /// A feature that was renamed without `was`, so that it began without values. Now the definition says `was`.

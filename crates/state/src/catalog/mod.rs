@@ -11,6 +11,7 @@ mod on_demand;
 mod plan;
 mod retention;
 mod retired;
+mod revisions;
 mod service_change;
 pub mod watches;
 
@@ -30,6 +31,7 @@ pub use history::{AlsoWritten, MovedWrites};
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
+pub use revisions::{ExpressionEngine, Reviewer, Revising};
 
 /// Names that no project can have: in SQL, a project is a schema, and these schemas are about the store itself.
 pub const RESERVED_PROJECTS: [&str; 2] = ["information_schema", "system"];
@@ -217,7 +219,8 @@ impl Catalog {
     }
 
     /// The view versions that get the rows written to a view: the named one, or the newest one. If no version is named, each
-    /// other history that a service still reads gets them, too, as the newest version that a service reads.
+    /// other history that a service still reads gets them, too, as the newest version that a service reads. A service also
+    /// reads the inputs of its aggregates and derived views.
     ///
     /// # Errors
     /// The store computes the view, or it does not exist. Then the error suggests the most similar name.
@@ -232,10 +235,7 @@ impl Catalog {
             if receivers.iter().any(|receiver| receiver.view.history == view.history) {
                 continue;
             }
-            let is_view = |read: &ViewDefinition| {
-                read.id == view.id || read.aggregates().is_some_and(|aggregates| aggregates.events == view.id)
-            };
-            let reads = |service: &&ServiceDefinition| self.views_of(service).any(is_view);
+            let reads = |service: &&ServiceDefinition| self.inputs_of(service).any(|read| read.id == view.id);
             if let Some(service) = self.live_services().find(reads) {
                 receivers.push(Receiver { view, read_by: Some(service) });
             }
@@ -362,7 +362,8 @@ impl Catalog {
     ///
     /// # Errors
     /// It does not exist. The error suggests the most similar name.
-    pub(crate) fn check_project(&self, project: &Name) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub fn check_project(&self, project: &Name) -> Result<(), Error> {
         let projects = self.projects();
         if projects.contains(&project) {
             return Ok(());

@@ -63,8 +63,7 @@ pub(super) fn resolve(
         )));
     }
     check_unique("on-demand feature", on_demand.iter().map(|feature| &feature.name))?;
-    let of_request = request.iter().map(|column| (column.name.to_string(), column.data_type.clone()));
-    let columns: Vec<(String, DataType)> = of_request.chain(stored_columns(catalog, stored)).collect();
+    let columns = columns(catalog, &request, stored);
     let features = on_demand.iter().map(|feature| resolve_feature(feature, &columns, check));
     let features = features.collect::<Result<Vec<OnDemandFeature>, _>>()?;
     let is_used = |column: &&RequestColumn| {
@@ -102,6 +101,16 @@ fn key_type(catalog: &Catalog, stored: &[ServiceFeature], column: &Name) -> Opti
         let position = feature.keys.iter().position(|key| key.sent_column() == Some(column))?;
         Some(catalog.view_by_id(feature.view)?.keys.get(position)?.key_type)
     })
+}
+
+/// The columns that expressions can use.
+pub(super) fn columns(
+    catalog: &Catalog,
+    request: &[RequestColumn],
+    stored: &[ServiceFeature],
+) -> Vec<(String, DataType)> {
+    let of_request = request.iter().map(|column| (column.name.to_string(), column.data_type.clone()));
+    of_request.chain(stored_columns(catalog, stored)).collect()
 }
 
 /// The columns of the stored features.

@@ -97,23 +97,31 @@ pub(super) fn add_changed_answers(
     changed: &mut Vec<ChangedAnswers>,
 ) {
     let ShorterRetention { view, history, kept_for } = shorter;
-    let difference =
-        format!("rows of {view} older than {kept_for} are removed, so answers about earlier times lack them");
     let newest: BTreeMap<_, _> =
         before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
     for service in newest.into_values() {
-        if before.views_of(service).all(|read| read.recorded_history() != *history) {
+        if before.inputs_of(service).all(|read| read.recorded_history() != *history) {
             continue;
         }
+        let queries = |read: &&ViewDefinition| {
+            read.derived().is_some()
+                && read.history != *history
+                && before.with_inputs(read).iter().any(|input| input.history == *history)
+        };
+        let lacking = match before.views_of(service).find(queries) {
+            Some(derived) => format!("later refreshes of {derived}"),
+            None => "answers about earlier times".to_owned(),
+        };
+        let difference = format!("rows of {view} older than {kept_for} are removed, so {lacking} lack them");
         let from = service.to_string();
         if let Some(known) = changed.iter_mut().find(|known| known.from == from) {
-            known.differences.push(difference.clone());
+            known.differences.push(difference);
             known.histories.insert(*history);
             continue;
         }
         let name = VersionedName { name: service.name.clone(), version: None };
         let to = after.service(&service.project, &name).map_or_else(|_| from.clone(), ToString::to_string);
-        let (differences, histories) = (vec![difference.clone()], [*history].into());
+        let (differences, histories) = (vec![difference], [*history].into());
         changed.push(ChangedAnswers { from, to, differences, histories });
     }
 }

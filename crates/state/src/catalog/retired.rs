@@ -38,7 +38,7 @@ impl Catalog {
             && self.retired_services.contains(&(project.clone(), name.clone(), *version))
     }
 
-    /// The live services that read the rows of an earlier version of a view, also through aggregates.
+    /// The live services that read the rows of an earlier version of a view, also through aggregates and derived views.
     ///
     /// # Errors
     /// The newest version of the view has the same rows.
@@ -53,14 +53,14 @@ impl Catalog {
         }
         let has_rows =
             |read: &ViewDefinition| [read.history, read.recorded_history()].contains(&view.history);
-        Ok(self.live_services().filter(|service| self.views_of(service).any(has_rows)).collect())
+        Ok(self.live_services().filter(|service| self.inputs_of(service).any(has_rows)).collect())
     }
 
     /// Says what changes for views if some services are retired.
     pub fn effects_of_retiring(&self, services: &[&ServiceDefinition]) -> Vec<String> {
         let mut after = self.clone();
         services.iter().for_each(|service| after.retire_service(service));
-        let read = services.iter().flat_map(|service| self.views_of(service));
+        let read = services.iter().flat_map(|service| self.inputs_of(service));
         let read: BTreeSet<HistoryId> = read.map(ViewDefinition::recorded_history).collect();
         let mut effects = Vec::new();
         for history in read {

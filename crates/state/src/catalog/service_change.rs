@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use lineate_types::{Name, ServiceDefinition, ServiceFeature};
 
-use super::{Catalog, on_demand};
+use super::{Catalog, on_demand, revisions};
 
 /// Returns one line for each view with another version or other keys, then one for each added or removed feature.
 pub(super) fn differences(
@@ -13,7 +13,7 @@ pub(super) fn differences(
     new: &ServiceDefinition,
 ) -> Vec<String> {
     let (was, is) = (by_alias(old), by_alias(new));
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter(revisions::difference(old.revision, new.revision));
     for (alias, feature) in &is {
         let Some(before) = was.get(alias) else { continue };
         let view = |feature: &ServiceFeature| {

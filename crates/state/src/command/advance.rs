@@ -1,9 +1,10 @@
 //! Commands that take effect once, because they move the stored position of a view.
 
-use lineate_types::{TimestampUs, ViewId};
+use lineate_types::{HistoryId, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
 use super::Command;
+use crate::LoadId;
 
 /// Carries out a command only if the history of a view has a position, and moves it to the next one. So retries and former leaders change
 /// nothing, and a backup has the position that belongs to its rows.
@@ -18,7 +19,7 @@ pub struct Advance {
     /// The position afterwards.
     #[n(2)]
     pub next: ViewPosition,
-    /// The command that adds the rows up to there: a load into the view version.
+    /// The command that adds the rows up to there: a load into the view version. Since level 7, also the withdrawal of a refresh.
     #[n(3)]
     pub command: Box<Command>,
 }
@@ -30,6 +31,72 @@ pub enum ViewPosition {
     /// The last refresh of a derived view.
     #[n(0)]
     Refresh(#[n(0)] RefreshPosition),
+    /// Like [`Self::Refresh`], with what the command does. Only for [`Advance::next`]. Since level 7.
+    #[doc(hidden)]
+    #[n(1)]
+    Changed(#[n(0)] RefreshPosition, #[n(1)] RefreshChange),
+    /// The condition of a fill or a release. Only for [`Advance::next`], and never stored. Since level 7.
+    #[doc(hidden)]
+    #[n(2)]
+    Unchanged {
+        /// The histories that must have got and lost no rows.
+        #[n(0)]
+        histories: Vec<HistoryId>,
+        /// The last commit time at which they may have.
+        #[n(1)]
+        since: TimestampUs,
+    },
+}
+
+/// What a command does to the refreshes of a derived view.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[non_exhaustive]
+pub enum RefreshChange {
+    /// Adds the result of a query, possibly in place of a refresh that it withdraws.
+    #[n(0)]
+    Result {
+        /// The created time of the rows.
+        #[n(0)]
+        created: Option<TimestampUs>,
+    },
+    /// Adds tombstones for keys that a refresh did not return. They are withdrawn with it.
+    #[n(1)]
+    Tombstones {
+        /// The load with its result.
+        #[n(0)]
+        of: LoadId,
+    },
+    /// Only withdraws a refresh.
+    #[n(2)]
+    Withdrawal,
+    /// Withdraws a refresh from before level 7, and adds its rows again without the tombstones that it has for other refreshes.
+    #[n(3)]
+    Copy {
+        /// The load that is withdrawn.
+        #[n(0)]
+        of: LoadId,
+        /// The created time of the rows.
+        #[n(1)]
+        created: TimestampUs,
+    },
+}
+
+impl ViewPosition {
+    /// The position that is stored.
+    pub(crate) fn refresh(&self) -> RefreshPosition {
+        match self {
+            Self::Refresh(position) | Self::Changed(position, _) => *position,
+            // No refresh has the number 0, so this position would be refused.
+            Self::Unchanged { since, .. } => {
+                RefreshPosition { number: 0, at: *since, up_to: *since, period: None }
+            }
+        }
+    }
+
+    pub(crate) fn change(&self) -> Option<RefreshChange> {
+        if let Self::Changed(_, change) = self { Some(*change) } else { None }
+    }
 }
 
 /// A refresh of a derived view.

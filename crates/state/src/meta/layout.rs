@@ -52,6 +52,8 @@ pub(super) const INCOMPLETE_COPY: u8 = b'C';
 pub(super) const POSITION: u8 = b'P';
 /// `R` history, time → a time for which a derived view was refreshed.
 pub(super) const REFRESH: u8 = b'R';
+/// `D` load → what it has added to a derived view.
+pub(super) const REFRESH_LOAD: u8 = b'D';
 /// `w` commit time → a withdrawal.
 pub(super) const WITHDRAWAL: u8 = b'w';
 /// `W` project `/` name → a rule, check or monitor.
@@ -60,6 +62,8 @@ pub(super) const WATCH: u8 = b'W';
 pub(super) const EVALUATION: u8 = b'V';
 /// `L` → the level of the store, and a release that supports it.
 pub(super) const LEVEL: u8 = b'L';
+/// `H` → the commit time at which the store reached level 7.
+pub(super) const REVISIONS_SINCE: u8 = b'H';
 /// `E` → the log index of the last erasure or removal.
 pub(super) const ERASED: u8 = b'E';
 
@@ -91,6 +95,10 @@ pub(super) fn refresh(history: HistoryId, at: TimestampUs) -> Vec<u8> {
     let mut key = number(REFRESH, &history.0.to_be_bytes());
     key.extend(at.0.to_be_bytes());
     key
+}
+
+pub(super) fn refresh_load(load: LoadId) -> Vec<u8> {
+    number(REFRESH_LOAD, &load.0.to_be_bytes())
 }
 
 pub(super) fn withdrawal(at: TimestampUs) -> Vec<u8> {

@@ -1,10 +1,11 @@
 //! The level of the store, and the levels that this replica supports.
 
 use lineate_storage::kv::KvBatch;
+use lineate_types::TimestampUs;
 
 use super::{Meta, layout};
 use crate::{
-    Error, Result, codec,
+    Error, Position, Result, codec,
     command::Reply,
     level::{Level, RaiseLevel, StoredLevel},
 };
@@ -13,6 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Levels {
     pub(super) stored: StoredLevel,
+    pub(super) revisions_since: Option<TimestampUs>,
     /// Not a part of the replicated state.
     supported: Level,
 }
@@ -20,7 +22,7 @@ pub(super) struct Levels {
 impl Default for Levels {
     fn default() -> Self {
         let stored = StoredLevel { level: Level::FIRST, release: String::new() };
-        Self { stored, supported: Level::SUPPORTED }
+        Self { stored, revisions_since: None, supported: Level::SUPPORTED }
     }
 }
 
@@ -28,6 +30,12 @@ impl Meta {
     /// The level of the store.
     pub fn level(&self) -> Level {
         self.levels.stored.level
+    }
+
+    /// The commit time at which the store reached [`Level::REVISIONS`]. No earlier release has prepared a later write.
+    #[doc(hidden)]
+    pub fn revisions_since(&self) -> Option<TimestampUs> {
+        self.levels.revisions_since
     }
 
     /// The greatest level that this replica supports.
@@ -66,7 +74,12 @@ impl Meta {
     ///
     /// # Errors
     /// A node does not support it. [`Error::TooNew`] if it is this replica, which must stop then.
-    pub(crate) fn raise_level(&mut self, raise: RaiseLevel, batch: &mut KvBatch) -> Result<Reply> {
+    pub(crate) fn raise_level(
+        &mut self,
+        at: Position,
+        raise: RaiseLevel,
+        batch: &mut KvBatch,
+    ) -> Result<Reply> {
         let RaiseLevel { level, release, nodes } = raise;
         if nodes.values().min().is_none_or(|common| *common < level) {
             return Err(Error::Invalid(format!("not all nodes support level {level}")));
@@ -75,6 +88,10 @@ impl Meta {
             let stored = StoredLevel { level, release };
             stored.check(self.levels.supported)?;
             batch.put(layout::level(), codec::encode(&stored));
+            if level >= Level::REVISIONS && self.level() < Level::REVISIONS {
+                batch.put(vec![layout::REVISIONS_SINCE], codec::encode(&at.commit_time));
+                self.levels.revisions_since = Some(at.commit_time);
+            }
             self.levels.stored = stored;
         }
         Ok(Reply::Done)

@@ -66,6 +66,7 @@ pub struct Meta {
     /// The record and the first commit time of each sealed run.
     seals: BTreeMap<RunKey, (Hash, TimestampUs)>,
     refreshes: BTreeMap<HistoryId, Refreshes>,
+    refresh_loads: refreshes::RefreshLoads,
     withdrawals: WithdrawalIndex,
     datasets: BTreeMap<(Name, Name), Vec<DatasetState>>,
     models: BTreeMap<(Name, Name), Vec<ModelState>>,

@@ -1,14 +1,15 @@
 //! The positions of derived views, and the times for which they were refreshed. Versions that share a history share them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_storage::kv::{KvBatch, OrderedKv};
 use lineate_types::{HistoryId, TimestampUs};
 
 use super::{Meta, layout};
 use crate::{
-    Error, Refusal, Result, codec,
-    command::{Advance, RefreshPosition, ViewPosition},
+    Error, LoadId, Refusal, Result, codec,
+    command::{Advance, RefreshChange, RefreshPosition, ViewPosition},
+    level::Level,
     scan::scan_kind,
 };
 
@@ -21,17 +22,48 @@ pub struct Refreshes {
     pub times: BTreeSet<TimestampUs>,
 }
 
+/// What each load has added to a derived view. Since level 7.
+pub(super) type RefreshLoads = BTreeMap<LoadId, (RefreshPosition, RefreshChange)>;
+
 impl Meta {
+    /// What a load has added to a derived view. `None` for other loads, and for those from before level 7.
+    #[doc(hidden)]
+    pub fn refresh_change(&self, load: LoadId) -> Option<(RefreshPosition, RefreshChange)> {
+        self.refresh_loads.get(&load).copied()
+    }
+
+    /// If a load has only further tombstones of a refresh, returns the load with the result of that refresh.
+    #[doc(hidden)]
+    pub fn completed_refresh(&self, load: LoadId) -> Option<LoadId> {
+        if let (_, RefreshChange::Tombstones { of }) = self.refresh_change(load)? { Some(of) } else { None }
+    }
+
+    /// If a load is the copy of a refresh, returns the load whose place it has taken.
+    #[doc(hidden)]
+    pub fn copied_refresh(&self, load: LoadId) -> Option<LoadId> {
+        if let (_, RefreshChange::Copy { of, .. }) = self.refresh_change(load)? { Some(of) } else { None }
+    }
+
+    /// The load that has the rows of a load now: its copy if it has one, or else itself.
+    #[doc(hidden)]
+    pub fn load_or_copy(&self, load: LoadId) -> LoadId {
+        let mut later = self.refresh_loads.range(load..).map(|(id, _)| *id);
+        later.find(|id| self.copied_refresh(*id) == Some(load)).unwrap_or(load)
+    }
+
     /// The refreshes of a history. `None` before the first one.
     pub fn refreshes(&self, history: HistoryId) -> Option<&Refreshes> {
         self.refreshes.get(&history)
     }
 
-    /// Checks that a view has the expected position. Returns its history and the next position.
+    /// Checks that a view has the expected position. Returns its history.
     ///
     /// # Errors
     /// It has another one, was removed, or is not derived.
-    pub(crate) fn check_advance(&self, step: &Advance) -> Result<(HistoryId, RefreshPosition)> {
+    pub(crate) fn check_advance(&self, step: &Advance) -> Result<HistoryId> {
+        if step.next.change().is_some() {
+            self.check_level(Level::REVISIONS, "changing a refresh")?;
+        }
         let view = self.catalog.views().find(|view| view.id == step.view);
         let view = view.ok_or_else(|| Error::no_view(step.view))?;
         if view.derived().is_none() {
@@ -41,27 +73,34 @@ impl Meta {
         if stored.map(ViewPosition::Refresh) != step.expected {
             return Err(Refusal::PositionChanged.into());
         }
-        let ViewPosition::Refresh(next) = step.next;
+        let next = step.next.refresh();
         // If a position could occur twice, so could a command that expects it.
         match next.number > stored.map_or(0, |stored| stored.number) {
-            true => Ok((view.history, next)),
+            true => Ok(view.history),
             false => Err(Error::Invalid(format!("refresh {} of {view} is not a new one", next.number))),
         }
     }
 
-    /// Stores the position of a history after a refresh.
+    /// Stores the position of a history after a command, which may have added a load.
     pub(crate) fn record_refresh(
         &mut self,
         history: HistoryId,
-        position: RefreshPosition,
+        next: &ViewPosition,
+        load: Option<LoadId>,
         batch: &mut KvBatch,
     ) {
+        let position = next.refresh();
         let refreshes =
             self.refreshes.entry(history).or_insert(Refreshes { position, times: BTreeSet::new() });
         refreshes.position = position;
-        refreshes.times.insert(position.at);
         batch.put(layout::position(history), codec::encode(&(history, ViewPosition::Refresh(position))));
+        let Some(load) = load else { return };
+        refreshes.times.insert(position.at);
         batch.put(layout::refresh(history, position.at), codec::encode(&(history, position.at)));
+        if let Some(change) = next.change() {
+            self.refresh_loads.insert(load, (position, change));
+            batch.put(layout::refresh_load(load), codec::encode(&(load, position, change)));
+        }
     }
 
     /// Lets a time be refreshed anew, unless a refresh for it may be left. Those of level 2 do not say their time.
@@ -94,8 +133,14 @@ impl Meta {
 
     pub(super) fn restore_refreshes(&mut self, kv: &dyn OrderedKv, tree: &str) -> Result<()> {
         scan_kind(kv, tree, layout::POSITION, |_, value| {
-            let (history, ViewPosition::Refresh(position)) = codec::decode("position of a view", value)?;
+            let (history, stored): (HistoryId, ViewPosition) = codec::decode("position of a view", value)?;
+            let position = stored.refresh();
             self.refreshes.insert(history, Refreshes { position, times: BTreeSet::new() });
+            Ok(())
+        })?;
+        scan_kind(kv, tree, layout::REFRESH_LOAD, |_, value| {
+            let (load, position, change) = codec::decode("load of a refresh", value)?;
+            self.refresh_loads.insert(load, (position, change));
             Ok(())
         })?;
         scan_kind(kv, tree, layout::REFRESH, |_, value| {

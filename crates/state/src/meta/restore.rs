@@ -45,6 +45,10 @@ impl Meta {
         let mut meta = self;
         // First: a later release may have written everything else in a way that this one cannot read.
         scan_kind(kv, tree, layout::LEVEL, |_, value| meta.restore_level(codec::decode("level", value)?))?;
+        scan_kind(kv, tree, layout::REVISIONS_SINCE, |_, value| {
+            meta.levels.revisions_since = Some(codec::decode("time of a level", value)?);
+            Ok(())
+        })?;
         meta.restore_catalog(kv, tree)?;
         meta.restore_watches(kv, tree)?;
         meta.restore_evaluations(kv, tree)?;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use expect_test::expect;
 use lineate_state::{
-    Refusal,
+    LoadId, Refusal,
     catalog::{
         Catalog, QueryOutcome,
         authored::{QueryColumn, QueryPlan},
     },
-    command::{Advance, Command, Define, Load, RefreshPosition, Reply, ViewPosition},
+    command::{Advance, Command, Define, Load, RefreshChange, RefreshPosition, Reply, ViewPosition},
     level::{Level, RaiseLevel},
 };
 use lineate_storage::kv::OrderedKv;
@@ -17,6 +17,7 @@ use lineate_types::{DataType, HistoryId, Name, TimestampUs, ViewId};
 use serde_json::json;
 
 use crate::{
+    golden::line,
     host::{Host, TREE, load, refusal},
     plans::read,
 };
@@ -98,4 +99,44 @@ fn golden_bytes_of_a_derived_view() {
         0482030a
     "#]]
     .assert_eq(&values.concat());
+}
+
+#[test]
+fn golden_bytes_of_changes_to_refreshes_which_need_level_7() {
+    let changed = |expected, number, change| {
+        let Command::Advance(step) = refresh(expected, number) else { unreachable!() };
+        let ViewPosition::Refresh(next) = step.next else { unreachable!() };
+        Command::Advance(Advance { next: ViewPosition::Changed(next, change), ..step })
+    };
+    let result = changed(None, 1, RefreshChange::Result { created: Some(TimestampUs(11)) });
+    let (mut host, level) = (with_derived_view(), Level::REVISIONS);
+    assert!(refusal(host.apply(result.clone())).to_string().contains("level"));
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    host.apply(result);
+    host.apply(changed(Some(1), 2, RefreshChange::Tombstones { of: LoadId(1) }));
+    host.restart();
+    assert_eq!(host.store.meta.loads_with(LoadId(1)).expect("loaded").len(), 2);
+    let keys = [b"D\0\0\0\0\0\0\0\x01", b"D\0\0\0\0\0\0\0\x02"];
+    let values = keys.map(|key| hex::encode(host.kv.get(TREE, key).expect("reads").expect("stored")) + "\n");
+    expect![[r#"
+        04830184010a181e0a8200810b
+        048302840214181e1482018101
+    "#]]
+    .assert_eq(&values.concat());
+}
+
+#[test]
+fn golden_bytes_of_copies_withdrawals_and_the_condition_of_a_fill() {
+    let histories = vec![HistoryId(1), HistoryId(3)];
+    let lines = [
+        line("withdrawal", &RefreshChange::Withdrawal),
+        line("copy", &RefreshChange::Copy { of: LoadId(1), created: TimestampUs(11) }),
+        line("unchanged", &ViewPosition::Unchanged { histories, since: TimestampUs(7) }),
+    ];
+    expect![[r#"
+        withdrawal 04820280
+        copy 04820382010b
+        unchanged 0482028282010307
+    "#]]
+    .assert_eq(&lines.concat());
 }

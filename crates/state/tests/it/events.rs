@@ -187,6 +187,7 @@ fn changed_aggregate_must_be_confirmed_and_added_one_need_not() {
         unchanged entity shop
             keys channel int64
         unchanged view payments@v1
+            warning: it has revision 1, in which a correction without a created time loses to the row that it corrects; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
         changed view stats@v2
             spent_1h: sum(amount) over 1h -> max(amount) over 1h
             - spent_30d

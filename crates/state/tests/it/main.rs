@@ -19,6 +19,7 @@ mod new_log;
 mod objects;
 mod on_demand;
 mod plans;
+mod releases;
 mod removal;
 mod replay;
 mod retention;

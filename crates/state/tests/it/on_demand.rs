@@ -72,32 +72,36 @@ fn a_plan_shows_types_and_what_callers_notice() {
     plans(
         &files,
         &expect![[r#"
-        new risk@v1
-            1 feature of spending@v1
-        changed risk@v2
-            1 feature of spending@v1
-            requests have amount float64
-            ratio float64 = amount / spending__average
-            + ratio
-          ! requests must have amount float64
-        unchanged risk@v2
-            1 feature of spending@v1
-            requests have amount float64
-            ratio float64 = amount / spending__average
-        changed risk@v3
-            1 feature of spending@v1
-            requests have amount float64
-            ratio float64 = spending__average / amount
-            ratio: amount / spending__average -> spending__average / amount
-          ! ratio is computed in another way
-        changed risk@v4
-            1 feature of spending@v1
-            half float64 = spending__average / 2
-            + half
-            - ratio
-          ! ratio is gone
-          ! requests have no amount any more
-    "#]],
+            new risk@v1
+                1 feature of spending@v1
+            changed risk@v2
+                1 feature of spending@v1
+                requests have amount float64
+                ratio float64 = amount / spending__average
+                + ratio
+                warning: it has revision 1, which can compute ratio wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
+              ! requests must have amount float64
+            unchanged risk@v2
+                1 feature of spending@v1
+                requests have amount float64
+                ratio float64 = amount / spending__average
+                warning: it has revision 1, which can compute ratio wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
+            changed risk@v3
+                1 feature of spending@v1
+                requests have amount float64
+                ratio float64 = spending__average / amount
+                ratio: amount / spending__average -> spending__average / amount
+                warning: it has revision 1, which can compute ratio wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
+              ! ratio is computed in another way
+            changed risk@v4
+                1 feature of spending@v1
+                half float64 = spending__average / 2
+                + half
+                - ratio
+                warning: it has revision 1, which can compute half wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
+              ! ratio is gone
+              ! requests have no amount any more
+        "#]],
     );
 }
 
@@ -116,16 +120,17 @@ fn errors_say_what_to_do() {
     plans(
         &files,
         &expect![[r#"
-        error: service `risk`: on-demand feature `ratio`: `1 / 2` names no column
-        error: service `risk`: request column `amount` is not used by any on-demand feature; remove it, so that callers need not send it
-        error: service `risk`: request column `amount`: `float65` is not a type: `float65` is unknown; did you mean `float64`?
-        error: service `risk`: request column `id` has type string, but it is also a key of type int64; use the same type, or another name
-        new risk@v1
-            1 feature of spending@v1
-            requests have id int64
-            ratio float64 = id / 2
-        error: service `risk`: `id` is an on-demand feature and a column of requests; rename one of them
-    "#]],
+            error: service `risk`: on-demand feature `ratio`: `1 / 2` names no column
+            error: service `risk`: request column `amount` is not used by any on-demand feature; remove it, so that callers need not send it
+            error: service `risk`: request column `amount`: `float65` is not a type: `float65` is unknown; did you mean `float64`?
+            error: service `risk`: request column `id` has type string, but it is also a key of type int64; use the same type, or another name
+            new risk@v1
+                1 feature of spending@v1
+                requests have id int64
+                ratio float64 = id / 2
+                warning: it has revision 1, which can compute ratio wrongly; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)
+            error: service `risk`: `id` is an on-demand feature and a column of requests; rename one of them
+        "#]],
     );
 }
 

@@ -6,13 +6,13 @@
 use std::{collections::BTreeSet, iter, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{BooleanArray, RecordBatch},
-    compute::filter_record_batch,
+    array::{AsArray, BooleanArray, RecordBatch},
+    compute::{filter_record_batch, not},
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{Error as NodeError, Node, ServicePlan, ViewPlan, ViewRows, WantedRows, WantedVersions};
-use lineate_segment::schema::arrow_field;
-use lineate_types::{BucketRange, EntityKey, Name, limits};
+use lineate_segment::schema::{ViewSchema, arrow_field};
+use lineate_types::{BucketRange, EntityKey, Name, ViewDefinition, limits};
 
 use super::BatchTime;
 use crate::{Error, Result};
@@ -27,7 +27,7 @@ pub struct AllEntities {
     schema: SchemaRef,
     /// One of the views, which encodes the keys of all of them.
     encoder: ViewPlan,
-    /// The rows of each view, and the positions of the keys of the service among its columns.
+    /// The rows of each view, and the positions of the keys of the service and of `__deleted` among its columns.
     views: Vec<(ViewRows, Vec<usize>)>,
 }
 
@@ -60,13 +60,13 @@ impl AllEntities {
                 Some(_) => WantedVersions::All,
                 None => WantedVersions::LatestAt(time.at),
             };
-            // Only keys are read, so aggregates can stand in for their events.
-            let mut read = (*view.view).clone();
-            read.history = read.read_history();
+            let read = with_rows(node, &view.view)?;
+            let columns: Vec<usize> =
+                columns.iter().copied().chain([ViewSchema::of(&read).deleted()]).collect();
             let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
             let rows =
                 node.reads().open_rows(Arc::new(read), time.read_point, wanted, Arc::default()).await?;
-            views.push((rows.seen_at(time.at, time.mode), columns.clone()));
+            views.push((rows.seen_at(time.at, time.mode), columns));
         }
         let fields =
             keys.iter().map(|(name, key_type)| arrow_field(name.as_str(), &key_type.data_type(), true));
@@ -100,16 +100,19 @@ impl AllEntities {
 
     /// Ranges of buckets that share no entity. If views have the keys in different orders, an entity has another bucket in each.
     fn ranges(&self) -> Vec<Range<u16>> {
-        let orders: BTreeSet<&Vec<usize>> = self.views.iter().map(|(_, columns)| columns).collect();
+        let keys = self.schema.fields().len();
+        let orders: BTreeSet<_> = self.views.iter().map(|(_, columns)| columns.get(..keys)).collect();
         match orders.len() {
             1 => BucketRange::all().map(BucketRange::buckets).collect(),
             _ => iter::once(0..limits::BUCKETS).collect(),
         }
     }
 
-    /// Leaves out the keys that were seen before, and gives the columns their names in the service.
-    fn unseen(&self, keys: &RecordBatch, seen: &mut SeenKeys) -> Result<RecordBatch> {
-        let keys = RecordBatch::try_new(self.schema.clone(), keys.columns().to_vec())?;
+    /// Leaves out deletions and the keys that were seen before, and gives the columns their names in the service.
+    fn unseen(&self, rows: &RecordBatch, seen: &mut SeenKeys) -> Result<RecordBatch> {
+        let (deleted, keys) = rows.columns().split_last().expect("invariant: `__deleted` is read");
+        let keys = RecordBatch::try_new(self.schema.clone(), keys.to_vec())?;
+        let keys = filter_record_batch(&keys, &not(deleted.as_boolean())?)?;
         let is_new =
             self.encoder.keys(&keys)?.into_iter().map(|key| key.map_or(Ok(false), |key| seen.add(key)));
         let is_new = is_new.collect::<Result<Vec<bool>>>()?;
@@ -136,6 +139,13 @@ impl SeenKeys {
             ))),
         }
     }
+}
+
+/// The view version whose rows have the keys of a view. For aggregates, it is that of their events or of the copy, whose keys can have
+/// other names.
+fn with_rows(node: &Node, view: &ViewDefinition) -> Result<ViewDefinition> {
+    let found = node.meta().read().catalog().view_with_rows(view).cloned();
+    Ok(found.ok_or_else(|| NodeError::NotFound(format!("the events of {view} were removed")))?)
 }
 
 /// The position of each key of the service among the keys of a view. `None` unless the view has exactly these keys.

@@ -5,14 +5,15 @@
 use std::{ops::AddAssign, sync::Arc};
 
 use arrow::{
-    array::{RecordBatch, UInt32Array},
+    array::{Array, AsArray, RecordBatch, UInt32Array},
     compute::take_record_batch,
     datatypes::SchemaRef,
 };
 use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
-    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
+    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources_in},
     run::{RowSource, batch_bytes},
+    versions::RowOrder,
 };
 use lineate_types::{BucketRange, ClockCorrections, MatchMode, PeriodFinder, TimestampUs, Withdrawals};
 
@@ -42,6 +43,8 @@ pub(crate) struct Found {
     pub(crate) filled: u64,
     /// Labels whose latest row has expired.
     pub(crate) expired: u64,
+    /// For aggregates, the labels that got only zeros, nulls and empty lists, as empty windows return them.
+    pub(crate) empty: u64,
     /// Of the labels that got values from rows of this node, those with exactly the event time of their row.
     pub(crate) at_event_time: u64,
     /// The remaining labels that got values from rows of this node.
@@ -120,7 +123,8 @@ pub(super) fn match_runs(
         found.filled = labels.len() as u64;
         return Ok((vec![RunMatches { run, rows: (0..labels.len() as u32).collect(), labels }], found));
     }
-    let winners = match_sources(runs, part, visibility)?;
+    let order = RowOrder::of(&plan.view);
+    let winners = match_sources_in(order, runs, part, visibility)?;
     let of_run = |run: &Arc<dyn RowSource>| RunMatches {
         run: MatchedRun::Stored(run.clone()),
         rows: Vec::new(),
@@ -148,8 +152,8 @@ pub(super) fn match_runs(
         }
     }
     matches.retain(|matches| !matches.rows.is_empty());
-    // After a withdrawal, a later label can get an earlier row.
-    if !visibility.withdrawals.is_empty() {
+    // After a withdrawal, or in the order of events, a later label can get an earlier row.
+    if !visibility.withdrawals.is_empty() || order != RowOrder::Stored {
         matches.iter_mut().for_each(RunMatches::sort);
     }
     Ok((matches, found))
@@ -165,6 +169,24 @@ pub(super) fn held_bytes(matches: &[RunMatches]) -> usize {
 }
 
 impl RunMatches {
+    /// Counts the labels for [`Found::empty`].
+    pub(super) fn empty_labels(&self) -> u64 {
+        let MatchedRun::Received(all) = &self.run else { return 0 };
+        let mut rows = self.rows.clone();
+        for column in all.columns() {
+            let (data, lists) = (column.to_data(), column.as_list_opt::<i32>());
+            let numbers = data.data_type().primitive_width().zip(data.buffers().first());
+            let is_empty = |row: usize| match numbers {
+                Some((width, bytes)) => {
+                    bytes.iter().skip((data.offset() + row) * width).take(width).all(|byte| *byte == 0)
+                }
+                None => lists.is_some_and(|lists| lists.value_length(row) == 0),
+            };
+            rows.retain(|row| data.is_null(*row as usize) || is_empty(*row as usize));
+        }
+        rows.len() as u64
+    }
+
     fn sort(&mut self) {
         if !self.rows.is_sorted() {
             let mut pairs: Vec<(u32, u32)> =
@@ -207,6 +229,7 @@ impl AddAssign for Found {
     fn add_assign(&mut self, more: Self) {
         self.filled += more.filled;
         self.expired += more.expired;
+        self.empty += more.empty;
         self.at_event_time += more.at_event_time;
         self.after_event_time += more.after_event_time;
         self.event_times += more.event_times;

@@ -2,7 +2,8 @@
 
 use std::slice;
 
-use lineate_node::HistoryReads;
+use arrow::array::RecordBatch;
+use lineate_node::{HistoryReads, ViewPlan};
 use lineate_segment::matcher::{Spine, Visibility};
 use lineate_types::{BucketRange, MatchMode, TimestampUs};
 
@@ -35,10 +36,7 @@ impl Join<'_> {
         if plan.events.is_some() || !plan.key_features.is_empty() {
             return Ok(None);
         }
-        let Some(window) = self.spine.windows().next() else { return Ok(None) };
-        let wanted = self.keys.columns(self.spine.schema(), &self.time_column);
-        let Some(labels) = self.spine.read(&window, &wanted)?.next().transpose()? else { return Ok(None) };
-        let labels = labels.slice(0, labels.num_rows().min(LABELS));
+        let Some(labels) = self.first_labels()? else { return Ok(None) };
         let visibility = self.visibility.get(view).expect(VIEW);
         let by_event_time = Visibility { mode: MatchMode::Event, ..visibility.clone() };
         if visibility.mode != MatchMode::Event {
@@ -52,6 +50,34 @@ impl Join<'_> {
             true => Unanswered::BeforeRows,
             false => Unanswered::OtherKeys,
         }))
+    }
+
+    /// Whether most of the first labels have an event in the longest window of a view of aggregates. False if their keys are features.
+    ///
+    /// # Errors
+    /// A segment or the spine is damaged.
+    pub(crate) fn have_most_events(&self, view: usize) -> Result<bool> {
+        let plan = ViewPlan { events: None, ..self.worker.plan.views.get(view).expect(VIEW).clone() };
+        let Some(labels) = self.first_labels()?.filter(|_| plan.key_features.is_empty()) else {
+            return Ok(false);
+        };
+        let visibility =
+            Visibility { ttl: plan.view.reach(), ..self.visibility.get(view).expect(VIEW).clone() };
+        let sorted = self.keys.sort(slice::from_ref(&labels), &self.time_column)?;
+        let (mut found, reads) = (Found::default(), HistoryReads::default());
+        for range in BucketRange::all() {
+            found +=
+                match_range(&self.worker.snapshot, &plan, &visibility, sorted.of_view(view), range, &reads)?
+                    .1;
+        }
+        Ok(found.filled * 2 >= labels.num_rows() as u64)
+    }
+
+    fn first_labels(&self) -> Result<Option<RecordBatch>> {
+        let Some(window) = self.spine.windows().next() else { return Ok(None) };
+        let wanted = self.keys.columns(self.spine.schema(), &self.time_column);
+        let Some(labels) = self.spine.read(&window, &wanted)?.next().transpose()? else { return Ok(None) };
+        Ok(Some(labels.slice(0, labels.num_rows().min(LABELS))))
     }
 
     /// Whether a view has a row for any of some labels, even an expired one.

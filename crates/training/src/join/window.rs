@@ -363,8 +363,9 @@ impl WindowJoin<'_> {
 
 impl ViewState {
     fn add(&self, matches: Vec<RunMatches>, found: Found) {
+        let empty = matches.iter().map(RunMatches::empty_labels).sum();
         lock(&self.matches).extend(matches);
-        *lock(&self.found) += found;
+        *lock(&self.found) += Found { empty, ..found };
     }
 }
 

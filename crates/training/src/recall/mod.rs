@@ -22,7 +22,10 @@ use std::{
 
 use arrow::{array::RecordBatch, compute::concat_batches};
 use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
-use lineate_segment::matcher::{SpinePart, Visibility, Winner, match_runs};
+use lineate_segment::{
+    matcher::{SpinePart, Visibility, Winner, match_runs_in},
+    versions::RowOrder,
+};
 use lineate_state::meta::DatasetState;
 use lineate_types::{
     ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
@@ -359,7 +362,7 @@ impl Comparison {
             corrections: pinned.clock_corrections.clone(),
             withdrawals: pinned.withdrawn.get(&plan.view.id).cloned().unwrap_or_default(),
         };
-        match_runs(late_rows.keys(), labels, &visibility)
+        match_runs_in(RowOrder::of(&plan.view), late_rows.keys(), labels, &visibility)
     }
 }
 

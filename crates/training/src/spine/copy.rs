@@ -1,11 +1,11 @@
 //! Copies a stored table, a spine or an output file, without some of its rows.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use arrow::{
     array::{ArrayRef, BooleanArray},
     buffer::BooleanBuffer,
-    compute::filter,
+    compute::{filter, nullif},
     datatypes::FieldRef,
 };
 use lineate_storage::blob::BlobStore;
@@ -25,7 +25,8 @@ pub(crate) struct CopiedTable {
     pub(crate) rows: u64,
 }
 
-/// Copies the marked rows of a table. Row group boundaries are kept. Those that lose nothing are not decoded.
+/// Copies the marked rows of a table. Row group boundaries are kept. Those that lose nothing are not decoded. `cleared` marks the values
+/// that become null, by the name of their column.
 ///
 /// # Errors
 /// The table cannot be read, or the blob cannot be written.
@@ -33,21 +34,25 @@ pub(crate) fn copy_marked(
     blobs: &dyn BlobStore,
     table: &StoredSpine,
     marks: &BooleanBuffer,
+    cleared: &BTreeMap<String, BooleanBuffer>,
 ) -> Result<CopiedTable> {
     let mut copy = TableWriter::new(blobs, table.schema().clone())?;
     let mut first = 0;
     for group in table.windows() {
-        let marks = marks.slice(first, group.len());
+        let (start, marks) = (first, marks.slice(first, group.len()));
         first += group.len();
         if !marks.has_true() {
             continue;
         }
         let mut copied = copy.row_group()?;
         for (column, field) in table.schema().fields().iter().enumerate() {
-            let stored = if marks.has_false() { None } else { table.encoded(&group, column)? };
+            let cleared = cleared.get(field.name()).map(|cleared| cleared.slice(start, group.len()));
+            let cleared = cleared.filter(BooleanBuffer::has_true);
+            let stored =
+                if marks.has_false() || cleared.is_some() { None } else { table.encoded(&group, column)? };
             copied.push(match stored {
                 Some(stored) => stored,
-                None => copy_column(table, &group, column, field, &marks)?,
+                None => copy_column(table, &group, column, field, &marks, cleared.as_ref())?,
             })?;
         }
         copied.finish()?;
@@ -62,6 +67,7 @@ fn copy_column(
     column: usize,
     field: &FieldRef,
     marks: &BooleanBuffer,
+    cleared: Option<&BooleanBuffer>,
 ) -> Result<EncodedColumn> {
     let mut encoder = ColumnEncoder::new(field);
     let mut rows: Range<usize> = 0..0;
@@ -69,7 +75,9 @@ fn copy_column(
         let batch = batch?;
         rows = rows.end..rows.end + batch.num_rows();
         let marks = BooleanArray::new(marks.slice(rows.start, rows.len()), None);
-        let values: ArrayRef = filter(batch.column(0), &marks)?;
+        let cleared =
+            cleared.map(|cleared| nullif(batch.column(0), &cleared.slice(rows.start, rows.len()).into()));
+        let values: ArrayRef = filter(cleared.transpose()?.as_ref().unwrap_or(batch.column(0)), &marks)?;
         if !values.is_empty() {
             encoder.write(&values)?;
         }
@@ -117,7 +125,7 @@ mod tests {
         // The first row group stays, the second one goes, and of the third one a row is left.
         let some = BooleanBuffer::collect_bool(9, |row| row < 3 || row == 7);
         for marks in [some, BooleanBuffer::new_set(9), BooleanBuffer::new_unset(9)] {
-            let copied = copy_marked(&blobs, &table, &marks).expect("copies");
+            let copied = copy_marked(&blobs, &table, &marks, &BTreeMap::new()).expect("copies");
             assert_eq!(copied.rows, marks.count_set_bits() as u64);
             let read = read_table(&blobs, &copied.physical, None, None).expect("opens");
             let read: Vec<RecordBatch> = read.batches.map(|batch| batch.expect("reads")).collect();

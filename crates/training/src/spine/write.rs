@@ -11,7 +11,7 @@ use lineate_intake::{IntakeBatches, unpacked_bytes};
 use lineate_node::{NewBlobs, api::Progress};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
-use lineate_types::{Hash, TimestampUs, limits};
+use lineate_types::{DurationUs, Hash, TimestampUs, limits};
 
 use crate::{
     Result,
@@ -24,6 +24,9 @@ use crate::{
     worker::Worker,
 };
 
+/// A label for the present can be this much later than the snapshot, because its time is from the clock of another machine.
+const CLOCK_SKEW: DurationUs = DurationUs(5_000_000);
+
 /// A spine that was stored.
 pub(crate) struct NewSpine {
     pub(crate) draft: SpineDraft,
@@ -31,6 +34,8 @@ pub(crate) struct NewSpine {
     pub(crate) columns: Vec<(ColumnDraft, Hash)>,
     /// The time of its earliest label.
     pub(crate) earliest: TimestampUs,
+    /// The number of labels that are later than the snapshot.
+    pub(crate) ahead: u64,
     /// The number of labels of erased entities, which are not stored.
     pub(crate) left_out: u64,
     /// The number of labels in each file.
@@ -80,7 +85,8 @@ pub(crate) fn store_spine(
     let keys = KeySets::of(&worker.plan);
     let time = schema.column_with_name(time_column).map(|(position, _)| position);
     let source = LabelSource { batches, erased, split, time_column, left_out: 0, split_rows: [0; 3] };
-    let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time)?;
+    let present = worker.corrections.time_of(worker.snapshot.at()).saturating_add(CLOCK_SKEW);
+    let mut labels = Labels::begin(source, keys.columns(&schema, time_column), time, present)?;
     while labels.next.is_some() {
         let per_thread = columns.len().div_ceil(threads::available()).max(1);
         let consumers = columns.chunks_mut(per_thread).enumerate().map(|(part, columns)| -> Consumer<'_> {
@@ -106,7 +112,7 @@ pub(crate) fn store_spine(
         columns.iter_mut().try_for_each(|column| group.push(column.end_window()?))?;
         group.finish()?;
     }
-    let (earliest, left_out) = (labels.earliest, labels.source.left_out);
+    let (earliest, ahead, left_out) = (labels.earliest, labels.ahead, labels.source.left_out);
     let (file_rows, read_as) = (labels.source.batches.rows_of_files(), labels.source.batches.read_as());
     let split = labels.source.split.as_ref();
     let split = split.map(|split| SplitDraft { rule: split.to_string(), rows: labels.source.split_rows });
@@ -128,7 +134,7 @@ pub(crate) fn store_spine(
         split,
     };
     let columns = columns.into_iter().map(SpineColumn::finish).collect();
-    Ok(NewSpine { draft, columns, earliest, left_out, file_rows, read_as, sorted: sorted? })
+    Ok(NewSpine { draft, columns, earliest, ahead, left_out, file_rows, read_as, sorted: sorted? })
 }
 
 /// Reads labels, without those of erased entities, and splits them.
@@ -167,6 +173,9 @@ struct Labels<'a> {
     time: Option<usize>,
     /// The earliest time so far.
     earliest: TimestampUs,
+    present: TimestampUs,
+    /// The number of labels after `present` so far.
+    ahead: u64,
     /// These columns of the last window that was sent.
     window: Vec<RecordBatch>,
     /// The number of windows so far.
@@ -174,9 +183,14 @@ struct Labels<'a> {
 }
 
 impl<'a> Labels<'a> {
-    fn begin(mut source: LabelSource<'a>, wanted: Vec<usize>, time: Option<usize>) -> Result<Self> {
+    fn begin(
+        mut source: LabelSource<'a>,
+        wanted: Vec<usize>,
+        time: Option<usize>,
+        present: TimestampUs,
+    ) -> Result<Self> {
         let (next, earliest) = (source.next()?, TimestampUs::MAX);
-        Ok(Self { source, next, wanted, time, earliest, window: Vec::new(), windows: 0 })
+        Ok(Self { source, next, wanted, time, earliest, present, ahead: 0, window: Vec::new(), windows: 0 })
     }
 
     /// Sends the labels of the next window, at least one. Calls `on_read` after each batch.
@@ -202,6 +216,8 @@ impl<'a> Labels<'a> {
                 let times = self.time.and_then(|time| batch.columns().get(time)?.as_primitive_opt());
                 let earliest = times.and_then(min::<TimestampMicrosecondType>);
                 self.earliest = earliest.map_or(self.earliest, |time| self.earliest.min(TimestampUs(time)));
+                let is_ahead = |time: &&i64| **time > self.present.0;
+                self.ahead += times.map_or(0, |times| times.values().iter().filter(is_ahead).count()) as u64;
                 self.window.push(batch.project(&self.wanted)?);
                 if !consumers.send(&batch) {
                     break;

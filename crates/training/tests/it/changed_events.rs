@@ -122,9 +122,9 @@ async fn an_erasure_finds_keys_from_features_and_is_named_by_verification() {
     };
     let directory = tempfile::tempdir().expect("a directory");
     let node = bank(&directory).await;
-    // Only the erased events tell that `b` liked this merchant.
+    // Only the erased events tell that `b` liked this merchant. Its label stays, without the value of the merchant.
     erase(&node, "merchant", KeyValue::Int64(2)).await;
-    assert_eq!(rows(&node), ["a,1,,101,101", "c,100,,,101", "d,0,,,"]);
+    assert_eq!(rows(&node), ["a,1,,101,101", "b,10,,101,", "c,100,,,101", "d,0,,,"]);
 
     let labels = "event_timestamp,card_id\n2020-01-01T12:00:00Z,a\n";
     create_named(&node, "later", "fraud", labels, None, None).await.expect("joins");

@@ -415,6 +415,7 @@ impl From<View> for ViewDefinition {
             identity: None,
             computation: None,
             files: None,
+            revision: lineate_types::Revision::FIRST,
         }
     }
 }

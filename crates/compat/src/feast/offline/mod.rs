@@ -64,6 +64,7 @@ impl Command {
         if !cmd.starts_with(b"{") {
             return Ok(None);
         }
+        lineate_service::json_size::check(cmd)?;
         let command: Self = serde_json::from_slice(cmd)
             .map_err(|cause| Error::Invalid(format!("this is not a command of Feast: {cause}")))?;
         Ok(Some(command))

@@ -5,19 +5,24 @@
 //!
 //! Views are not read with SQL, which cannot tell apart the rows of one commit with the same times, and would sort what is stored in order.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch, UInt64Array},
+    array::{Array, ArrayRef, AsArray, RecordBatch, UInt64Array},
     compute::{concat_batches, nullif, partition, take_record_batch},
-    datatypes::{Field, Schema, SchemaRef},
+    datatypes::{Field, Int64Type, Schema, SchemaRef, TimestampMicrosecondType},
     error::ArrowError,
 };
-use lineate_node::{WantedRows, history_schema};
+use lineate_node::{WantedRows, ranked_history_schema};
 use lineate_proto::v1::SqlTicket;
-use lineate_segment::{schema::DELETED_COLUMN, segment::TimeRange};
+use lineate_segment::{
+    Rank,
+    schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ORDINAL_COLUMN},
+    segment::TimeRange,
+    versions::RowOrder,
+};
 use lineate_service::{App, Error, Result, blocking, datasets, sql, streams::RowStream, trace, views};
-use lineate_types::{Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{ClockCorrections, Name, TimestampUs, ViewDefinition, limits};
 
 use super::{Command, EventTimes, quoted, source};
 use crate::feast::name;
@@ -34,16 +39,18 @@ pub(super) enum Versions {
     Latest,
 }
 
-/// Makes the answer from the rows of a view, which come key by key in the order of their ranks. It has the last row of each group.
+/// Makes the answer from the rows of a view, which come key by key in the order of their ranks. It has the greatest row of each group.
 struct LastRows {
-    /// The columns that are read, as positions in [`history_schema`]: those that the rows of a group share, the mark of deletions, and others.
+    /// The columns that are read, as positions in [`ranked_history_schema`]: those that the rows of a group share, the mark of deletions, and others.
     read: Vec<usize>,
     /// How many columns the rows of a group share.
     shared: usize,
     /// For each column of the answer, its position among those that are read, and whether it is a feature.
     answered: Vec<(usize, bool)>,
     schema: SchemaRef,
-    /// The last row so far. Its group may continue in the next batch.
+    /// The positions of the parts of a rank among the columns that are read. `None` if the last row of a group is the greatest.
+    rank: Option<[usize; 4]>,
+    /// The greatest row of the last group so far. That group may continue in the next batch.
     pending: Option<RecordBatch>,
 }
 
@@ -108,11 +115,23 @@ impl LastRows {
             shared.extend(view.created_time.clone());
         }
 
-        let history = history_schema(view);
+        let history = ranked_history_schema(view);
         let position =
             |column: &str| history.index_of(column).expect("invariant: it is a column of the view");
         let mut read: Vec<usize> = shared.iter().map(|column| position(column.as_str())).collect();
         read.push(position(DELETED_COLUMN));
+        let mut also_read = |in_history: usize| {
+            let in_read = read.iter().position(|known| *known == in_history).unwrap_or(read.len());
+            if in_read == read.len() {
+                read.push(in_history);
+            }
+            in_read
+        };
+        let created = view.created_time.as_ref().filter(|_| RowOrder::of(view) == RowOrder::Events);
+        let rank = created.map(|created| {
+            [view.event_time.as_str(), created.as_str(), COMMIT_TIME_COLUMN, ORDINAL_COLUMN]
+                .map(|column| also_read(position(column)))
+        });
         // Feast names no features if a transformation needs all columns.
         let others: Vec<&str> = match command.feature_name_columns.is_empty() {
             true => columns.iter().map(|column| column.in_source).collect(),
@@ -122,10 +141,7 @@ impl LastRows {
         for asked in asked_columns(command, &others) {
             let column = find(asked)?;
             let in_history = position(column.as_str());
-            let in_read = read.iter().position(|known| *known == in_history).unwrap_or(read.len());
-            if in_read == read.len() {
-                read.push(in_history);
-            }
+            let in_read = also_read(in_history);
             if answered.iter().filter(|(known, _)| *known == in_read).count() == NAMES_PER_COLUMN {
                 return Err(Error::Invalid(format!(
                     "more than {NAMES_PER_COLUMN} names stand for the column `{column}` of `{}`; name it once",
@@ -140,6 +156,7 @@ impl LastRows {
             shared: shared.len(),
             answered,
             schema: Arc::new(Schema::new(fields)),
+            rank,
             pending: None,
         })
     }
@@ -155,9 +172,27 @@ impl LastRows {
             true => Some(0..rows.num_rows()).filter(|all| !all.is_empty()).into_iter().collect(),
             false => partition(&shared)?.ranges(),
         };
-        self.pending = groups.pop().map(|group| rows.slice(group.end - 1, 1));
-        let last = UInt64Array::from_iter_values(groups.iter().map(|group| group.end as u64 - 1));
+        self.pending = groups.pop().map(|group| rows.slice(self.greatest(&rows, group), 1));
+        let last =
+            UInt64Array::from_iter_values(groups.into_iter().map(|group| self.greatest(&rows, group) as u64));
         self.answer(&take_record_batch(&rows, &last)?)
+    }
+
+    /// The row of a group that a lookup would choose.
+    fn greatest(&self, rows: &RecordBatch, group: Range<usize>) -> usize {
+        let last = group.end - 1;
+        let Some([event, created, commit, ordinal]) = self.rank else { return last };
+        let [events, created, commits] = [event, created, commit]
+            .map(|column| rows.column(column).as_primitive::<TimestampMicrosecondType>());
+        let ordinals = rows.column(ordinal).as_primitive::<Int64Type>();
+        let rank = |row: usize| Rank {
+            event_time: TimestampUs(events.value(row)),
+            created_time: created.is_valid(row).then(|| TimestampUs(created.value(row))),
+            commit_time: TimestampUs(commits.value(row)),
+            ordinal: ordinals.value(row),
+        };
+        // Commit times are read with their corrections.
+        group.max_by_key(|row| RowOrder::Events.key(rank(*row), &ClockCorrections::default())).unwrap_or(last)
     }
 
     /// Some rows in the columns of the answer.

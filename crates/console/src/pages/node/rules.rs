@@ -1,17 +1,16 @@
 //! What watches a view: its rules, the rows that they hold, and how fresh it must be.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use arrow::array::AsArray;
 use futures::TryStreamExt;
-use lineate_node::{WantedRows, history_schema};
+use lineate_node::history_schema;
 use lineate_proto::{
     status,
     v1::{CheckResult, View, view::Rule},
 };
-use lineate_segment::schema::DELETED_COLUMN;
 use lineate_service::{App, catalog, views::rows};
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition, limits};
+use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
 
 use crate::{
     failure::{Failure, Result},
@@ -33,7 +32,7 @@ struct Held {
     /// The newest version of the view that has them.
     view: ViewDefinition,
     /// Their number, by the rules that they break.
-    rows: BTreeMap<String, i64>,
+    rows: BTreeMap<String, u64>,
 }
 
 impl Watched {
@@ -46,7 +45,12 @@ impl Watched {
         let (last, unchecked) = checks::or_notice("the result of `fresh`", last);
         let freshness = last.into_iter().find(|result| result.check == format!("view:{}", view.name));
         let versions = catalog.held_versions(view).into_iter().cloned().collect();
-        let (held, uncounted) = checks::or_notice("its held rows", Held::count(app, versions).await);
+        let newest = catalog
+            .view_versions(&view.project, &view.name)
+            .into_iter()
+            .rfind(|it| it.keys == view.keys)
+            .unwrap_or(view);
+        let (held, uncounted) = checks::or_notice("its held rows", Held::count(app, newest, versions).await);
         Ok(Self { freshness, held, unread: unchecked.into_iter().chain(uncounted).collect() })
     }
 
@@ -96,8 +100,8 @@ impl Watched {
     pub(super) fn held(&self, of: &View) -> Option<Section> {
         let held = self.held.as_ref()?;
         let ViewDefinition { project, name, .. } = &held.view;
-        let row = |(rules, rows): (&String, &i64)| {
-            vec![Cell::from(words::cut(rules, 200)).or("none"), Cell::number(rows.unsigned_abs())]
+        let row = |(rules, rows): (&String, &u64)| {
+            vec![Cell::from(words::cut(rules, 200)).or("none"), Cell::number(*rows)]
         };
         let table = Table::new(&["Broken rules", "Rows"]).numbers([1]).or("none are held").at_most(20);
         let section = Section::new("Held rows", table.rows(held.rows.iter().map(row)));
@@ -121,38 +125,38 @@ impl Watched {
 
 impl Held {
     /// `versions` are those of the view with held rows, oldest first. None if there are none.
-    async fn count(app: &App, mut versions: Vec<ViewDefinition>) -> Result<Option<Self>> {
+    async fn count(
+        app: &App,
+        of: &ViewDefinition,
+        mut versions: Vec<ViewDefinition>,
+    ) -> Result<Option<Self>> {
         versions.reverse();
         versions.dedup_by_key(|version| version.history);
         let Some(view) = versions.first().cloned() else { return Ok(None) };
         let mut rows = BTreeMap::new();
         for version in versions {
-            add_rows(app, version, &mut rows).await?;
+            add_rows(app, version, of, &mut rows).await?;
         }
-        rows.retain(|_, rows| *rows > 0);
         Ok(Some(Self { view, rows }))
     }
 
     fn all(&self) -> u64 {
-        self.rows.values().map(|rows| rows.unsigned_abs()).sum()
+        self.rows.values().sum()
     }
 }
 
-/// A released row has a tombstone with the same values, which takes it off the count.
-async fn add_rows(app: &App, view: ViewDefinition, counts: &mut BTreeMap<String, i64>) -> Result<()> {
-    let schema = history_schema(&view);
-    let position = |name| schema.index_of(name).map_err(Failure::internal);
-    let columns = [position(BROKEN_RULES)?, position(DELETED_COLUMN)?];
-    let schema = Arc::new(schema.project(&columns).map_err(Failure::internal)?);
-    let opening = rows::converted(app, view, WantedRows::EVERYTHING, schema, move |rows, send| {
-        Ok(rows.read(0..limits::BUCKETS, &columns, None, send)?)
-    });
+async fn add_rows(
+    app: &App,
+    held: ViewDefinition,
+    view: &ViewDefinition,
+    counts: &mut BTreeMap<String, u64>,
+) -> Result<()> {
+    let column = history_schema(&held).index_of(BROKEN_RULES).map_err(Failure::internal)?;
+    let opening = rows::still_held(app, held, view.clone(), column);
     let mut batches = checks::in_time(opening).await?.batches;
     while let Some(batch) = batches.try_next().await.map_err(|failed| Failure(status::to_detail(&failed)))? {
-        let deleted = batch.column(1).as_boolean().values();
-        for (rules, is_deleted) in batch.column(0).as_string::<i32>().iter().zip(deleted) {
-            *counts.entry(rules.unwrap_or_default().to_owned()).or_default() +=
-                if is_deleted { -1 } else { 1 };
+        for rules in batch.column(0).as_string::<i32>() {
+            *counts.entry(rules.unwrap_or_default().to_owned()).or_default() += 1;
         }
     }
     Ok(())

@@ -48,6 +48,7 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         .lead(annotations.description.as_deref().unwrap_or_default())
         .action("Lineage", links::lineage(&subject.title))
         .notices(retired)
+        .notices(service.revision_warning.as_deref().map(|why| Notice::warning(Cell::message(why))))
         .wide(found)
         .main(forms(visit, subject, &service))
         .main(features(subject, &service))

@@ -58,6 +58,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .page(versions.newest(), state.into())
             .lead(annotations.description.as_deref().unwrap_or_default())
             .notices(failed.into_iter().chain(warning.flatten()).chain(unknown))
+            .notices(view.revision_warning.as_deref().map(|why| Notice::warning(Cell::message(why))))
             .notices(watched.notices())
             .figure(if view.events.is_empty() { "Rows" } else { "Events" }, Cell::number(extent.rows))
             .figure("Newest event", age(newest_event))

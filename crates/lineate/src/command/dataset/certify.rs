@@ -15,7 +15,7 @@ use lineate_evidence::archive::{LEAK_SCRIPTS, WINDOWS_SCRIPT};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Outcome, pull, save};
+use super::{Outcome, corrected, pull, save};
 use crate::{
     command::evidence,
     error::Error,
@@ -53,10 +53,15 @@ pub(crate) async fn run(
     let Arguments { name, output: directory } = arguments;
     let started = Instant::now();
     let part = begin(&directory)?;
-    let Dataset { project, name, version, rows, views, .. } = client.show_dataset(&name).await?;
+    let Dataset { project, name, version, rows, views, service, .. } = client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
     let views = views_with_rows(client, &project, views).await?;
     write_evidence(client, &dataset, part.path()).await?;
+    let corrected = corrected::columns(client, &project, &service).await?;
+    if !corrected.is_empty() {
+        let path = part.path().join("corrected.txt");
+        fs::write(&path, corrected.join("\n") + "\n").map_err(|source| unwritten(&path, source))?;
+    }
     pull::into_file(
         client,
         &dataset,
@@ -70,7 +75,7 @@ pub(crate) async fn run(
         save(Receiving::new(rows), OutputFile::new(file, false), &mut Formulas::default()).await?;
     }
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
-    output.report(&Certified { dataset, directory, rows, views, elapsed: started.elapsed() })?;
+    output.report(&Certified { dataset, directory, rows, views, corrected, elapsed: started.elapsed() })?;
     Ok(Outcome::Done)
 }
 
@@ -125,6 +130,7 @@ struct Certified {
     directory: PathBuf,
     rows: u64,
     views: Vec<String>,
+    corrected: Vec<String>,
     elapsed: Duration,
 }
 
@@ -138,11 +144,14 @@ impl Report for Certified {
             self.directory.join("leaks.py").display()
         ));
         page.note(&format!("it needs: pip install {PACKAGES}"));
+        if !self.corrected.is_empty() {
+            page.note(&format!("it lacks the store's corrections to SQL, and names these columns as not recomputed if one matters: {}", self.corrected.join(", ")));
+        }
     }
 
     fn json(&self) -> Value {
-        let Self { dataset, directory, rows, views, .. } = self;
-        json!({"dataset": dataset, "directory": directory.display().to_string(), "rows": rows, "views": views})
+        let Self { dataset, directory, rows, views, corrected, .. } = self;
+        json!({"dataset": dataset, "directory": directory.display().to_string(), "rows": rows, "views": views, "corrected_columns": corrected})
     }
 }
 

@@ -1,6 +1,7 @@
 //! `lineate dataset`.
 
 mod certify;
+mod corrected;
 mod create;
 mod list;
 mod pull;

@@ -85,7 +85,7 @@ fn describe(page: &mut Page, view: &View) {
     if view.skipped_files > 0 {
         let files = number::counted(view.skipped_files, "file");
         page.note(&format!(
-            "{files} would be skipped as already in the view; --again loads such files anyway"
+            "{files} would be skipped as already in the view; unless it has `identity: row`, --again loads such files anyway"
         ));
     }
     if view.changed_values.is_empty() {

@@ -50,6 +50,7 @@ impl PushedFiles {
             .with_file_options(view.file_options(&stated))
             .for_load(inputs.files().len(), move |position| files.open(position))
             .for_pushes()
+            .without_deriving_created_times()
             .allowing_absent_fields(open.allow_absent);
         let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
         let sources = view.sources.iter().flatten().filter(|(column, _)| Some(*column) != derived);
@@ -175,6 +176,7 @@ fn definition(view: v1::View) -> Option<ViewDefinition> {
         identity,
         computation: None,
         files: Some(lineate_proto::file_options(view.file_options.clone()).ok()?),
+        revision: lineate_types::Revision::FIRST,
     })
 }
 

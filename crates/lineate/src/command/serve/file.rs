@@ -1,4 +1,6 @@
 //! The configuration file of a server: YAML, every setting optional, none unknown.
+//!
+//! The comments of the fields are the text of `docs/reference/settings.md`.
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, path::PathBuf};
 
@@ -8,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::size::ByteSize;
-use crate::error::Error;
+use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
@@ -41,98 +43,164 @@ const TELEMETRY: [&str; 3] = ["endpoint", "log", "log_format"];
 
 /// The settings of a configuration file.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Settings"))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct File {
+    /// The directory of the store, relative to the server's working directory. It is created if it is missing. Name it here, in
+    /// `--data-dir` or in `LINEATE_DATA_DIR`.
     pub(super) data_dir: Option<PathBuf>,
+    /// Address and port; port 0 picks a free port and prints it. It can also be a Unix socket. Default: `127.0.0.1:7401`.
     pub(super) listen: Option<Listen>,
+    /// Address and port for Redis clients; `--resp` alone means `127.0.0.1:7403`. It can also be a Unix socket.
     pub(super) resp: Option<Listen>,
+    /// Allows an address that other machines can reach without TLS, where everyone gets in until access is granted. Default: `false`.
     pub(super) insecure: Option<bool>,
+    /// Host names by which clients reach the server before the first grant. In `LINEATE_ALLOWED_HOSTS`, commas separate them.
     pub(super) allowed_hosts: Vec<Host>,
+    /// Has no effect.
+    #[cfg_attr(test, schemars(extend("deprecated" = true)))]
     pub(super) shards: Option<u16>,
+    /// Certificates.
     pub(super) tls: Tls,
+    /// Memory for the rows from which lookups are answered: about 550 bytes for an entity with 50 numbers, and the process takes more. If
+    /// it is too small, lookups read segments, which is slower. Default: `256MiB`.
     pub(super) cache_bytes: Option<ByteSize>,
+    /// Size of the Raft log at which the state is written as a checkpoint and the log is truncated; at least `512KiB`. If the state
+    /// itself is larger, the log may grow to that size. While another node of a cluster is far behind and catches up, it may grow to
+    /// eight times as much. Default: `256MiB`.
     pub(super) log_bytes: Option<ByteSize>,
+    /// How long the log and dropped files are kept for the next backup; `0s` keeps none. Choose more than the time between two backups.
+    /// Default: `1d`.
     pub(super) keep_for_backups: Option<Wait>,
+    /// Limits and timeouts of connections.
     pub(super) bounds: Bounds,
+    /// The cluster that this server is a node of.
     pub(super) cluster: Cluster,
+    /// Keys that sign the ledger and backups.
     pub(super) signing: Signing,
+    /// An object store for old files.
     pub(super) objects: Objects,
+    /// Logs, traces and metrics.
     pub(super) telemetry: Telemetry,
+    /// Webhooks that are told when the result of a check changes.
     pub(super) alerts: Vec<Alert>,
 }
 
 /// An item of `alerts`.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Alert {
+    /// The address to which alerts are posted.
     pub(super) url: String,
+    /// A file with the secret that signs them.
     pub(super) secret_file: PathBuf,
+    /// The projects whose alerts are sent. Default: all.
     #[serde(default)]
     pub(super) projects: Vec<String>,
 }
 
 /// The section `tls`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Tls {
+    /// The certificate of the server, in PEM, followed by those of intermediate authorities. With it the ports take only TLS (1.3). The
+    /// three files are read again when they change, without a restart.
     pub(super) certificate: Option<PathBuf>,
+    /// The private key of the certificate.
     pub(super) key: Option<PathBuf>,
+    /// The authority that signs the certificates of clients; without it, clients are not asked for one.
     pub(super) authority: Option<PathBuf>,
 }
 
 /// The section `bounds`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Bounds {
+    /// Concurrent connections. The default is also the maximum, and open files may allow fewer. Excess connections are closed. Default:
+    /// 4,096.
     pub(super) connections: Option<usize>,
+    /// How long a connection may stay open without a request. Default: `10m`.
     pub(super) idle_timeout: Option<Wait>,
+    /// How long a client may stop reading a training set before the stream fails with an error, or the answers to RESP commands before
+    /// the connection is closed. Default: `60s`.
     pub(super) send_timeout: Option<Wait>,
+    /// How long a query in SQL may take, with the time in which its client reads the result. Default: `1h`.
     pub(super) query_timeout: Option<Wait>,
+    /// How long requests in flight may take to finish during shutdown. Default: `20s`.
     pub(super) drain_timeout: Option<Wait>,
 }
 
 /// The section `cluster`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Cluster {
+    /// The number of this server in its cluster; without it the store is not a cluster.
     pub(super) node: Option<u16>,
+    /// Where each node listens for the others: `{1: "10.0.0.1:7402", 2: "10.0.0.2:7402"}`.
     pub(super) nodes: BTreeMap<u16, String>,
+    /// Where this node listens for the others, if `nodes` has a name instead of an IP address. Default: its address in `nodes`.
     pub(super) listen: Option<SocketAddr>,
+    /// On how many nodes each large file is kept: at least 2, and the same on all nodes. Default: `3`.
     pub(super) copies: Option<usize>,
+    /// Whether other nodes match labels with the segments that this one lacks. If not, it reads them over the network. Default: `true`.
     pub(super) remote_joins: Option<bool>,
+    /// Experimental: whether other nodes match a share of the labels even if this one has the segments, which can help if each has its
+    /// own machine. Default: `false`.
     pub(super) spread_joins: bool,
+    /// How long a leader may be silent before another is elected: up to `30s`, and the same on all nodes. Raise it if busy machines cause
+    /// needless elections; writes pause that much longer when a leader dies. Its variable is `LINEATE_ELECTION_TIMEOUT`. Default: `1s`.
     pub(super) election_timeout: Option<Wait>,
 }
 
 /// The section `signing`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Signing {
+    /// Ed25519 keys in PEM that sign checkpoints of the ledger. The first one is used. Commands with `--data-dir` read
+    /// `LINEATE_SIGNING_KEY`, too.
     pub(super) keys: Vec<PathBuf>,
+    /// A shell command that signs for a file with a public key, for a KMS or an HSM. Its variable is `LINEATE_SIGNING_COMMAND`.
     pub(super) command: Option<String>,
+    /// A directory for the last signed checkpoint, if that of the key cannot be written. It must not be part of a backup. Default: the
+    /// directory of the first key.
     pub(super) last_signed: Option<PathBuf>,
 }
 
 /// The section `objects`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Objects {
+    /// Where old files move, such as `s3://bucket/lineate`. Commands with `--data-dir` read moved files if `LINEATE_OBJECTS` is set, but
+    /// move none.
     pub(super) url: Option<String>,
+    /// How long ago everything in a file must have been written before it is moved. Default: `30d`.
     pub(super) after: Option<Wait>,
+    /// Disk space for caching moved files. It is freed when the disk is nearly full. Default: `1GiB`.
     pub(super) cache_bytes: Option<ByteSize>,
 }
 
 /// The section `telemetry`.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Telemetry {
+    /// Collector for traces and metrics: OTLP over gRPC, `http://host:4317`.
     pub(super) endpoint: Option<String>,
+    /// Log filter for standard error: `warn`, `lineate_node=debug,info`. Default: `info`.
     pub(super) log: Option<String>,
+    /// `text` or `json`. Default: `text`.
     pub(super) log_format: Option<String>,
 }
 
 /// An address to listen on.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "String"))]
 #[serde(try_from = "String")]
 pub(super) struct Listen(pub(super) ListenAddress);
 
@@ -146,6 +214,7 @@ impl TryFrom<String> for Listen {
 
 /// A name by which clients may reach the server.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "String"))]
 #[serde(try_from = "String")]
 pub(super) struct Host(pub(super) AllowedHost);
 
@@ -159,6 +228,7 @@ impl TryFrom<String> for Host {
 
 /// A time to wait, as `90s` or `10m`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline, with = "String"))]
 #[serde(try_from = "String")]
 pub(super) struct Wait(pub(super) DurationUs);
 
@@ -201,7 +271,15 @@ fn parse(text: &str) -> Result<File, String> {
             check(section, inner.keys(), known)?;
         }
     }
-    serde_saphyr::from_str(text).map_err(|cause| cause.to_string())
+    let file: File = serde_saphyr::from_str(text).map_err(|cause| cause.to_string())?;
+    paths(&file).try_for_each(local_path::check)?;
+    Ok(file)
+}
+
+/// The settings that name files or directories.
+fn paths(File { data_dir, tls, signing, alerts, .. }: &File) -> impl Iterator<Item = &PathBuf> {
+    let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
+    single.into_iter().flatten().chain(&signing.keys).chain(alerts.iter().map(|alert| &alert.secret_file))
 }
 
 /// Rejects an unknown setting and suggests the nearest one.
@@ -223,7 +301,33 @@ fn wrong(path: &Path, why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
+
+    use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
+
     use super::*;
+
+    impl JsonSchema for ByteSize {
+        fn inline_schema() -> bool {
+            true
+        }
+
+        fn schema_name() -> Cow<'static, str> {
+            "ByteSize".into()
+        }
+
+        fn json_schema(_: &mut SchemaGenerator) -> Schema {
+            json_schema!({"type": ["string", "integer"]})
+        }
+    }
+
+    #[test]
+    fn the_schema_of_settings_is_current() {
+        let schema = SchemaSettings::draft07().into_generator().into_root_schema_for::<File>();
+        let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
+        let path = Path::new(&package).join("../../schemas/settings.json");
+        expect_test::expect_file![path].assert_eq(&format!("{:#}\n", schema.as_value()));
+    }
 
     #[test]
     fn an_unknown_setting_is_answered_with_the_nearest() {

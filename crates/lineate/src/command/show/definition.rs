@@ -144,6 +144,7 @@ fn show_view(page: &mut Page, view: &View) {
         ),
     ];
     page.facts(facts.into_iter().chain(beside(view.annotations.as_ref(), &view.record)));
+    warn(page, view.revision_warning.as_deref());
     page.gap();
     let said = view.annotations.as_ref();
     let mut table = match view.aggregates.is_empty() {
@@ -167,6 +168,13 @@ fn show_view(page: &mut Page, view: &View) {
     }
 }
 
+fn warn(page: &mut Page, warning: Option<&str>) {
+    if let Some(warning) = warning {
+        page.gap();
+        page.line(&format!("warning: {warning}"));
+    }
+}
+
 fn schedule(view: &View) -> Option<String> {
     let since = view.refresh_since_us.map(|since| format!(" since {}", number::time(since)));
     Some(format!("every {}{}", duration(view.refresh_every_us?), since.unwrap_or_default()))
@@ -187,6 +195,7 @@ fn show_service(page: &mut Page, service: &Service) {
     });
     let facts = [("keys", columns(&service.keys)), ("requests have", request.collect::<Vec<_>>().join(", "))];
     page.facts(facts.into_iter().chain(beside(service.annotations.as_ref(), &service.record)));
+    warn(page, service.revision_warning.as_deref());
     page.gap();
     let mut table = described_table(&["COLUMN", "TYPE", "FROM", "BY", "DESCRIPTION"], said);
     for feature in &service.features {
@@ -289,6 +298,8 @@ fn view_document(view: &View) -> Value {
         "names_in_data": view.sources,
         "files": view.file_options.as_ref().map(files_document),
         "record": view.record,
+        "revision": view.revision.max(1),
+        "revision_warning": view.revision_warning,
     });
     annotated(document, view.annotations.as_ref())
 }
@@ -337,6 +348,8 @@ fn service_document(service: &Service) -> Value {
         "features": features,
         "record": service.record,
         "retired": service.retired,
+        "revision": service.revision.max(1),
+        "revision_warning": service.revision_warning,
     });
     annotated(document, service.annotations.as_ref())
 }

@@ -45,7 +45,8 @@ Examples:
   lineate sql --file report.sql --output report.parquet
   lineate sql                                            a prompt for statements
 
-Tables are views (`weather`), their whole histories (`weather__history`), training sets (`delays__dataset`), and \
+Tables are views (`weather`), their whole histories (`weather__history`), each event once (`sales__events`), \
+training sets (`delays__dataset`), and \
 what is in the schema `system`. Those of another project are written `project.table`. `--format json` prints one \
 object a line. Ctrl-C also ends the query on the server.";
 

@@ -86,9 +86,39 @@ checks:
 }
 
 #[test]
-fn the_definitions_of_the_guide_apply_and_are_then_unchanged() {
-    let definitions =
-        GUIDE.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).expect("an example");
+fn rules_checks_and_monitors_apply_and_are_then_unchanged() {
+    let definitions = "project: shop
+entities: [{name: customer, keys: [{name: customer_id, type: int64}]}]
+views:
+  - name: sales
+    entity: customer
+    event_time: date
+    features: [{name: amount, type: float64}, {name: items, type: int64}]
+    fresh: 2h
+    rules:
+      - {name: positive, check: amount >= 0, else: reject}
+      - {name: plausible, check: items BETWEEN 1 AND 500, else: hold}
+      - {name: priced, check: amount IS NOT NULL}
+checks:
+  - name: enough_customers
+    every: 1h
+    fails: SELECT 1 FROM sales HAVING count(*) < 1000
+monitors:
+  - model: churn@production
+    window: 1d
+    max_age: 90d
+    limits: {sales__items: 0.3}
+    ignore: [sales__amount]
+    labels: SELECT prediction_id, churned AS label FROM outcomes__history
+    labels_after: 30d
+    expect: [auc >= 0.70]
+    gate:
+      test: holdout@v1
+      label: churned
+      expect: [auc >= 0.72, brier <= current.brier + 0.005]
+      slices: [region]
+      uses: 20
+";
     let place = Place::new();
     apply(&place, definitions);
     let before = place.json("ledger checkpoint");

@@ -192,10 +192,10 @@ fn a_release_keeps_the_order_in_which_rows_were_written() {
     load(&place, &["900"]);
     load(&place, &["9"]);
     assert_eq!(released(&place, &shop(950)), "9");
-    // Which of these two came last is not recorded, so the held one is neither released nor dropped.
     load(&place, &["5", "999"]);
-    assert_eq!(released(&place, &shop(1_000)), "5");
-    assert_eq!(amounts(&place).1, "999");
+    assert_eq!(released(&place, &shop(1_000)), "999");
+    load(&place, &["1001", "4"]);
+    assert_eq!(released(&place, &shop(2_000)), "4");
 }
 
 #[test]

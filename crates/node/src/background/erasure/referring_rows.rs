@@ -12,6 +12,7 @@ use lineate_segment::{
     matcher::Visibility,
     run::{KeyRef, RowSource, UnsortedRun, WantedTimes},
     segment::SegmentInfo,
+    versions::RowOrder,
 };
 use lineate_state::rows::ErasedKey;
 use lineate_types::{Bucket, HistoryId, TimestampUs, ViewDefinition};
@@ -35,6 +36,8 @@ pub struct ReferringRows {
     referring: RanksByKey,
     /// The other rows of these keys, except tombstones.
     others: RanksByKey,
+    /// Their other tombstones.
+    tombstones: RanksByKey,
 }
 
 impl WantedReferences {
@@ -139,9 +142,11 @@ impl ReferringRows {
         let keys = run.keys_for(&wanted, WantedTimes::All)?;
         for (position, key) in keys.keys().iter().enumerate() {
             let Some(referring) = self.referring.get(key.bytes) else { continue };
-            let ranks = keys.rows_of(position).filter(|entry| !keys.is_deleted(*entry));
-            let others = ranks.map(|entry| keys.rank(entry)).filter(|rank| !referring.contains(rank));
-            self.others.entry(key.bytes.to_vec()).or_default().extend(others);
+            for (is_deleted, found) in [(false, &mut self.others), (true, &mut self.tombstones)] {
+                let entries = keys.rows_of(position).filter(|entry| keys.is_deleted(*entry) == is_deleted);
+                let ranks = entries.map(|entry| keys.rank(entry)).filter(|rank| !referring.contains(rank));
+                found.entry(key.bytes.to_vec()).or_default().extend(ranks);
+            }
         }
         Ok(())
     }
@@ -151,7 +156,18 @@ impl ReferringRows {
         self.referring.is_empty()
     }
 
-    /// Whether a label with a key of the view is about a wanted entity: all rows of the key refer to one, or the row that wins at the
+    /// Whether the row that wins for a key at a time refers to a wanted entity.
+    #[doc(hidden)]
+    pub fn has_winner(&self, key: &[u8], at: TimestampUs, visibility: &Visibility, order: RowOrder) -> bool {
+        let winner = |of: &RanksByKey| {
+            let visible = of.get(key)?.iter().rev().filter(|rank| visibility.admits(rank, at));
+            let clock = &visibility.corrections;
+            order.descending(visible, clock, |rank| **rank).next().map(|rank| order.key(*rank, clock))
+        };
+        winner(&self.referring) > winner(&self.others).max(winner(&self.tombstones))
+    }
+
+    /// Whether a label with the id of a prediction is about a wanted entity: all rows of the key refer to one, or the row that wins at the
     /// time of the label does.
     pub fn has_label(&self, key: &[u8], at: TimestampUs, visibility: &Visibility) -> bool {
         let Some(referring) = self.referring.get(key) else { return false };

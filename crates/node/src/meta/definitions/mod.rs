@@ -1,6 +1,7 @@
 //! Applies definition files.
 
 pub(super) mod annotations;
+pub(super) mod engine;
 mod identity;
 mod new_copies;
 mod old_rows;
@@ -8,36 +9,27 @@ mod serving_memory;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_replica::{Cancellation, Replica, expressions};
+use lineate_replica::{Cancellation, Replica};
 use lineate_state::{
     Refusal,
     catalog::{
-        AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, Resolved, authored, watches::WatchChange,
+        AlsoWritten, Change, ChangedAnswers, MovedWrites, Plan, Resolved, Revising, authored,
+        watches::WatchChange,
     },
     command::{Command, Define, Reply},
+    level::Level,
 };
-use lineate_types::{DataType, HistoryId, Name, Requester, ServiceDefinition};
+use lineate_types::{HistoryId, Name, Requester, ServiceDefinition};
 
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
 use crate::{
     Error, Result,
-    api::{Answered, DefinitionChanges, OldRows, OnProgress},
+    api::{Answered, DefinitionChanges, Intent, OldRows, OnProgress},
     work::copy_fills::CopyFills,
 };
 
 /// How often a plan is made before giving up, if the catalog changes in the meantime.
 const ATTEMPTS: usize = 3;
-
-/// What to do with a plan.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Intent {
-    /// Only return it.
-    Plan,
-    /// Apply it if no live service changes its answers, and no rows are removed.
-    Apply,
-    /// Apply it, whatever it changes, if it was made at this version of the catalog.
-    ApplyConfirmed(u64),
-}
 
 /// What a definition file changes.
 struct Planned {
@@ -59,6 +51,7 @@ pub(crate) struct Applying {
     pub(crate) requester: Requester,
     pub(crate) file: Arc<authored::Definitions>,
     pub(crate) intent: Intent,
+    pub(crate) revising: Revising,
     pub(crate) progress: OnProgress,
 }
 
@@ -139,8 +132,11 @@ impl Applying {
             checked.map_err(|cause| Error::Invalid(format!("view `{}`: files: {cause}", view.name)))?;
         }
         let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());
-        let (intent, cache_bytes) = (self.intent, self.cache_bytes);
-        tokio::task::spawn_blocking(move || planned(&replica, &file, intent, cache_bytes, &progress)).await?
+        let (intent, revising, cache_bytes) = (self.intent, self.revising, self.cache_bytes);
+        tokio::task::spawn_blocking(move || {
+            planned(&replica, &file, intent, revising, cache_bytes, &progress)
+        })
+        .await?
     }
 
     /// Applies a whole plan.
@@ -269,14 +265,14 @@ fn planned(
     replica: &Replica,
     file: &authored::Definitions,
     intent: Intent,
+    revising: Revising,
     cache_bytes: u64,
     progress: &OnProgress,
 ) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
-    let check =
-        |text: &str, columns: &[(String, DataType)]| expressions::check(replica.expressions, text, columns);
-    let mut plan = catalog.plan_with(file, &check)?;
+    let level = replica.meta().level();
+    let mut plan = catalog.plan_revising(file, &engine::Engine(replica.expressions), revising)?;
     for view in &plan.resolved.views {
         identity::check(replica, &catalog, view)?;
         let name = view.to_string();
@@ -293,6 +289,18 @@ fn planned(
         let is_moved = |change: &&mut Change| change.what == "view" && change.name == moved.to;
         if let Some(change) = plan.changes.iter_mut().find(is_moved) {
             change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
+            if rows.history(moved.from_history).is_some() {
+                change
+                    .breaks
+                    .extend(catalog.effects_on_derived_views(moved.from_history, &plan.resolved.views));
+                let is_read = moved.also.iter().any(|also| also.history == moved.from_history);
+                if level < Level::REVISIONS && is_read && !catalog.is_served_directly(moved.from_history) {
+                    change.breaks.push(format!(
+                        "but {} misses the rows that are written until all nodes run this release; upgrade them first",
+                        moved.from
+                    ));
+                }
+            }
         }
     }
     drop(rows);

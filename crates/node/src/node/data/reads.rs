@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use lineate_bulk::HeldRows;
 use lineate_replica::{
     Cancellation,
-    read::{RowRange, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
+    read::{RowRange, ServicePlan, Snapshot, ViewRows, WantedRows, count_rows, count_rows_without},
 };
 use lineate_segment::segment::ReadCounts;
 use lineate_types::{HistoryId, TimestampUs, ViewDefinition, Withdrawals};
@@ -22,6 +23,13 @@ pub struct ReadsHandle<'a> {
 }
 
 impl ReadsHandle<'_> {
+    /// Resolves a plan again, so that it counts only the failed expressions of one caller.
+    #[doc(hidden)]
+    pub fn unshared_plan(self, shared: &ServicePlan) -> Result<Arc<ServicePlan>> {
+        let replica = &self.node.inner.replica;
+        Ok(Arc::new(ServicePlan::of(replica.meta().catalog(), &shared.service, replica.expressions)?))
+    }
+
     /// Returns a snapshot of some histories at a commit time, or at the current time if `at` is `None`. Seals their
     /// streamed rows up to that time first, so that the lineage of what is read is recorded. That of a copy of events is recorded
     /// for its original, which is sealed with it.
@@ -72,6 +80,21 @@ impl ReadsHandle<'_> {
     ) -> Result<ViewRows> {
         let replica = self.node.inner.replica.clone();
         tokio::task::spawn_blocking(move || ViewRows::open(&replica, view, up_to, wanted, &reads)).await?
+    }
+
+    /// Opens the rows that `held` has for a view, up to a time as in [`Self::open_rows`].
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged.
+    #[doc(hidden)]
+    pub async fn open_held(
+        self,
+        held: ViewDefinition,
+        view: ViewDefinition,
+        up_to: TimestampUs,
+    ) -> Result<HeldRows> {
+        let replica = self.node.inner.replica.clone();
+        tokio::task::spawn_blocking(move || HeldRows::open(&replica, &held, &view, up_to)).await?
     }
 
     /// Opens all versions of the rows that were committed within the time of a range. It must end as in [`Self::open_rows`].

@@ -1,5 +1,7 @@
 //! Writes rows. A retried request of a session takes effect only once and gets the same answer.
 
+use std::sync::Arc;
+
 use lineate_replica::Cancellation;
 use lineate_state::{
     catalog::watches::holds_rows_of,
@@ -15,7 +17,8 @@ use crate::{
     api::{Filled, FilledValues, LoadReport, LoadRequest, LoadWithOptions, OnProgress, PlannedLoad, Reading},
     node::{Inner, Node},
     write::{
-        self, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions, WithdrawRequest,
+        self, CopyGuard, Pusher, Receiver, RecentNotices, UploadSink, Uploads, ValueFill, Versions,
+        WithdrawRequest,
     },
 };
 
@@ -139,10 +142,18 @@ impl<'a> WritesHandle<'a> {
         let request = request.into();
         let progress = self.listed("fill", &request, progress);
         let fill = ValueFill::new(self.node.inner.replica.clone(), self.uploads(), request, progress).await?;
-        let up_to = self.node.reads().snapshot(None, &[fill.history()]).await?.at();
-        let (node, requester) = (self.node.clone(), Requester::from(principal));
+        let Inner { replica, pauses, .. } = self.node.inner.as_ref();
+        let mut guard = CopyGuard::new(replica, pauses, principal, fill.view(), fill.view());
+        let (node, requester, fill) = (self.node.clone(), Requester::from(principal), Arc::new(fill));
         let filling = |cancellation: Cancellation| async move {
-            fill.run(&node.inner.notices, &requester, up_to, &cancellation).await
+            loop {
+                let up_to = node.reads().snapshot(None, &[fill.view().history]).await?.at();
+                let outcome =
+                    fill.run(&mut guard, &node.inner.notices, &requester, up_to, &cancellation).await;
+                if let Some(filled) = guard.settle(outcome)? {
+                    return Ok::<_, Error>(filled);
+                }
+            }
         };
         self.node.tasks().work(filling).await
     }
@@ -188,19 +199,20 @@ impl<'a> WritesHandle<'a> {
             let rules = self.node.inner.replica.rules_of(&to)?;
             let held = rules.as_ref().and_then(|rules| rules.held_view()).map(|held| held.history);
             let histories: Vec<_> = [from.history, to.history].into_iter().chain(held).collect();
-            let snapshot = self.node.reads().snapshot(None, &histories).await?;
             let is_release = holds_rows_of(&from) == Some(to.name.as_str());
-            let versions = Versions { from, to: to.clone() };
-            let (node, principal, progress) = (self.node.clone(), principal.clone(), progress.clone());
-            let copying = |cancellation: Cancellation| async move {
-                let replica = &node.inner.replica;
-                match is_release {
-                    true => {
-                        write::release(replica, &principal, versions, snapshot.at(), &progress, &cancellation)
-                            .await
-                    }
-                    false => {
-                        write::fill(replica, &principal, versions, snapshot, &progress, &cancellation).await
+            let Inner { replica, pauses, .. } = self.node.inner.as_ref();
+            let mut guard = CopyGuard::new(replica, pauses, principal, &from, &to);
+            let (node, to, progress) = (self.node.clone(), to.clone(), progress.clone());
+            let copying = |stop: Cancellation| async move {
+                loop {
+                    let snapshot = node.reads().snapshot(None, &histories).await?;
+                    let versions = Versions { from: from.clone(), to: to.clone() };
+                    let outcome = match is_release {
+                        true => write::release(&mut guard, versions, snapshot.at(), &progress, &stop).await,
+                        false => write::fill(&mut guard, versions, snapshot, &progress, &stop).await,
+                    };
+                    if let Some(done) = guard.settle(outcome)? {
+                        return Ok::<_, Error>(done);
                     }
                 }
             };
@@ -243,10 +255,10 @@ impl<'a> WritesHandle<'a> {
 
     /// Writes rows of a view version.
     pub fn pusher(self, principal: &Principal, view: &ViewDefinition) -> Pusher {
-        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let receiver = Receiver { view: view.clone(), earlier: None, second_keys: Vec::new() };
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
-        Pusher::new(replica.clone(), fair_queue, principal.clone(), vec![receiver], &reading)
+        Pusher::new(replica.clone(), fair_queue, pauses.clone(), principal.clone(), vec![receiver], &reading)
     }
 
     /// Writes rows of a view. If no version is named, those go to the newest one, and to earlier versions that a service still
@@ -261,8 +273,15 @@ impl<'a> WritesHandle<'a> {
         view: &VersionedName,
         reading: &Reading,
     ) -> Result<Pusher> {
-        let Inner { replica, fair_queue, .. } = self.node.inner.as_ref();
+        let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let receivers = write::receivers(replica, project, view)?;
-        Ok(Pusher::new(replica.clone(), fair_queue.clone(), principal.clone(), receivers, reading))
+        Ok(Pusher::new(
+            replica.clone(),
+            fair_queue.clone(),
+            pauses.clone(),
+            principal.clone(),
+            receivers,
+            reading,
+        ))
     }
 }

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use lineate_replica::read::ServicePlan;
-use lineate_state::catalog::authored;
-use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
+use lineate_state::{
+    catalog::{ExpressionEngine, Revising, authored},
+    level::Level,
+};
+use lineate_types::{Name, NodeKind, NodeRef, Requester, Revision, VersionedName};
 
 use crate::{
-    Result,
-    api::{DefinitionChanges, OnProgress, Progress},
-    meta::{self, Annotations, Applying, Intent, Removable, RemovedNodes, RetiredServices, Scope},
+    Error, Result,
+    api::{DefinitionChanges, Intent, OnProgress, Progress},
+    meta::{self, Annotations, Applying, Removable, RemovedNodes, RetiredServices, Scope},
     node::Node,
 };
 
@@ -77,6 +80,24 @@ impl DefinitionsHandle<'_> {
     ) -> Result<DefinitionChanges> {
         let intent = Intent::ApplyConfirmed(catalog_version);
         self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
+    }
+
+    /// Returns how a request chooses revisions. While a node of the cluster cannot read the latest one, new names get the first, and an
+    /// upgrade is refused. Internal.
+    #[doc(hidden)]
+    pub async fn revising(self, upgrade: bool) -> Result<Revising> {
+        let latest = match self.node.inner.replica.require_level(Level::REVISIONS).await {
+            Ok(()) => Revision::LATEST,
+            Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => Revision::FIRST,
+            Err(error) => return Err(error),
+        };
+        Ok(Revising { latest, upgrade })
+    }
+
+    /// What reviews the expressions of definitions. Internal.
+    #[doc(hidden)]
+    pub fn expression_engine(self) -> impl ExpressionEngine + use<> {
+        meta::Engine(self.node.inner.replica.expressions)
     }
 
     /// Sets the project of names that are given without one.
@@ -237,7 +258,21 @@ impl DefinitionsHandle<'_> {
         intent: Intent,
         progress: OnProgress,
     ) -> Result<DefinitionChanges> {
+        self.apply_revising(requester, file, intent, self.revising(false).await?, progress).await
+    }
+
+    /// Plans or applies a definition file. Internal.
+    #[doc(hidden)]
+    pub async fn apply_revising(
+        self,
+        requester: Requester,
+        file: authored::Definitions,
+        intent: Intent,
+        revising: Revising,
+        progress: OnProgress,
+    ) -> Result<DefinitionChanges> {
         let applying = Applying {
+            revising,
             replica: self.node.inner.replica.clone(),
             fills: self.node.inner.background.copy_filler.fills.clone(),
             cache_bytes: self.node.lookups().cache_stats().capacity_bytes,

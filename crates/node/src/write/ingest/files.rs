@@ -35,7 +35,7 @@ pub(super) struct LoadedRows {
     pub(super) source_rows: Vec<u64>,
     /// The number of further rows in each file, which are held.
     pub(super) held_rows: Vec<u64>,
-    /// Which rows of all files the rules have stopped. `None` if they hold none.
+    /// Which rows of all files the rules have stopped. `None` if there are no rules.
     pub(super) stopped: Option<BooleanBuffer>,
     /// How each file was read.
     pub(super) read_as: Vec<Option<Vec<(String, String)>>>,
@@ -122,7 +122,7 @@ impl Files<'_> {
         if view.identity.as_ref().is_none_or(|identity| *identity == EventIdentity::Columns(Vec::new())) {
             notices.extend(replaced_rows(replaced));
         }
-        let stopped = may_hold.then(|| stopped.finish());
+        let stopped = rules.is_some().then(|| stopped.finish());
         Ok(LoadedRows { source_rows, held_rows, stopped, read_as, logical: hasher.finish(), notices })
     }
 }

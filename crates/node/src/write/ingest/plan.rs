@@ -4,7 +4,7 @@ use lineate_replica::{Cancellation, Replica, read::changed_values};
 use lineate_state::catalog::Catalog;
 use lineate_types::{Requester, ViewDefinition};
 
-use super::{Loading, Segments, Sources, Stopped, asked_for};
+use super::{Loading, Segments, Sources, Stopped, asked_for, recognise};
 use crate::{
     Result,
     api::{Freshness, LoadWithOptions, OnProgress, PlannedLoad, Progress},
@@ -31,12 +31,16 @@ pub(crate) async fn plan(
     let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
     let sources = Sources::of(replica, request, &asked_for(&receivers)?.view, taken).await?;
+    let (sources, assumed) = recognise(replica, sources, request, &receivers, None, cancellation).await?;
     let erased = replica.erased_keys().await?;
     let loading =
         Loading { replica, notices, requester, request, replaced: None, run, erased, progress, cancellation };
     let (mut planned, mut stopped) = (Vec::with_capacity(receivers.len()), None);
     for receiver in &receivers {
         planned.push(loading.plan(receiver, &sources, &mut stopped).await?);
+    }
+    if let Some(first) = planned.first_mut() {
+        first.notices.extend(assumed);
     }
     Ok(planned)
 }

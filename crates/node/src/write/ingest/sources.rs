@@ -4,20 +4,20 @@ use std::sync::Arc;
 
 use lineate_intake::{ForeignFile, Intake, Reading};
 use lineate_replica::Replica;
-use lineate_state::{command::SourceDraft, level::Level, meta::Meta};
+use lineate_state::{command::SourceDraft, level::Level};
 use lineate_types::{FileOptions, Hash, Name, ViewDefinition, limits};
 
 use crate::{
     Error, Result,
     api::{LoadFile, LoadWithOptions, UploadInfo},
-    write::{Upload, known_files::replaces_its_rows},
+    write::{Upload, earlier_version::calendar_of},
 };
 
 /// The context of the hash that identifies a file with values in its path (`docs/formats/state.md`).
 const IDENTITY_DOMAIN: &str = "lineate 2026 partitioned file v1";
 
 /// The stored columns that come from the path of a file, with their values.
-type PathValues = Vec<(Name, Option<String>)>;
+pub(super) type PathValues = Vec<(Name, Option<String>)>;
 
 /// A file to load.
 #[derive(Clone)]
@@ -25,8 +25,9 @@ pub(super) struct Source {
     pub(super) path: String,
     pub(super) upload: Arc<Upload>,
     format: &'static str,
-    /// What loads know it by: the hash of its bytes, and of the values in its path if the view takes any.
+    /// What loads know it by: the hash of its bytes, and of the values in its path if the view takes any. Recognising it can change that.
     pub(super) identity: Hash,
+    pub(super) values: PathValues,
 }
 
 /// All files of a request.
@@ -35,6 +36,7 @@ pub(super) struct Sources {
     pub(super) files: Arc<[Source]>,
     /// Those of the request and of the version that it names. Earlier versions use them too, so that all get the same values.
     options: FileOptions,
+    replica: Replica,
 }
 
 impl Sources {
@@ -61,17 +63,17 @@ impl Sources {
         let options = view.file_options(&request.options);
         let intake =
             Intake::new(view).with_reading(request.reading.clone()).with_file_options(options.clone());
-        let (node, requested, view) = (replica.clone(), request.files.clone(), view.clone());
+        let (requested, view) = (request.files.clone(), view.clone());
         let opening = tokio::task::spawn_blocking(move || {
             let files = requested.into_iter().zip(taken);
-            files.map(|(file, upload)| Source::of(&node, &view, &intake, file, upload?)).collect()
+            files.map(|(file, upload)| Source::of(&view, &intake, file, upload?)).collect()
         });
         let files: Result<Arc<[Source]>> = opening.await?;
         let files = files?;
         if files.iter().any(|file| file.identity != file.hash()) {
             replica.require_level(Level::FILES).await?;
         }
-        Ok(Self { files, options })
+        Ok(Self { files, options, replica: replica.clone() })
     }
 
     /// How a version of the view reads these files. Those that are skipped can still settle what is ambiguous in the others.
@@ -84,18 +86,12 @@ impl Sources {
                 .open()
         };
         let intake = Intake::new(view).with_reading(reading).with_file_options(self.options.clone());
-        intake.for_load(self.files.len(), open)
+        intake.with_calendar(calendar_of(&self.replica.meta(), view)).for_load(self.files.len(), open)
     }
 }
 
 impl Source {
-    fn of(
-        replica: &Replica,
-        view: &ViewDefinition,
-        intake: &Intake,
-        file: LoadFile,
-        upload: Arc<Upload>,
-    ) -> Result<Self> {
+    fn of(view: &ViewDefinition, intake: &Intake, file: LoadFile, upload: Arc<Upload>) -> Result<Self> {
         let UploadInfo { id, hash, .. } = upload.info;
         if let Some(stated) = file.hash.filter(|stated| *stated != hash) {
             return Err(Error::Invalid(format!(
@@ -104,14 +100,8 @@ impl Source {
         }
         let opened = ForeignFile::open_as(upload.path(), &file.path)?;
         let format = opened.format()?.family();
-        let used = intake.partitions_used(&opened)?.into_iter();
-        let mut values: PathValues = used
-            .filter_map(|(column, value)| Some((view.stored_column(&column)?.0.clone(), value)))
-            .collect();
-        values.sort();
-        let identity =
-            if values.is_empty() { hash } else { identity_in(&replica.meta(), view, hash, &values) };
-        Ok(Self { path: file.path, upload, format, identity })
+        let values = path_values(view, intake, &opened)?;
+        Ok(Self { path: file.path, upload, format, identity: identity(hash, values.iter()), values })
     }
 
     pub(super) fn open(&self) -> lineate_intake::Result<ForeignFile> {
@@ -140,27 +130,17 @@ impl Source {
     }
 }
 
-/// What a view knows a file by. If its events would count twice, a file that was loaded before the view had some of these columns keeps
-/// the identity that it had then.
-fn identity_in(meta: &Meta, view: &ViewDefinition, content: Hash, values: &PathValues) -> Hash {
-    let present = identity(content, values.iter());
-    if replaces_its_rows(meta.catalog(), view) {
-        return present;
-    }
-    let versions = meta.catalog().every_view().filter(|version| version.history == view.history);
-    let earlier = versions.map(|version| {
-        let is_added = |column: &Name| {
-            let has = |view: &ViewDefinition| view.features.iter().any(|feature| feature.column == *column);
-            has(view) && !has(version)
-        };
-        identity(content, values.iter().filter(|(column, _)| !is_added(column)))
-    });
-    let mut candidates = [present].into_iter().chain(earlier);
-    candidates.find(|file| meta.load_of_file(view.history, file).is_some()).unwrap_or(present)
+/// The values that a view takes from the path of a file, ordered by stored column.
+pub(super) fn path_values(view: &ViewDefinition, intake: &Intake, file: &ForeignFile) -> Result<PathValues> {
+    let used = intake.partitions_used(file)?.into_iter();
+    let mut values: PathValues =
+        used.filter_map(|(column, value)| Some((view.stored_column(&column)?.0.clone(), value))).collect();
+    values.sort();
+    Ok(values)
 }
 
 /// The hash of a file's content and of some values in its path. Without values, it is that of the content.
-fn identity<'a>(content: Hash, values: impl Iterator<Item = &'a (Name, Option<String>)>) -> Hash {
+pub(super) fn identity<'a>(content: Hash, values: impl Iterator<Item = &'a (Name, Option<String>)>) -> Hash {
     let mut values = values.peekable();
     if values.peek().is_none() {
         return content;

@@ -10,7 +10,6 @@ use lineate_bulk::{
     copied::{command_of, without_files},
     with_side_rows,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
@@ -24,14 +23,14 @@ use lineate_state::{
     level::Level,
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{Hash, HistoryId, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
 use super::{Files, LoadedRows, Loading, Sources, Written, files::notice_of_untimed, without_created_time};
 use crate::{
     Error, Result,
     api::{FilledValues, LoadWithOptions, OnProgress, Progress},
-    write::{RecentNotices, Uploads, receivers},
+    write::{CopyGuard, RecentNotices, Uploads, receivers},
 };
 
 /// The segments with the copied rows, and how the values were matched.
@@ -83,16 +82,16 @@ impl ValueFill {
         let view = receiver.ok_or_else(|| Error::Internal("no view version gets the values".into()))?.view;
         if view.identity.is_some() {
             return Err(Error::Invalid(format!(
-                "the rows of {view} are events, which keys and times do not identify; load them with all their columns"
+                "the rows of {view} are events, and values can only be filled in a view without `identity`; load them with all their columns"
             )));
         }
         let sources = Sources::of(&replica, &request, &view, taken).await?;
         Ok(Self { replica, request, view: Arc::new(view), sources, progress })
     }
 
-    /// The history that must be sealed before [`Self::run`].
-    pub(crate) fn history(&self) -> HistoryId {
-        self.view.history
+    /// The view version. Its history must be sealed before [`Self::run`].
+    pub(crate) fn view(&self) -> &ViewDefinition {
+        &self.view
     }
 
     /// Sets the values in the rows that were committed up to a time, all or none.
@@ -100,14 +99,14 @@ impl ValueFill {
     /// # Errors
     /// A file does not fit the view, rows are being erased, the caller disconnected, or the disk is full.
     pub(crate) async fn run(
-        self,
+        self: &Arc<Self>,
+        guard: &mut CopyGuard,
         notices: &RecentNotices,
         requester: &Requester,
         up_to: TimestampUs,
         cancellation: &Cancellation,
     ) -> Result<FilledValues> {
-        let this = Arc::new(self);
-        let Self { replica, request, view, sources, progress } = this.as_ref();
+        let Self { replica, request, view, sources, progress } = self.as_ref();
         replica.commands.check_space()?;
         let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
         let erased = replica.erased_keys().await?;
@@ -116,7 +115,7 @@ impl ValueFill {
         }
         let lease = replica.blobs.lease();
         let (work, known, new_files, stop) =
-            (this.clone(), erased.clone(), lease.clone(), cancellation.clone());
+            (self.clone(), erased.clone(), lease.clone(), cancellation.clone());
         let writing = spawn_blocking(move || {
             let (values, mut rows) = work.sort(&known, &stop)?;
             let ((segments, matched), held) =
@@ -152,10 +151,9 @@ impl ValueFill {
         };
         let read = sources.files.iter().collect();
         let written = Written { view: view.id, read, again: true, lease, segments, copies: Vec::new(), rows };
-        let load @ (_, commit_time, _) = loading.commit_copies(written, held, up_to).await?;
+        let load @ (_, commit_time, _) = loading.commit_copies(guard, written, held, up_to).await?;
         filled.load = Some(load);
-        let work = this.clone();
-        filled.notices.extend(spawn_blocking(move || work.overwritten(&values, up_to, commit_time)).await?);
+        filled.notices.extend(guard.finish(commit_time).await?);
         Ok(filled)
     }
 
@@ -214,7 +212,7 @@ impl ValueFill {
         let Self { replica, view, progress, .. } = self;
         let (mut screen, mut breaches) = (Screen::of(replica, view, erased)?, Breaches::default());
         let held_view = screen.held.as_ref().map(|held| held.view.clone());
-        let (stored, erased) = (self.stored(TimestampUs::MIN, up_to)?, erased.of_view(replica, view));
+        let (stored, erased) = (self.stored(up_to)?, erased.of_view(replica, view));
         let (blobs, schema) = (replica.blobs.new_blobs(lease), ViewSchema::of(view));
         let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
         with_side_rows(&blobs, held_view.as_ref(), |hold| {
@@ -267,33 +265,8 @@ impl ValueFill {
         })
     }
 
-    /// Returns a notice if the copies may hide rows that were written between their snapshot and their commit. Blocks.
-    fn overwritten(
-        &self,
-        values: &SortedValues,
-        up_to: TimestampUs,
-        committed: TimestampUs,
-    ) -> Option<Notice> {
-        let meanwhile = self.stored(up_to, TimestampUs(committed.0 - 1));
-        let matched = meanwhile.and_then(|rows| match rows.runs().is_empty() {
-            true => Ok(MatchedValues::default()),
-            false => values.files.fill(&self.replica, &rows, |_| Ok(())),
-        });
-        let (what, rows) = match matched {
-            Ok(matched) if matched.changed + matched.unchanged == 0 => return None,
-            Ok(matched) => ("rows were".to_owned(), matched.changed + matched.unchanged),
-            // The load is committed, so this must not fail the request.
-            Err(error) => (format!("{error}; so it is not known whether rows were"), 0),
-        };
-        let message = format!(
-            "{what} written meanwhile with the same keys and times; copies of older rows may hide them, so write them again, and \
-             repeat the fill"
-        );
-        Some(Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows })
-    }
-
-    fn stored(&self, after: TimestampUs, up_to: TimestampUs) -> Result<ViewRows> {
-        let range = RowRange { after, up_to, buckets: 0..limits::BUCKETS };
+    fn stored(&self, up_to: TimestampUs) -> Result<ViewRows> {
+        let range = RowRange { after: TimestampUs::MIN, up_to, buckets: 0..limits::BUCKETS };
         ViewRows::open_range(&self.replica, self.view.clone(), &range)
     }
 }
@@ -302,6 +275,7 @@ impl Loading<'_> {
     /// Commits copies of the rows that their view had up to a time. Returns the load, its commit time and its record.
     async fn commit_copies(
         &self,
+        guard: &mut CopyGuard,
         written: Written<'_>,
         held: Option<SideRows>,
         up_to: TimestampUs,
@@ -309,9 +283,9 @@ impl Loading<'_> {
         (self.progress)(Progress { phase: "committing", ..Progress::default() });
         let commands = &self.replica.commands;
         let of_held = held.iter().flat_map(|held| &held.segments);
-        commands
-            .copy_files(&written.lease, &written.segments.iter().chain(of_held).cloned().collect::<Vec<_>>())
-            .await?;
+        let copies: Vec<SegmentInfo> = written.segments.iter().chain(of_held).cloned().collect();
+        commands.copy_files(&written.lease, &copies).await?;
+        guard.catch_up(copies, up_to).await?;
         let mut texts = written.texts();
         texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));
         let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
@@ -325,7 +299,7 @@ impl Loading<'_> {
             .map(|(held, hashes)| without_files(held.view, from, held.segments, hashes));
         let loads = [Load { filled_from: Some(from), ..load }].into_iter().chain(held);
         match commands
-            .propose_with_texts(texts, None, command_of(loads.collect()))
+            .propose_with_texts(texts, None, guard.guarded(command_of(loads.collect())))
             .await
             .map(|answered| answered.reply)
         {

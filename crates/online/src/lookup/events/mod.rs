@@ -60,8 +60,12 @@ impl Online {
             }
             for index in needed.filter(|index| !withdrawn.has(keys.commit_time(*index))) {
                 let (rank, deleted) = (keys.rank(index), keys.is_deleted(index));
-                let row =
-                    EventRow { row: rows.len(), rank, visible_at: visibility.visible_at(&rank), deleted };
+                let row = EventRow {
+                    row: rows.len(),
+                    rank: table.plan.rank_of(rank, &visibility),
+                    visible_at: visibility.visible_at(&rank),
+                    deleted,
+                };
                 events.push(KeyedEvent { key, hash, row });
                 rows.push(keys.row_number(position, index));
                 if rows.len() == at_once {

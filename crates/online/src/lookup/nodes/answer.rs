@@ -10,7 +10,7 @@ use crate::{
     lookup::{KEYS_AT_ONCE, Online, RowCopies},
     moment::Moment,
     row::{FORMAT, PackedRow},
-    table::Table,
+    table::{Table, TableId},
 };
 
 impl Online {
@@ -44,7 +44,8 @@ impl Online {
         let moment = Moment::now(read_point, corrections);
         let (mut answer, mut bytes) = (Vec::with_capacity(wanted), 0);
         for (id, keys) in keys {
-            let unknown = || Error::NotFound(format!("no service reads history {id}"));
+            let id = TableId::decode(id);
+            let unknown = || Error::NotFound(format!("no service reads history {}", id.history));
             let table = self.hot().table(id).ok_or_else(unknown)?;
             for some in keys.chunks(KEYS_AT_ONCE) {
                 for row in self.rows_of(&table, some, &moment).await? {

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::future::join_all;
 use lineate_replica::{Error, Result, peers::LookupPart};
-use lineate_types::{Bucket, BucketRange, BucketRanges, HistoryId, PeerId, limits};
+use lineate_types::{Bucket, BucketRange, BucketRanges, PeerId, limits};
 use tokio::task::yield_now;
 
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies},
     moment::Moment,
     row::{FORMAT, PackedRow},
-    table::Table,
+    table::{Table, TableId},
 };
 
 /// How often other nodes are asked for a row before it is read here.
@@ -31,7 +31,7 @@ struct MissingRow<'k> {
     view: usize,
     /// The number of the entity.
     entity: usize,
-    history: HistoryId,
+    table: TableId,
     key: &'k [u8],
     range: BucketRange,
 }
@@ -43,7 +43,8 @@ impl Online {
         &self,
         views: &[(&Table, &HashedKeys)],
         moment: &Moment,
-    ) -> Vec<KnownRows> {
+    ) -> lineate_replica::Result<Vec<KnownRows>> {
+        let mut size = crate::lookup::Size::default();
         let here = self.nodes.holders().here;
         let (mut found, mut missing) = (Vec::with_capacity(views.len()), Vec::new());
         for (number, (table, keys)) in views.iter().enumerate() {
@@ -56,12 +57,13 @@ impl Online {
                     yield_now().await;
                 }
                 let mut known = self.find_known(table, some, moment);
+                size.add_all(&known.rows)?;
                 known.unknown.retain(|position| {
                     let Some((key, _)) = some.get(*position).copied() else { return true };
                     let (entity, range) = (start + position, Bucket::of_key(key).range());
                     let is_here = here.contains(range);
                     if !is_here {
-                        missing.push(MissingRow { view: number, entity, history: table.id(), key, range });
+                        missing.push(MissingRow { view: number, entity, table: table.id(), key, range });
                     }
                     is_here
                 });
@@ -73,7 +75,7 @@ impl Online {
             // Boxed, so that the futures of lookups without other nodes stay small.
             Box::pin(self.ask_for(missing, moment, &mut found)).await;
         }
-        found
+        Ok(found)
     }
 
     /// Asks other nodes for missing rows, and adds them to those that were found. The rest becomes unknown.
@@ -151,10 +153,10 @@ impl Online {
 
     /// The request for some rows.
     fn part(&self, rows: &[MissingRow<'_>], moment: &Moment) -> LookupPart {
-        let of_one_history = rows.chunk_by(|one, next| one.history == next.history);
-        let keys = of_one_history.filter_map(|rows| {
+        let of_one_table = rows.chunk_by(|one, next| one.table == next.table);
+        let keys = of_one_table.filter_map(|rows| {
             let keys = rows.iter().map(|row| Bytes::copy_from_slice(row.key)).collect();
-            Some((rows.first()?.history, keys))
+            Some((rows.first()?.table.encode(), keys))
         });
         LookupPart {
             format: FORMAT,

@@ -58,7 +58,9 @@ pub(crate) struct KeyedEvent<'k> {
 /// The memory that lookups need for each event within the longest window of some aggregates. This is an estimate. It is zero if the
 /// aggregates are invalid.
 pub fn bytes_per_event(aggregates: &Aggregates) -> usize {
-    Windows::new(&aggregates.features).map_or(0, |windows| Shape::new(&windows, None).bytes_per_event())
+    let windows = Windows::new(&aggregates.features)
+        .map(|windows| windows.with_tie_breakers(&[], &aggregates.features));
+    windows.map_or(0, |windows| Shape::new(&windows, None).bytes_per_event())
 }
 
 impl EventTable {
@@ -186,5 +188,5 @@ pub(crate) fn without_columns(rows: usize) -> Result<RecordBatch> {
 /// The event time of aggregates is the time of the lookup.
 fn header(key: &[u8], at: TimestampUs) -> RowHeader<'_> {
     let rank = Rank { event_time: at, created_time: None, commit_time: at, ordinal: 0 };
-    RowHeader { key, rank, visible_at: at, deleted: false }
+    RowHeader { key, rank, is_undated: false, visible_at: at, deleted: false }
 }

@@ -21,9 +21,9 @@ use lineate_types::TimestampUs;
 
 use crate::{
     Error, Result,
+    corrections::optional_seconds::with_seconds,
     error::passed_on,
     executor::{session::Session, table::Table},
-    optional_seconds::with_seconds,
     protocol::{TableRef, Time},
 };
 

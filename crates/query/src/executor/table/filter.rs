@@ -185,6 +185,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: Vec::new(),
+            revision: lineate_types::Revision::FIRST,
         }
     }
 

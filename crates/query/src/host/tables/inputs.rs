@@ -16,7 +16,7 @@ use crate::{
 pub(super) fn check(wanted: &TableRef, project: &str) -> Result<()> {
     let only_views = |what: &str| {
         Err(Error::Invalid(format!(
-            "a derived view reads only the views of its project `{project}` and their `__history` tables, not {what}"
+            "a derived view reads only the views of its project `{project}` and their `__events` and `__history` tables, not {what}"
         )))
     };
     match wanted {

@@ -10,7 +10,7 @@ mod table_name;
 mod view;
 mod view_source;
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use dataset::DatasetTable;
@@ -112,11 +112,16 @@ pub(super) fn table_names(session: &Session, schema: &str) -> Vec<String> {
         return Vec::new();
     };
     let views = session.catalog.views().filter(|view| view.project == project && view.aggregates().is_none());
-    let views: BTreeSet<&Name> = views.map(|view| &view.name).collect();
+    let mut versions: Vec<_> = views.collect();
+    versions.sort_by_key(|view| view.version);
+    let newest: BTreeMap<&Name, _> = versions.into_iter().map(|view| (&view.name, view)).collect();
     let name = |name: &Name, shows: Shows| {
         TableName { of: VersionedName { name: name.clone(), version: None }, shows }.to_string()
     };
-    let of_views = views.into_iter().flat_map(|view| [name(view, Shows::View), name(view, Shows::History)]);
+    let of_views = newest.into_values().flat_map(|view| {
+        let tables = [Some(Shows::View), view.identity.as_ref().map(|_| Shows::Events), Some(Shows::History)];
+        tables.into_iter().flatten().map(|shows| name(&view.name, shows))
+    });
     let datasets = dataset::names(session, &project);
     of_views.chain(datasets.iter().map(|dataset| name(dataset, Shows::Dataset))).collect()
 }

@@ -14,6 +14,8 @@ pub(crate) enum Shows {
     View,
     /// All versions of the rows of a view.
     History,
+    /// The version that counts of each event of a view.
+    Events,
     /// The rows of a training set.
     Dataset,
 }
@@ -25,7 +27,8 @@ pub(crate) struct TableName {
     pub(crate) shows: Shows,
 }
 
-const SUFFIXES: [(&str, Shows); 2] = [("__history", Shows::History), ("__dataset", Shows::Dataset)];
+const SUFFIXES: [(&str, Shows); 3] =
+    [("__history", Shows::History), ("__events", Shows::Events), ("__dataset", Shows::Dataset)];
 
 impl FromStr for TableName {
     type Err = Error;
@@ -57,6 +60,7 @@ mod tests {
             ("weather", Shows::View, None),
             ("weather@v1", Shows::View, Some(1)),
             ("weather__history", Shows::History, None),
+            ("payments@v2__events", Shows::Events, Some(2)),
             ("delays@v2__dataset", Shows::Dataset, Some(2)),
         ] {
             let name: TableName = text.parse().expect(text);

@@ -1,4 +1,4 @@
-//! The rows of a view: those that lookups return, now or at another time, or all versions of them.
+//! The rows of a view: those that lookups return, now or at another time, its events, or all versions of its rows.
 
 use std::sync::Arc;
 
@@ -7,7 +7,8 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{WantedRows, WantedVersions, history_schema, sql::QueryInput};
-use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
+use lineate_state::catalog::watches::holds_rows_of;
+use lineate_types::{EntityKey, Revision, TimestampUs, ViewDefinition};
 
 use super::{Shows, Source, Table, TableName, Take, inputs, versioned, view_source::ViewSource};
 use crate::{
@@ -24,13 +25,15 @@ pub(crate) struct ViewTable {
     session: Arc<Session>,
     view: Arc<ViewDefinition>,
     versions: WantedVersions,
+    /// Set if only the version of each event is shown that counts at this time.
+    events_at: Option<TimestampUs>,
     /// The commit time up to which it is read.
     up_to: TimestampUs,
     schema: SchemaRef,
 }
 
 impl ViewTable {
-    /// The rows that lookups return now, or all versions of all rows, with tombstones and commit times.
+    /// The rows that lookups return now, the events that count now, or all versions of all rows, with tombstones and commit times.
     ///
     /// # Errors
     /// The view does not exist, the caller may not read it, or the name is that of a training set.
@@ -39,7 +42,7 @@ impl ViewTable {
         let name: TableName = table.name.parse()?;
         let versions = match name.shows {
             Shows::View => WantedVersions::LatestAt(session.present()),
-            Shows::History => WantedVersions::All,
+            Shows::History | Shows::Events => WantedVersions::All,
             Shows::Dataset => {
                 return Err(Error::Invalid(format!("`{name}` is a training set, which never changes")));
             }
@@ -48,18 +51,31 @@ impl ViewTable {
             Some(derivation) => inputs::find(derivation, &name.of)?,
             None => session.catalog.view(&project, &name.of)?,
         };
-        let view = Arc::new(view.clone());
+        // Only a derived view of an earlier revision can read rows in the order of that revision.
+        let of_query =
+            session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision());
+        let view = Arc::new(ViewDefinition { revision: view.revision.max(of_query), ..view.clone() });
         session.catalog.check_has_rows(&view)?;
-        let schema = match versions {
-            WantedVersions::All => history_schema(&view),
-            WantedVersions::LatestAt(_) => {
+        let events_at = (name.shows == Shows::Events).then(|| session.present());
+        if events_at.is_some() && view.identity.is_none() {
+            let is_written_by_users = holds_rows_of(&view).is_none() && view.derived().is_none();
+            let give_one = if is_written_by_users { "give it one, or " } else { "" };
+            return Err(Error::NotFound(format!(
+                "there is no table `{name}`, because {view} has no `identity`; {give_one}read all its rows from `{}__history`, which \
+                 also has replaced rows and deletions",
+                name.of
+            )));
+        }
+        let schema = match name.shows {
+            Shows::History => history_schema(&view),
+            _ => {
                 // The mark of tombstones and the commit time are the last columns.
                 let whole = history_schema(&view);
                 let shown = whole.fields().len().saturating_sub(2);
                 Arc::new(Schema::new(whole.fields().iter().take(shown).cloned().collect::<Vec<_>>()))
             }
         };
-        Ok(Self { session: session.clone(), view, versions, up_to: session.up_to, schema })
+        Ok(Self { session: session.clone(), view, versions, events_at, up_to: session.up_to, schema })
     }
 
     pub(crate) fn view(&self) -> &ViewDefinition {
@@ -80,7 +96,11 @@ impl ViewTable {
             return Ok(take(row)?);
         }
         let wanted = WantedRows { versions: *versions, keys: Some(vec![key]), ..WantedRows::EVERYTHING };
-        ViewSource::new(session, view, *up_to, wanted, columns, 1).read(&Part::default(), None, &mut take)
+        ViewSource::new(session, view, *up_to, wanted, columns, 1).events_at(self.events_at).read(
+            &Part::default(),
+            None,
+            &mut take,
+        )
     }
 
     /// The same table at another time.
@@ -91,12 +111,13 @@ impl ViewTable {
         let session = self.session.clone();
         match time {
             Time::AsOf(time) => Ok(self.earlier(*time, session.commit_time_at(*time)?)),
-            Time::LatestAt(_) if self.versions == WantedVersions::All => {
+            Time::LatestAt(_) if self.is_history() => {
                 Err(Error::Invalid(format!("`latest_at` needs a view, not `{}__history`", self.view.name)))
             }
             Time::LatestAt(time) => {
                 session.commit_time_at(*time)?;
-                Ok(Self { versions: WantedVersions::LatestAt(*time), ..self })
+                let up_to = self.up_to;
+                Ok(self.earlier(*time, up_to))
             }
             // The node has applied all its rows, since it knows the training set.
             Time::Snapshot(dataset) => {
@@ -117,7 +138,11 @@ impl ViewTable {
             WantedVersions::All => WantedVersions::All,
             WantedVersions::LatestAt(_) => WantedVersions::LatestAt(time),
         };
-        Self { versions, up_to, ..self }
+        Self { versions, events_at: self.events_at.map(|_| time), up_to, ..self }
+    }
+
+    fn is_history(&self) -> bool {
+        self.versions == WantedVersions::All && self.events_at.is_none()
     }
 
     /// All rows of the history, wanted or not.
@@ -150,7 +175,7 @@ impl Table for ViewTable {
         let ScanRequest { columns, narrowed, limit, most_parts, wants_statistics, .. } = request;
         let Self { session, view, versions, up_to, .. } = self;
         // Only the number of all stored rows is known, and not how many of them are the latest ones or meet a condition.
-        let reads_all = *versions == WantedVersions::All
+        let reads_all = self.is_history()
             && *up_to == session.up_to
             && session.derivation.is_none()
             && narrowed.is_none()
@@ -170,7 +195,7 @@ impl Table for ViewTable {
         };
         session.scanned.plan(reads_all.then_some(rows));
         let needs_statistics = wants_statistics && wanted.keys.is_none();
-        let source = ViewSource::new(session, view, *up_to, wanted, columns, parts);
+        let source = ViewSource::new(session, view, *up_to, wanted, columns, parts).events_at(self.events_at);
         let statistics = needs_statistics.then(|| source.statistics()).transpose()?;
         Ok((Arc::new(source), ScanSize { parts, rows: Some(rows), statistics }))
     }

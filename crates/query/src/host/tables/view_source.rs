@@ -21,6 +21,7 @@ pub(super) struct ViewSource {
     view: Arc<ViewDefinition>,
     up_to: TimestampUs,
     wanted: WantedRows,
+    events_at: Option<TimestampUs>,
     columns: Vec<usize>,
     parts: usize,
     opened: Once<ViewRows>,
@@ -38,7 +39,12 @@ impl ViewSource {
     ) -> Self {
         let (session, view) = (session.clone(), view.clone());
         let (opened, reads) = (Once::default(), Arc::default());
-        Self { session, view, up_to, wanted, columns, parts, opened, reads }
+        Self { session, view, up_to, wanted, events_at: None, columns, parts, opened, reads }
+    }
+
+    /// With a time, reads only the version of each event that counts then.
+    pub(super) fn events_at(self, events_at: Option<TimestampUs>) -> Self {
+        Self { events_at, ..self }
     }
 
     /// Opens the rows, and returns what is known about them. The scan reads these same runs. Blocks.
@@ -58,9 +64,13 @@ impl ViewSource {
             let (node, up_to) = (served.node.clone(), self.up_to);
             let rows =
                 served.wait(async move { node.reads().open_rows(view, up_to, wanted, reads).await })??;
-            Ok(match self.session.derived_at() {
+            let visible = match self.session.derived_at() {
                 Some(at) => rows.for_refresh(at),
                 None => rows,
+            };
+            Ok(match self.events_at {
+                Some(at) => visible.events_at(at),
+                None => visible,
             })
         })
     }
@@ -86,7 +96,10 @@ impl Source for ViewSource {
     }
 
     fn whole_segments(&self) -> Result<Option<WholeSegments>> {
-        if self.wanted.keys.is_some() || self.wanted.versions != WantedVersions::All {
+        if self.wanted.keys.is_some()
+            || self.wanted.versions != WantedVersions::All
+            || self.events_at.is_some()
+        {
             return Ok(None);
         }
         Ok(Some(self.open()?.whole_segments(&self.columns)?))
@@ -102,9 +115,10 @@ impl fmt::Display for ViewSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let WantedRows { versions, keys, event_times } = &self.wanted;
         write!(f, "{}/{}", self.view.project, self.view)?;
-        match versions {
-            WantedVersions::All => f.write_str(", all versions")?,
-            WantedVersions::LatestAt(time) => write!(f, ", latest at {time}")?,
+        match (versions, self.events_at) {
+            (_, Some(time)) => write!(f, ", events at {time}")?,
+            (WantedVersions::All, None) => f.write_str(", all versions")?,
+            (WantedVersions::LatestAt(time), None) => write!(f, ", latest at {time}")?,
         }
         if let Some(keys) = keys {
             write!(f, ", {} {}", keys.len(), if keys.len() == 1 { "key" } else { "keys" })?;

@@ -10,7 +10,7 @@ use arrow::{
     compute::concat_batches,
     datatypes::SchemaRef,
 };
-use lineate_aggregate::{EventColumns, Slices, Sweep, Version, event_rank};
+use lineate_aggregate::{EventColumns, Slices, Sweep, Version};
 use lineate_segment::{
     Rank,
     matcher::{Visibility, WithdrawalTimes},
@@ -196,7 +196,7 @@ impl<'a> Group<'a> {
         self.runs.iter().map(of_run).collect()
     }
 
-    /// Sorts versions with equal event times by their [rank as events](event_rank), which is not quite their order in a run.
+    /// Sorts versions with equal event times by their rank as events, which is not quite their order in a run.
     fn order_ties(&mut self, tied: &[Vec<u32>]) -> Result<()> {
         if tied.iter().all(Vec::is_empty) {
             return Ok(());
@@ -204,7 +204,7 @@ impl<'a> Group<'a> {
         let mut ranks: Vec<Rank> = Vec::new();
         for (run, rows) in self.runs.iter().zip(tied).filter(|(_, rows)| !rows.is_empty()) {
             let times = run.run.row_times(&joined(rows.iter().map(|row| *row..row + 1)), WantedTimes::All)?;
-            ranks.extend((0..rows.len()).map(|entry| event_rank(times.rank(entry))));
+            ranks.extend((0..rows.len()).map(|entry| self.plan.rank_of(times.rank(entry), self.visibility)));
         }
         for key in &self.keys {
             let ties = self.versions.get_mut(key.clone()).expect(READ).chunk_by_mut(|a, b| a.time == b.time);

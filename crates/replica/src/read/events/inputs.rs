@@ -9,6 +9,7 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Int32Type, Int64Type, Schema, SchemaRef},
 };
 use lineate_aggregate::Input;
+use lineate_intake::Notice;
 use lineate_segment::schema::{arrow_field, arrow_type};
 use lineate_types::{BucketValue, EventExpression, Name, ViewDefinition};
 
@@ -89,6 +90,13 @@ impl EventInputs {
         })
     }
 
+    pub(super) fn failures(&self) -> impl Iterator<Item = Notice> {
+        self.terms.iter().filter_map(|term| match term {
+            Term::Expression { expression, .. } => expression.failures(),
+            Term::Column(_) | Term::Bucket { .. } => None,
+        })
+    }
+
     pub(super) fn compute(&self, rows: &RecordBatch) -> Result<Vec<ArrayRef>> {
         let count = rows.num_rows();
         let columns = self.columns.fields().iter().map(|field| match rows.column_by_name(field.name()) {
@@ -120,6 +128,7 @@ impl Resolver<'_> {
             name: expression.text.clone(),
             role: format!("an expression in the aggregates of view `{}`", self.view.name),
             text: expression.text.clone(),
+            revision: self.view.revision,
             inputs: Arc::new(Schema::new(fields)),
             data_type: arrow_type(&expression.data_type),
         };

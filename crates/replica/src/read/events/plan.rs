@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
-    datatypes::{Field, Schema, SchemaRef},
+    datatypes::{Schema, SchemaRef},
 };
 use lineate_aggregate::Windows;
-use lineate_segment::schema::arrow_field;
+use lineate_segment::{
+    Rank,
+    matcher::Visibility,
+    schema::arrow_field,
+    versions::{Ranking, id_fields},
+};
 use lineate_state::catalog::Catalog;
-use lineate_types::{EventIdentity, Name, ViewDefinition};
+use lineate_types::{EventExpression, Name, ViewDefinition};
 
 use super::inputs::EventInputs;
 use crate::{Error, Result, expressions::CompileExpression};
@@ -18,6 +23,7 @@ use crate::{Error, Result, expressions::CompileExpression};
 #[derive(Debug)]
 pub struct EventPlan {
     windows: Windows,
+    ranking: Ranking,
     inputs: EventInputs,
     id_columns: Option<SchemaRef>,
     features: SchemaRef,
@@ -53,12 +59,20 @@ impl EventPlan {
         });
         let (fields, aggregates): (Vec<_>, Vec<_>) =
             wanted.collect::<Option<_>>().ok_or_else(|| lacks(view, "aggregates"))?;
-        let windows = Windows::new(&aggregates)?;
+        let id_columns = id_columns(events, view)?;
+        let mut windows = Windows::new(&aggregates)?;
+        let ranking = Ranking::of(view.revision);
+        // If key and time identify an event, no two events tie.
+        let has_ties = id_columns.as_ref().is_none_or(|ids| !ids.fields().is_empty());
+        if let Some(all) = view.aggregates().filter(|_| has_ties && ranking.breaks_ties_by_value) {
+            windows = windows.with_tie_breakers(&id_values(events), &all.features);
+        }
         Ok(Self {
             inputs: EventInputs::of(windows.inputs(), events, view, compile)?,
-            id_columns: id_columns(events, view)?,
+            id_columns,
             features: Arc::new(Schema::new(fields)),
             windows,
+            ranking,
         })
     }
 
@@ -88,6 +102,17 @@ impl EventPlan {
         self.inputs.is_compiled()
     }
 
+    /// Returns what the versions of an event are compared by.
+    #[doc(hidden)]
+    #[inline]
+    pub fn rank_of(&self, stored: Rank, visibility: &Visibility) -> Rank {
+        self.ranking.window_key(stored, &visibility.corrections)
+    }
+
+    pub(crate) fn failures(&self) -> impl Iterator<Item = lineate_intake::Notice> {
+        self.inputs.failures()
+    }
+
     /// Returns a column for each of [`Windows::inputs`], which is null where an event is skipped. Finds [`Self::columns`] in the rows
     /// by name; a missing one is null.
     ///
@@ -99,23 +124,25 @@ impl EventPlan {
 }
 
 fn id_columns(events: &ViewDefinition, view: &ViewDefinition) -> Result<Option<SchemaRef>> {
-    let ids = match &events.identity {
-        None => return Err(lacks(view, "identity")),
-        Some(EventIdentity::Row) => return Ok(None),
-        Some(EventIdentity::Columns(ids)) => ids,
-    };
-    let field = |column: &Name| {
-        let feature = events.features.iter().find(|feature| feature.column == *column)?;
-        Some(arrow_field(column.as_str(), &feature.data_type, true))
-    };
-    let mut fields: Vec<Field> =
-        ids.iter().map(field).collect::<Option<_>>().ok_or_else(|| lacks(view, "identity"))?;
+    if events.identity.is_none() {
+        return Err(lacks(view, "identity"));
+    }
+    let Some(mut fields) = id_fields(events) else { return Ok(None) };
     // In a copy, events of different keys of the original share a key.
     if view.read_history() != view.recorded_history() {
         let keys = events.keys.iter();
         fields.extend(keys.map(|key| arrow_field(key.name.as_str(), &key.key_type.data_type(), true)));
     }
     Ok(Some(Arc::new(Schema::new(fields))))
+}
+
+/// The features of the identity, as values of events.
+fn id_values(events: &ViewDefinition) -> Vec<EventExpression> {
+    let value = |name: &Name| {
+        let (_, data_type) = events.stored_column(name.as_str())?;
+        Some(EventExpression { text: name.to_string(), data_type, inputs: vec![name.clone()] })
+    };
+    events.id_features().into_iter().flatten().filter_map(value).collect()
 }
 
 fn lacks(view: &ViewDefinition, what: &str) -> Error {

@@ -8,10 +8,11 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_segment::{
-    matcher::{Outcome, Spine, Visibility, Winner, match_sources},
+    matcher::{Outcome, Spine, Visibility, Winner, match_sources_in},
     run::RowSource,
     schema::ViewSchema,
     segment::SegmentInfo,
+    versions::RowOrder,
 };
 use lineate_types::{BucketRange, EntityKey, TimestampUs, ViewDefinition};
 
@@ -72,7 +73,8 @@ pub fn changed_values(
             cancellation.check()?;
             let spine = Spine::new(keys, &vec![at; keys.len()])?;
             let current = |runs: &[Arc<dyn RowSource>]| {
-                Current::read(runs, &match_sources(runs, &spine.whole(), &visibility)?, &features)
+                let winners = match_sources_in(RowOrder::of(view), runs, &spine.whole(), &visibility)?;
+                Current::read(runs, &winners, &features)
             };
             changes.add(&current(&before)?, &current(&after)?)?;
             on_keys(changes.keys);

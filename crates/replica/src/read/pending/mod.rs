@@ -1,6 +1,7 @@
 //! Compares segments that are written, but not committed, with the rows of their view.
 
 mod changed_values;
+mod tied_rows;
 mod value_files;
 
 use std::{ops::Range, sync::Arc};
@@ -9,6 +10,7 @@ use lineate_segment::segment::{Segment, SegmentInfo};
 use lineate_types::TimestampUs;
 
 pub use changed_values::{ChangedValues, changed_values};
+pub use tied_rows::TiedRows;
 pub use value_files::{MatchedValues, ValueFiles};
 
 use super::HistoryRuns;

@@ -125,23 +125,35 @@ impl ErasedEntities {
         rows: RecordBatch,
         schema: &ViewSchema,
     ) -> lineate_segment::Result<(RecordBatch, u64)> {
-        if self.tags.is_none() {
-            return Ok((rows, 0));
+        match self.staying(&rows, schema)? {
+            None => Ok((rows, 0)),
+            Some(stays) => Ok((filter_record_batch(&rows, &stays)?, stays.false_count() as u64)),
         }
-        let keys = EncodedKeys::of(&rows, schema)?;
+    }
+
+    /// Marks the canonical rows that may be written. Returns `None` if all may.
+    ///
+    /// # Errors
+    /// A key is too long.
+    #[doc(hidden)]
+    pub fn staying(
+        &self,
+        rows: &RecordBatch,
+        schema: &ViewSchema,
+    ) -> lineate_segment::Result<Option<BooleanArray>> {
+        if self.tags.is_none() {
+            return Ok(None);
+        }
+        let keys = EncodedKeys::of(rows, schema)?;
         let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         let stays = keys.iter().zip(times.values()).map(|(key, event_time)| {
             !self.get(key.bytes).is_some_and(|erased| erased.covers_late(TimestampUs(*event_time)))
         });
         let mut stays: Vec<bool> = stays.collect();
-        self.unmark_referring(&rows, &mut stays, |erased, row| {
+        self.unmark_referring(rows, &mut stays, |erased, row| {
             erased.covers_late(TimestampUs(times.value(row)))
         })?;
-        let stays = BooleanArray::from(stays);
-        match stays.false_count() {
-            0 => Ok((rows, 0)),
-            left_out => Ok((filter_record_batch(&rows, &stays)?, left_out as u64)),
-        }
+        Ok(stays.contains(&false).then(|| stays.into()))
     }
 
     /// Leaves out the stored rows that are erased because of a foreign key. They must have their commit times.

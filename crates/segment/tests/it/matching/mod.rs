@@ -10,11 +10,12 @@ use arrow::{
 };
 use lineate_segment::{
     Segment,
-    matcher::{Candidate, Outcome, Spine, Visibility, find, match_runs, match_sources},
+    matcher::{Candidate, Outcome, Spine, Visibility, find, match_runs, match_sources, match_sources_in},
     merge::{Scan, ScannedKeys, merge_runs},
     run::{KeyRef, OpenRun, RowSource, RunKeys, SortedRun, WantedTimes},
     schema::ViewSchema,
     segment::{CommitSource, TimeRange, write_run},
+    versions::RowOrder,
 };
 use lineate_storage::blob::MemBlobs;
 use lineate_types::{ClockCorrections, DurationUs, EntityKey, HistoryId, MatchMode, TimestampUs};
@@ -306,6 +307,32 @@ proptest! {
                 Some((found, ids(segment, &[found.row])[0]))
             });
             prop_assert_eq!(best_answer(found, at, &visibility), expected);
+        }
+    }
+
+    #[test]
+    fn events_match_as_if_created_times_were_filled_in(mut case in case()) {
+        // Few keys and times, so that most rows tie.
+        for row in case.commits.iter_mut().flat_map(|commit| &mut commit.rows) {
+            (row.origin, row.flight, row.event_time) = ("A".into(), row.flight % 2, row.event_time % 2);
+        }
+        case.labels = (0..40).map(|label| (Some("A".into()), Some(label % 2), label / 2)).collect();
+        let blobs = MemBlobs::new();
+        let runs: Vec<Arc<dyn RowSource>> =
+            case.segments(&blobs).into_iter().map(|run| Arc::new(run) as _).collect();
+        let spine = Spine::new(&case.keys(), &case.times()).expect("as many times as keys");
+        let winners = match_sources_in(RowOrder::Events, &runs, &spine.whole(), &case.visibility());
+        for Commit { time, rows } in &mut case.commits {
+            rows.iter_mut().for_each(|row| row.created_time = row.created_time.or(Some(*time)));
+        }
+        let expected = case.expected();
+        for (winner, label) in winners.expect("readable").into_iter().zip(spine.rows()) {
+            let found = winner.map_or(Answer::Absent, |winner| match winner.outcome {
+                Outcome::Live => Answer::Row(ids(runs[winner.run as usize].as_ref(), &[winner.row])[0]),
+                Outcome::Deleted => Answer::Absent,
+                Outcome::Expired => Answer::Expired(winner.event_time.0),
+            });
+            prop_assert_eq!(found, expected[*label as usize]);
         }
     }
 

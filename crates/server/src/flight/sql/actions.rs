@@ -2,8 +2,7 @@
 
 use arrow::datatypes::Schema;
 use arrow_flight::{
-    Action, ActionType, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, FlightInfo,
-    IpcMessage,
+    Action, ActionType, CancelFlightInfoResult, CancelStatus, IpcMessage, Ticket,
     sql::{
         ActionCancelQueryRequest, ActionCancelQueryResult, ActionCreatePreparedStatementRequest,
         ActionCreatePreparedStatementResult, Command, ProstMessageExt,
@@ -21,6 +20,27 @@ const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 const CANCEL_QUERY: &str = "CancelQuery";
 const CLOSE: &str = "ClosePreparedStatement";
 const CREATE: &str = "CreatePreparedStatement";
+
+/// The part of a `FlightInfo` that names its query. It has no lists, whose decoded items take far more memory than their bytes.
+#[derive(Message)]
+struct QueryInfo {
+    #[prost(message, optional, tag = "3")]
+    endpoint: Option<QueryEndpoint>,
+}
+
+/// The same part of a `FlightEndpoint`.
+#[derive(Message)]
+struct QueryEndpoint {
+    #[prost(message, optional, tag = "1")]
+    ticket: Option<Ticket>,
+}
+
+/// The same part of a `CancelFlightInfoRequest`.
+#[derive(Message)]
+struct CancelRequest {
+    #[prost(message, optional, tag = "1")]
+    info: Option<QueryInfo>,
+}
 
 /// Every action.
 pub(in crate::flight) fn all() -> [ActionType; 4] {
@@ -57,14 +77,13 @@ pub(in crate::flight) async fn act(app: &App, action: &Action, project: String) 
         }
         CANCEL_QUERY => {
             let ActionCancelQueryRequest { info } = unpacked(&action.body)?;
-            let info = FlightInfo::decode(info).map_err(|_| unknown_query())?;
+            let info = QueryInfo::decode(info).map_err(|_| unknown_query())?;
             // Both results have the same numbers.
             let result = ActionCancelQueryResult { result: cancel(app, &info).await? as i32 };
             result.as_any().encode_to_vec()
         }
         CANCEL_FLIGHT_INFO => {
-            let request =
-                CancelFlightInfoRequest::decode(action.body.as_ref()).map_err(|_| unknown_query())?;
+            let request = CancelRequest::decode(action.body.as_ref()).map_err(|_| unknown_query())?;
             let status = cancel(app, &request.info.ok_or_else(unknown_query)?).await? as i32;
             CancelFlightInfoResult { status }.encode_to_vec()
         }
@@ -87,9 +106,9 @@ async fn prepare(app: &App, ticket: &SqlTicket) -> Result<ActionCreatePreparedSt
 }
 
 /// Cancels the query with this `FlightInfo`. Any node of a cluster may answer it.
-async fn cancel(app: &App, info: &FlightInfo) -> Result<CancelStatus> {
+async fn cancel(app: &App, info: &QueryInfo) -> Result<CancelStatus> {
     let ticket =
-        info.endpoint.first().and_then(|endpoint| endpoint.ticket.as_ref()).ok_or_else(unknown_query)?;
+        info.endpoint.as_ref().and_then(|endpoint| endpoint.ticket.as_ref()).ok_or_else(unknown_query)?;
     let Some(Command::TicketStatementQuery(ticket)) = command(&ticket.ticket)? else {
         return Err(unknown_query());
     };

@@ -113,7 +113,7 @@ pub(super) async fn carry_out(
         return Err(no_rows());
     }
     if is_new && !is_plan {
-        let outcome = app.node().writes().withdraw(app.principal(), wanted).await;
+        let outcome = app.refreshes().refresher.withdraw(app.node(), app.principal(), wanted).await;
         // Also after an error: a copy of this request may have been faster.
         withdrawal = match (committed(app, &wanted.rows), outcome) {
             (Some(committed), _) => committed,
@@ -164,7 +164,8 @@ async fn wanted_rows(app: &App, request: &v1::WithdrawRequest, now: TimestampUs)
                 "a load is withdrawn as a whole; times are for the rows that were pushed to a view".into(),
             ));
         }
-        return Ok(WithdrawnRows::Load(load_named(app, node).await?));
+        let named = load_named(app, node).await?;
+        return Ok(WithdrawnRows::Load(app.node().meta().read().load_or_copy(named)));
     };
     let views = histories(app, view)?.iter().map(|view| view.id).collect();
     let corrections = app.node().time().clock_corrections();

@@ -1,6 +1,6 @@
 //! Says what a withdrawal concerns: views, services, training sets, models, and loads that were computed from its rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_intake::{Notice, NoticeKind};
 use lineate_proto::v1::{
@@ -33,7 +33,9 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
     let is_kept = |record: &Hash| reached.contains(record) && meta.ledger().removed_at(record).is_none();
     let loads = meta.loads().filter(|(_, load)| is_kept(&load.record) && meta.withdrawn_at(load).is_none());
-    let loads: Vec<(LoadId, &LoadState)> = loads.collect();
+    let loads: Vec<(LoadId, &LoadState)> =
+        loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
+    notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
     notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
     let histories =
@@ -44,7 +46,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         aliases: model.aliases.iter().map(Name::to_string).collect(),
     });
     let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
-    let mut left_out = 0;
+    let (repetitions, mut left_out) = (repetitions(&meta), 0);
     Ok(WithdrawalReport {
         title: withdrawn::title(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
@@ -55,7 +57,10 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         services: listed(services(&meta, &histories), &mut left_out),
         datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
         models: listed(models, &mut left_out),
-        computed: listed(loads.iter().filter_map(|(id, load)| computed(&meta, *id, load)), &mut left_out),
+        computed: listed(
+            loads.iter().filter_map(|(id, load)| computed(&meta, *id, load, repetitions.contains(id))),
+            &mut left_out,
+        ),
         left_out,
         record: withdrawal.record.map(|record| record.to_string()).unwrap_or_default(),
         commit_time_us: withdrawal.record.map(|_| time_us(withdrawal.at)),
@@ -91,11 +96,14 @@ fn services(meta: &Meta, histories: &BTreeSet<HistoryId>) -> impl Iterator<Item 
 }
 
 /// `None` if its view was removed, or has held rows: these are withdrawn with the load of their view.
-fn computed(meta: &Meta, id: LoadId, load: &LoadState) -> Option<ComputedLoad> {
+fn computed(meta: &Meta, id: LoadId, load: &LoadState, is_repetition: bool) -> Option<ComputedLoad> {
     let versions = meta.catalog().views().filter(|view| view.history == load.history);
     let view = versions.max_by_key(|view| view.version).filter(|view| holds_rows_of(view).is_none())?;
     let title = format!("load:{}/l{}", view.project, id.0);
     let again = match (load.refreshed_for, load.filled_from.filter(|_| !load.fills_values())) {
+        (Some(at), _) if is_repetition => {
+            format!(" && lineate refresh {}/{view} --at {at} --again", view.project)
+        }
         (Some(at), _) => format!(" && lineate refresh {}/{view} --at {at}", view.project),
         (None, Some(from)) => match meta.catalog().view_by_id(from.view) {
             Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
@@ -108,6 +116,36 @@ fn computed(meta: &Meta, id: LoadId, load: &LoadState) -> Option<ComputedLoad> {
         load: title,
         view: view.to_string(),
     })
+}
+
+/// The refreshes that follow another one for the same time, of those that are not withdrawn.
+fn repetitions(meta: &Meta) -> BTreeSet<LoadId> {
+    let mut of_times: BTreeMap<_, Vec<LoadId>> = BTreeMap::new();
+    for (id, load) in meta
+        .loads()
+        .filter(|(id, load)| meta.completed_refresh(*id).is_none() && meta.withdrawn_at(load).is_none())
+    {
+        if let Some(at) = load.refreshed_for {
+            of_times.entry((load.history, at)).or_default().push(id);
+        }
+    }
+    for loads in of_times.values_mut() {
+        loads.sort_by_key(|id| meta.copied_refresh(*id).unwrap_or(*id));
+    }
+    of_times.into_values().flat_map(|loads| loads.into_iter().skip(1)).collect()
+}
+
+/// Names the command that replaces the refreshes among some loads, once for each project.
+fn outdated_refreshes(meta: &Meta, loads: &[(LoadId, &LoadState)]) -> Vec<Notice> {
+    let views = loads.iter().filter_map(|(_, load)| meta.catalog().view_by_id(load.view));
+    let projects: BTreeSet<&Name> =
+        views.filter(|view| view.derived().is_some()).map(|view| &view.project).collect();
+    let message = |project| {
+        format!(
+            "derived views keep what they computed from these rows; to replace all those refreshes at once, run `lineate refresh --outdated --project {project}`"
+        )
+    };
+    projects.into_iter().map(|project| notice(NoticeKind::Replaced, message(project))).collect()
 }
 
 /// Says that a retention has removed rows that might win again.

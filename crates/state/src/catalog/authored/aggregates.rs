@@ -28,33 +28,43 @@ pub struct Aggregates {
 
 /// A function of events over some windows. Exactly one function must be given, with a column or an expression in SQL.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs)]
 pub struct Aggregate {
-    /// The start of the names of its features.
+    /// The start of the names of its features: `spent` over `7d` is `spent_7d`.
+    #[cfg_attr(test, schemars(with = "super::schema::Name"))]
     pub name: Name,
-    /// `*` counts events, whatever values they have.
+    /// The number of values. `"*"` counts events, whatever values they have.
     pub count: Option<String>,
+    /// The exact sum.
     pub sum: Option<String>,
+    /// The mean.
     pub avg: Option<String>,
+    /// The least value.
     pub min: Option<String>,
+    /// The greatest value.
     pub max: Option<String>,
+    /// The population variance.
     pub variance: Option<String>,
+    /// The exact number of distinct values.
     pub distinct: Option<String>,
+    /// The percentile that `at` names.
     pub percentile: Option<String>,
+    /// A list of the latest `k` values.
     pub last_k: Option<String>,
-    /// For `percentile`: which one.
+    /// For `percentile`: a number from 0 to 1, such as `0.95`.
     pub at: Option<Fraction>,
-    /// For `last_k`: how many values.
+    /// For `last_k`: how many values, up to 256.
     pub k: Option<u32>,
-    /// The windows, such as `1h`.
+    /// The aggregation windows, such as `[1h, 30d]`.
     #[serde(default)]
     pub over: Vec<String>,
     /// A condition in SQL that events must meet.
     #[serde(rename = "where")]
     pub filter: Option<String>,
-    /// For some columns, the values that get features of their own.
+    /// Values of a column that get features of their own, such as `{channel: [web, shop]}`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, Vec<BucketValue>>"))]
     pub for_each: BTreeMap<Name, Vec<BucketValue>>,
     /// A description for people.
     pub description: Option<String>,

@@ -18,11 +18,12 @@ pub struct Derived {
 
 /// The schedule of a derived view.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Refresh {
     /// The length of a period, such as `1d`.
     pub every: String,
-    /// The start of the first period: a date, or a time with its zone.
+    /// The start of the first period: a date, or a time with its zone. Default: the present period.
     pub since: Option<String>,
 }
 

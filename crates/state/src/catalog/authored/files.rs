@@ -3,18 +3,27 @@
 use lineate_types::{FileOptionError, FileOptions};
 use serde::Deserialize;
 
+/// How the files of a view are read.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Files"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileFields {
+    /// The character between fields, such as `^`, or `tab`. Default: detected.
     separator: Option<String>,
-    /// YAML reads `NULL` without quotes as no text at all.
+    /// Strings that mean null, such as `["-", "NULL"]`. Quote them: YAML reads a bare `NULL` as no string at all.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     nulls: Vec<Option<String>>,
+    /// `point` or `comma`. Default: detected.
     decimal_mark: Option<String>,
+    /// `dmy` or `mdy`. Default: detected.
     date_order: Option<String>,
+    /// Formats of times, as for `strptime`, such as `["%d.%m.%y %H:%M"]`.
     #[serde(default)]
     time_formats: Vec<String>,
+    /// The zone of times that have none, such as `Europe/Berlin` or `+01:00`.
     time_zone: Option<String>,
+    /// The number of lines above the header. Default: detected.
     skip_rows: Option<u32>,
 }
 

@@ -3,6 +3,8 @@
 mod aggregates;
 mod derived;
 mod files;
+#[cfg(test)]
+mod schema;
 mod view_fields;
 mod watches;
 
@@ -23,45 +25,51 @@ use super::watches::Rule;
 
 /// One definition file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Definitions {
     /// The project of all definitions in the file.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub project: Name,
-    /// Entities.
+    /// The things that features describe, such as customers.
     #[serde(default)]
     pub entities: Vec<Entity>,
-    /// Feature views.
+    /// Feature views: tables of features over time.
     #[serde(default)]
     pub views: Vec<View>,
-    /// Feature services.
+    /// Feature services: the lists of features that models read.
     #[serde(default)]
     pub services: Vec<Service>,
-    /// Checks.
+    /// Queries that find bad data.
     #[serde(default)]
     pub checks: Vec<Check>,
-    /// Monitors of models.
+    /// Drift monitors and promotion gates of models.
     #[serde(default)]
     pub monitors: Vec<Monitor>,
 }
 
-/// An entity.
+/// A kind of thing that features describe, such as a customer.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Entity {
     /// The name.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
-    /// The keys, in order.
+    /// The columns that identify it, in order. They cannot change while a view uses the entity.
     #[serde(default)]
     pub keys: Vec<TypedName>,
     /// A description for people.
     pub description: Option<String>,
 }
 
-/// A name and its type.
+/// A key of an entity, or a column of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Column"))]
 #[serde(deny_unknown_fields)]
 pub struct TypedName {
     /// The name.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
     /// The type, such as `int64` or `list<string>`.
     #[serde(rename = "type")]
@@ -72,14 +80,17 @@ pub struct TypedName {
 
 /// A feature of a view.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Feature {
     /// The name.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
     /// The type, such as `int64` or `list<string>`.
     #[serde(rename = "type")]
     pub data_type: String,
     /// The name of the feature in the previous version, if it was renamed. The feature keeps its values.
+    #[cfg_attr(test, schemars(with = "Option<schema::Name>"))]
     pub was: Option<Name>,
     /// The name of its column in the data, if it is another one.
     pub from: Option<String>,
@@ -194,34 +205,39 @@ impl View {
     }
 }
 
-/// A feature service.
+/// A feature service: the list of features that a model reads.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Service {
     /// The name.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
-    /// The features, in the order of the output columns.
+    /// The features, in the order of the output columns: `sales.amount`, `sales.*`, `sales@v2.amount`, or a selection.
     pub features: Vec<Selection>,
-    /// What requests and labels have beside the keys, for `on_demand`.
+    /// Columns that requests and labels must have beside the keys, for use in `on_demand`.
     #[serde(default)]
     pub request: Vec<TypedName>,
     /// Features that are computed for each request and label. Their columns follow the others.
     #[serde(default)]
     pub on_demand: Vec<OnDemandFeature>,
-    /// The owner.
+    /// Who is responsible for it.
     pub owner: Option<String>,
     /// A description for people.
     pub description: Option<String>,
-    /// Any other labels.
+    /// Any other metadata, such as `{team: risk}`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, serde_json::Value>"))]
     pub tags: BTreeMap<String, String>,
 }
 
 /// A feature that is computed for each request and label.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OnDemandFeature {
     /// The name of its column.
+    #[cfg_attr(test, schemars(with = "schema::Name"))]
     pub name: Name,
     /// An expression in SQL over the columns of `request` and the other features, such as `amount / customer__average`.
     pub expression: String,
@@ -247,16 +263,28 @@ pub struct Selection {
     pub key_features: BTreeMap<Name, KeyFeature>,
 }
 
+/// Features of one view in a service.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Selection"))]
 #[serde(deny_unknown_fields)]
 struct SelectionMap {
+    /// The view. `sales@v2` selects a version other than the newest.
     view: String,
+    /// The features to take. Default: all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<schema::Name>>"))]
     features: Option<Vec<Name>>,
+    /// Features to leave out, such as the one that the model predicts. Not together with `features`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<schema::Name>"))]
     exclude: Vec<Name>,
+    /// The prefix of the output columns. Default: the name of the view.
     #[serde(rename = "as")]
+    #[cfg_attr(test, schemars(with = "Option<schema::Name>"))]
     alias: Option<Name>,
+    /// Where each key comes from: a column of the request, as in `{customer_id: friend_id}`, or a feature of another view of the service,
+    /// as in `{merchant_id: cards.home_merchant}`. Default: the column with the name of the key.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     keys: BTreeMap<Name, String>,
 }
 

@@ -13,31 +13,62 @@ use super::{
 /// The event time of a computed view that names none.
 const EVENT_TIME: &str = "event_time";
 
+/// A feature view. It has `event_time` and `features` if you write its rows, `events` and `aggregates` if it computes windows,
+/// or `sql` if it is derived.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "View"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ViewFields {
+    /// The name.
+    #[cfg_attr(test, schemars(with = "super::schema::Name"))]
     name: Name,
+    /// The entity that its rows describe. Without one, every lookup and label gets the same values.
+    #[cfg_attr(test, schemars(with = "Option<super::schema::Name>"))]
     entity: Option<Name>,
+    /// The column that says when a row happened.
+    #[cfg_attr(test, schemars(with = "Option<super::schema::Name>"))]
     event_time: Option<Name>,
+    /// When a row became known: a column, or the event time plus a delay, such as `date + 1d`. Without it, training sets assume that a
+    /// row was known at its event time.
     created_time: Option<CreatedTime>,
+    /// How long after its event time a row is returned, such as `90d`. Default: for ever.
     ttl: Option<String>,
+    /// How long after its event time a row is stored, such as `400d`; at least the `ttl`. Default: for ever.
     retention: Option<String>,
+    /// `utc` reads times without a zone as UTC. Without it, they are refused.
     naive_times: Option<NaiveTimes>,
+    /// Keys and times that have another name in the data, such as `{customer_id: Customer}`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     from: BTreeMap<Name, String>,
+    /// The feature columns, in order.
     features: Option<Vec<Feature>>,
+    /// Who is responsible for it.
     owner: Option<String>,
+    /// A description for people.
     description: Option<String>,
+    /// Any other metadata, such as `{source: till}`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, serde_json::Value>"))]
     tags: BTreeMap<String, String>,
+    /// Makes the rows events, and names the features that tell events of one key and time apart, such as `[sale_id]`. With `[]`, a key
+    /// has one event at a time. With `row`, every row is an event.
     identity: Option<Identity>,
+    /// The view whose events are aggregated. It needs an `identity`.
     events: Option<String>,
+    /// What is computed from `events`.
     aggregates: Option<Vec<Aggregate>>,
+    /// The query of a derived view. It returns one row for each key.
     sql: Option<String>,
+    /// When a server runs `sql`. Without it, only `lineate refresh` does.
     refresh: Option<Refresh>,
+    /// How its files are read.
     files: Option<FileFields>,
+    /// Conditions that each new row must meet.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<super::schema::Rule>"))]
     rules: Vec<Rule>,
+    /// Adds a check that fails if the newest event time is older than this, such as `2h`.
     fresh: Option<String>,
 }
 

@@ -13,50 +13,66 @@ const RESULTS_KEPT: &str = "400d";
 
 /// A query whose rows are failures.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Check {
     /// The name.
+    #[cfg_attr(test, schemars(with = "super::schema::Name"))]
     pub name: Name,
-    /// How often the leader runs it.
+    /// How often a server runs it. Default: `1h`.
     pub every: Option<String>,
-    /// The query.
+    /// The query. The check fails if it returns a row.
     pub fails: String,
 }
 
-/// See [`watches::Monitor`](crate::catalog::watches::Monitor).
+/// Compares the logged predictions of a model with its training set.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-#[allow(missing_docs)]
 pub struct Monitor {
     /// The model and its alias: `churn@production`.
     pub model: String,
+    /// The monitoring period. Default: `1d`.
     pub window: Option<String>,
+    /// The monitor fails if the version is older than this, such as `90d`.
     pub max_age: Option<String>,
+    /// A query that returns the true outcomes, in the columns `prediction_id` and `label`.
     pub labels: Option<String>,
+    /// How long outcomes take to arrive, such as `30d`. Default: no time.
     pub labels_after: Option<String>,
+    /// Conditions on the metrics that are computed from `labels`, such as `[auc >= 0.70]`.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub expect: Vec<Expectation>,
+    /// Drift thresholds from 0 to 1, such as `{sales__items: 0.3}`. Default: learned from the training set.
     #[serde(default)]
     pub limits: BTreeMap<String, Limit>,
+    /// Columns or views whose drift is not watched.
     #[serde(default)]
     pub ignore: Vec<String>,
+    /// What a version must achieve to get the alias.
     pub gate: Option<Gate>,
 }
 
-/// See [`watches::Gate`](crate::catalog::watches::Gate).
+/// A promotion gate: the test that a version of a model must pass to get an alias.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-#[allow(missing_docs)]
 pub struct Gate {
     /// The test set with its version: `holdout@v1`.
     pub test: String,
+    /// The column of the test set with the true outcomes.
     pub label: String,
+    /// Conditions on metrics, such as `[auc >= 0.72, brier <= current.brier + 0.005]`.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub expect: Vec<Expectation>,
+    /// Columns in whose groups the conditions must hold, too, such as `[region]`.
     #[serde(default)]
     pub slices: Vec<String>,
+    /// How many versions may be evaluated on the same labels. Default: any number.
     pub uses: Option<u32>,
 }
 

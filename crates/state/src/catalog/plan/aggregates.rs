@@ -1,14 +1,14 @@
 //! Plans a view of aggregates, and the copies of events that such views read.
 
 use lineate_types::{
-    Aggregate, Aggregates, Computation, EntityDefinition, HistoryId, KeyColumn, NameError, NodeKind,
-    VersionedName, ViewDefinition, limits,
+    Aggregate, Aggregates, Computation, DataType, EntityDefinition, HistoryId, KeyColumn, NameError,
+    NodeKind, VersionedName, ViewDefinition, limits,
 };
 
 use super::{ChangeKind, Planner, check_limit, check_unique, summary};
 use crate::{
     Error,
-    catalog::{aggregates, authored},
+    catalog::{aggregates, authored, revisions},
 };
 
 impl Planner<'_> {
@@ -20,13 +20,17 @@ impl Planner<'_> {
         let entity = self.entity_of(authored)?.clone();
         let events = self.events(authored, of)?;
         let (mut features, mut functions, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
+        let (engine, revision) = (self.engine, self.revision_of(&authored.name));
+        let check = |text: &str, columns: &[(String, DataType)]| engine.check(revision, text, columns);
+        let count = of.aggregates.iter().map(aggregates::feature_count).fold(0, usize::saturating_add);
+        check_limit("features", count, limits::FEATURES_PER_VIEW)?;
         for aggregate in &of.aggregates {
-            for (feature, function) in aggregates::features(aggregate, &events, self.check)? {
+            for (feature, function) in aggregates::features(aggregate, &events, &check)? {
+                self.size.check_with(aggregate.description.as_ref().map_or(0, String::len))?;
                 descriptions.push((feature.name.clone(), aggregate.description.as_deref()));
                 features.push(feature);
                 functions.push(function);
             }
-            check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
         }
         if features.is_empty() {
             return Err(Error::Invalid("it has no aggregates; it needs at least one".into()));
@@ -67,6 +71,7 @@ impl Planner<'_> {
             identity: None,
             computation: Some(Computation::Aggregates(aggregates)),
             files: None,
+            revision,
             ..events.clone()
         };
         self.add_aggregates(view, &events, has_new_copy);
@@ -88,8 +93,7 @@ impl Planner<'_> {
     fn add_aggregates(&mut self, view: ViewDefinition, events: &ViewDefinition, has_new_copy: bool) {
         let (kind, mut details, breaks) = match self.catalog.view_versions(&self.project, &view.name).pop() {
             Some(present) => {
-                let (id, version, history) = (present.id, present.version, present.history);
-                if *present == (ViewDefinition { id, version, history, ..view.clone() }) {
+                if self.is_unchanged(present, &view) {
                     return self.push_change(
                         ChangeKind::Unchanged,
                         "view",
@@ -201,7 +205,7 @@ impl Planner<'_> {
         let events = |view: &ViewDefinition| {
             self.catalog.view_by_id(view.aggregates()?.events).map(ToString::to_string)
         };
-        let mut lines = Vec::new();
+        let mut lines = Vec::from_iter(revisions::difference(old.revision, new.revision));
         if old.entity != new.entity {
             lines.push(format!("entity: {} -> {}", old.entity, new.entity));
         }

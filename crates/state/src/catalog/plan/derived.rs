@@ -18,7 +18,7 @@ use crate::{
     Error,
     catalog::{
         authored::{self, QueryColumn, QueryPlan},
-        retention,
+        retention, revisions,
     },
 };
 
@@ -43,8 +43,7 @@ impl Planner<'_> {
             self.add_derived(ChangeKind::New, view, vec![summary], breaks);
             return Ok(());
         };
-        let (id, version, history) = (present.id, present.version, present.history);
-        if *present == (ViewDefinition { id, version, history, ..view.clone() }) {
+        if self.is_unchanged(present, &view) {
             self.push_change(ChangeKind::Unchanged, "view", present.to_string(), vec![], vec![]);
             return Ok(());
         }
@@ -101,6 +100,7 @@ impl Planner<'_> {
             identity: None,
             computation: Some(Computation::Derived(Derived { sql: of.sql.clone(), inputs, schedule })),
             files: None,
+            revision: self.revision_of(&authored.name),
         })
     }
 
@@ -133,16 +133,21 @@ impl Planner<'_> {
     /// Whether each refresh of one version has the result that a refresh of the other one would have had.
     fn has_same_rows(&self, old: &ViewDefinition, new: &ViewDefinition) -> bool {
         let Some((was, is)) = old.derived().zip(new.derived()) else { return false };
+        let revision = new.revision;
+        let reads_events = is.sql.to_lowercase().contains("__events");
         // Otherwise a new schedule or feature of an input would empty all views that read it.
         let reads_the_same = |(was, is): (&DerivedInput, &DerivedInput)| {
             let views = self.catalog.view_by_id(was.view).zip(self.catalog.view_by_id(is.view));
             was.columns == is.columns
                 && views.is_some_and(|(old, new)| {
                     (old.history, old.ttl) == (new.history, new.ttl)
+                        && revisions::ranks_alike(old, new, Some(revision))
+                        && (old.identity == new.identity || !reads_events)
                         && old.features.iter().all(|feature| new.features.contains(feature))
                 })
         };
         (&was.sql, &old.entity, &old.keys, &old.features) == (&is.sql, &new.entity, &new.keys, &new.features)
+            && old.revision == new.revision
             && was.inputs.len() == is.inputs.len()
             && was.inputs.iter().zip(&is.inputs).all(reads_the_same)
     }
@@ -158,8 +163,8 @@ impl Planner<'_> {
             [("inputs", self.input_names(old), self.input_names(new)), ("refresh", when(old), when(new))];
         let changed = pairs.into_iter().filter(|(_, was, is)| was != is);
         lines.extend(changed.map(|(what, was, is)| format!("{what}: {was} -> {is}")));
-        if (&old.entity, old.ttl, old.retention, &old.features)
-            != (&new.entity, new.ttl, new.retention, &new.features)
+        if (&old.entity, old.ttl, old.retention, &old.features, old.revision)
+            != (&new.entity, new.ttl, new.retention, &new.features, new.revision)
         {
             lines.extend(differences(old, new));
         }
@@ -266,7 +271,12 @@ fn feature(column: &QueryColumn) -> Result<Feature, Error> {
     let name = Name::new(column.name.as_str())
         .map_err(|cause| Error::Invalid(format!("column {cause}; name it with `AS`")))?;
     let unsupported = |found: &str| {
-        Error::Invalid(format!("`{name}` has type {found}, which no feature can have; use CAST"))
+        let remedy = if found.starts_with("Interval") {
+            "take its seconds with `extract(epoch FROM …)`"
+        } else {
+            "use CAST"
+        };
+        Error::Invalid(format!("`{name}` has type {found}, which no feature can have; {remedy}"))
     };
     let found = column.data_type.as_ref().map_err(|found| unsupported(found))?.to_string();
     // As for a written type, this checks its limits.

@@ -6,6 +6,7 @@ mod derived;
 mod entity;
 mod queries;
 mod service;
+mod size;
 mod view;
 mod view_change;
 mod watches;
@@ -15,7 +16,9 @@ use std::{
     fmt,
 };
 
-use lineate_types::{DataType, EntityDefinition, KeyType, Name, NodeKind, ServiceDefinition, ViewDefinition};
+use lineate_types::{
+    DataType, EntityDefinition, KeyType, Name, NodeKind, Revision, ServiceDefinition, ViewDefinition,
+};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -26,6 +29,7 @@ use super::{
     history::{self, MovedWrites},
     on_demand::{self, CheckExpression},
     retention,
+    revisions::{ExpressionEngine, OnlyCheck, Reviewer, Revising},
     watches::{WatchChange, holds_rows_of},
 };
 use crate::{Error, level::Level};
@@ -70,6 +74,10 @@ pub struct Resolved {
 impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
+        let of_views = self.views.iter().map(|view| view.revision);
+        if !of_views.chain(self.services.iter().map(|service| service.revision)).all(Revision::is_first) {
+            return Level::REVISIONS;
+        }
         if self.watches.is_some() {
             return Level::WATCHES;
         }
@@ -161,7 +169,8 @@ impl Plan {
 }
 
 impl Catalog {
-    /// Compares a definition file with this catalog, without changing it. Refuses on-demand features.
+    /// Compares a definition file with this catalog, without changing it. Refuses on-demand features. New names get the first
+    /// revision, which a store of any level accepts.
     ///
     /// # Errors
     /// A definition is invalid, or changes something that cannot change.
@@ -178,12 +187,24 @@ impl Catalog {
         file: &authored::Definitions,
         check: &CheckExpression<'_>,
     ) -> Result<Plan, Error> {
-        let mut planner = Planner::begin(self, file, check)?;
+        self.plan_revising(file, &OnlyCheck(check), Revising::AT_ANY_LEVEL)
+    }
+
+    /// Like [`Self::plan_with`], for a store whose level is known. Internal.
+    #[doc(hidden)]
+    pub fn plan_revising(
+        &self,
+        file: &authored::Definitions,
+        engine: &dyn ExpressionEngine,
+        revising: Revising,
+    ) -> Result<Plan, Error> {
+        let mut planner = Planner::begin(self, file, engine, revising)?;
         // Computed views come last, so that a file can have them before their inputs.
         let (written, computed): (Vec<_>, Vec<_>) =
             file.views.iter().partition(|view| view.computation.is_none());
         for view in written.into_iter().chain(computed) {
             planner.any_view(view)?;
+            planner.review_view(&view.name);
         }
         planner.watches()?;
         for service in &file.services {
@@ -210,7 +231,9 @@ struct Planner<'a> {
     /// The catalog, including the definitions that this plan has added so far.
     catalog: Catalog,
     before: &'a Catalog,
-    check: &'a CheckExpression<'a>,
+    engine: &'a dyn ExpressionEngine,
+    revising: Revising,
+    size: size::Size,
     file: &'a authored::Definitions,
     /// The versions of the other views of the project, oldest first.
     not_in_file: Vec<&'a ViewDefinition>,
@@ -226,8 +249,10 @@ impl<'a> Planner<'a> {
     fn begin(
         before: &'a Catalog,
         file: &'a authored::Definitions,
-        check: &'a CheckExpression<'a>,
+        engine: &'a dyn ExpressionEngine,
+        revising: Revising,
     ) -> Result<Self, Error> {
+        file.check_counts()?;
         if RESERVED_PROJECTS.contains(&file.project.as_str()) {
             return Err(Error::Invalid(format!(
                 "project `{}` is reserved, since tables about the store have this name in SQL; choose another one",
@@ -238,7 +263,9 @@ impl<'a> Planner<'a> {
         let mut planner = Self {
             catalog: before.clone(),
             before,
-            check,
+            engine,
+            revising,
+            size: size::Size::default(),
             file,
             not_in_file: before
                 .views()
@@ -269,7 +296,9 @@ impl Planner<'_> {
             Some(authored::Computation::Aggregates(aggregates)) => self.aggregates(view, aggregates),
             Some(authored::Computation::Derived(derived)) => self.derived(view, derived),
         });
-        planned.map_err(|error| error.within(&format!("view `{}`", view.name)))
+        planned
+            .and_then(|()| self.size.check(&self.resolved))
+            .map_err(|error| error.within(&format!("view `{}`", view.name)))
     }
 
     /// Checks that a view does not become another kind of view, whose writers and readers would fail.
@@ -293,6 +322,39 @@ impl Planner<'_> {
         Err(Error::Invalid(format!(
             "{present} has {has}, and cannot get {gets} instead; choose another name, or remove the view first"
         )))
+    }
+
+    fn reviewer(&self) -> Reviewer<'_> {
+        Reviewer { catalog: &self.catalog, engine: self.engine }
+    }
+
+    /// The revision that the next version of a view gets.
+    fn revision_of(&self, view: &Name) -> Revision {
+        self.revising
+            .after(self.catalog.view_versions(&self.project, view).pop().map(|present| present.revision))
+    }
+
+    /// Whether a view needs no new version. An upgrade that could correct nothing makes none.
+    fn is_unchanged(&self, present: &ViewDefinition, view: &ViewDefinition) -> bool {
+        let ViewDefinition { id, version, history, revision, .. } = *present;
+        *present == (ViewDefinition { id, version, history, revision, ..view.clone() })
+            && (revision == view.revision || self.reviewer().corrected_in_view(present).is_empty())
+    }
+
+    /// Adds warnings to the change of the view that was planned last.
+    fn review_view(&mut self, name: &Name) {
+        let Some(view) = self.catalog.view_versions(&self.project, name).pop() else { return };
+        let reviewer = self.reviewer();
+        self.warn(reviewer.doubts_about_view(view), reviewer.outdated_view(view));
+    }
+
+    /// Adds warnings to the last change.
+    fn warn(&mut self, doubts: Vec<String>, outdated: Option<String>) {
+        if let Some(change) = self.changes.last_mut() {
+            change
+                .details
+                .extend(doubts.into_iter().chain(outdated).map(|warning| format!("warning: {warning}")));
+        }
     }
 
     fn insert_view(&mut self, view: ViewDefinition) {

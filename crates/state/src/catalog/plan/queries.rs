@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::Name;
+use lineate_types::{Name, Revision};
 
 use super::Planner;
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
         Catalog,
         authored::{Computation, Definitions, QueryPlan, View},
         on_demand,
+        revisions::{OnlyCheck, Revising},
     },
 };
 
@@ -34,8 +35,21 @@ impl Catalog {
     /// # Errors
     /// A query or one of its inputs is invalid, or views read each other.
     pub fn plan_queries(&self, file: &Definitions, plan_query: &PlanQuery<'_>) -> Result<Definitions, Error> {
-        let check = on_demand::refuse;
-        let mut planner = Planner::begin(self, file, &check)?;
+        self.plan_queries_revising(file, Revising::AT_ANY_LEVEL, |catalog, _, sql, _| {
+            plan_query(catalog, &file.project, sql)
+        })
+    }
+
+    /// Like [`Self::plan_queries`], for a store whose level is known. `plan_query` gets the name and the revision of each view. Internal.
+    #[doc(hidden)]
+    pub fn plan_queries_revising(
+        &self,
+        file: &Definitions,
+        revising: Revising,
+        mut plan_query: impl FnMut(&Catalog, &Name, &str, Revision) -> QueryOutcome,
+    ) -> Result<Definitions, Error> {
+        let engine = OnlyCheck(&on_demand::refuse);
+        let mut planner = Planner::begin(self, file, &engine, revising)?;
         for view in file.views.iter().filter(|view| view.computation.is_none()) {
             planner.any_view(view)?;
         }
@@ -46,7 +60,8 @@ impl Catalog {
         while let Some(mut view) = path.pop().or_else(|| (!waiting.is_empty()).then(|| waiting.remove(0))) {
             let within = |error: Error| error.within(&format!("view `{}`: sql", view.name));
             let sql = view.derived().map_or("", |derived| &derived.sql);
-            let QueryOutcome { named, plan } = plan_query(&planner.catalog, &file.project, sql);
+            let QueryOutcome { named, plan } =
+                plan_query(&planner.catalog, &view.name, sql, planner.revision_of(&view.name));
             check_named(file, &path, &view, &named).map_err(within)?;
             if let Some(input) = waiting.iter().position(|other| named.contains(&other.name)) {
                 path.extend([view, waiting.remove(input)]);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    KeyFeature, KeyMapping, KeyType, Name, NodeKind, ServiceDefinition, ServiceFeature, VersionedName,
-    ViewDefinition, limits,
+    DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, ServiceDefinition, ServiceFeature,
+    VersionedName, ViewDefinition, limits,
 };
 
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys};
@@ -18,12 +18,15 @@ impl Planner<'_> {
         let mut features = Vec::new();
         for selection in &authored.features {
             self.select(selection, &mut features)?;
+            check_limit("features", features.len(), limits::FEATURES_PER_SERVICE)?;
         }
-        check_limit("features", features.len(), limits::FEATURES_PER_SERVICE)?;
         check_columns(&features)?;
         self.check_key_columns(&features)?;
         self.check_key_features(&features)?;
-        let on_demand = on_demand::resolve(&self.catalog, authored, &features, self.check)?;
+        let predecessor = self.catalog.service_versions(&self.project, &authored.name).pop();
+        let revision = self.revising.after(predecessor.map(|service| service.revision));
+        let check = |text: &str, columns: &[(String, DataType)]| self.engine.check(revision, text, columns);
+        let on_demand = on_demand::resolve(&self.catalog, authored, &features, &check)?;
         self.note(NodeKind::Service, &authored.name, &authored.owner, &authored.description, &authored.tags);
         let request = authored.request.iter().map(|column| (&column.name, column.description.as_deref()));
         let computed = authored.on_demand.iter();
@@ -35,11 +38,13 @@ impl Planner<'_> {
         // The error for an unknown name would compare it with all others.
         let present =
             (next > 1).then(|| self.catalog.live_service(&self.project, &wanted).ok().cloned()).flatten();
+        let is_unchanged = |present: &ServiceDefinition| {
+            (&present.features, &present.on_demand) == (&features, &on_demand)
+                && (present.revision == revision || self.reviewer().corrected_in_service(present).is_empty())
+        };
         let (kind, version) = match &present {
             None => (ChangeKind::New, next),
-            Some(present) if present.features == features && present.on_demand == on_demand => {
-                (ChangeKind::Unchanged, present.version)
-            }
+            Some(present) if is_unchanged(present) => (ChangeKind::Unchanged, present.version),
             Some(_) => (ChangeKind::Changed, next),
         };
         let service = ServiceDefinition {
@@ -48,20 +53,24 @@ impl Planner<'_> {
             version,
             features,
             on_demand,
+            revision,
         };
         let mut details = vec![self.describe(&service)];
         details.extend(key_features(&service));
         details.extend(on_demand::describe(&service));
         if let (ChangeKind::Changed, Some(present)) = (kind, &present) {
             details.extend(service_change::differences(&self.catalog, present, &service));
-            self.changed_answers.extend(answers::changed(&self.catalog, present, &service));
+            let changed = answers::changed(self.reviewer(), present, &service);
+            self.changed_answers.extend(changed);
         }
         self.push_change(kind, "service", service.to_string(), details, vec![]);
+        let reviewer = self.reviewer();
+        self.warn(reviewer.doubts_about_service(&service), reviewer.outdated_service(&service));
         if kind != ChangeKind::Unchanged {
             self.catalog.insert_service(service.clone());
             self.resolved.services.push(service);
         }
-        Ok(())
+        self.size.check(&self.resolved)
     }
 
     fn select(

@@ -36,9 +36,10 @@ impl Planner<'_> {
         };
         (view.id, view.version, view.history) = (present.id, present.version, present.history);
         history::keep_columns(&self.catalog, &present, authored, &mut view)?;
+        view = history::with_rows_of(&self.catalog, &present, authored, &view).unwrap_or(view);
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         let late_rename = history::late_rename(&self.catalog, &present, authored);
-        let is_same = view == present;
+        let is_same = self.is_unchanged(&present, &view);
         if is_same && late_rename.is_none() {
             self.push_change(ChangeKind::Unchanged, "view", view.to_string(), vec![], vec![]);
             return Ok(());
@@ -47,12 +48,13 @@ impl Planner<'_> {
         let shares_history = history::reads_the_same_rows(&present, &view);
         view.id = self.catalog.next_view();
         view.version = present.version + 1;
-        let earlier = match shares_history && late_rename.is_none() {
-            true => None,
-            false => history::earlier(&self.catalog, &present, authored, &view),
+        // A view that can keep its rows goes back to earlier ones only for the values of a feature that it once had.
+        let is_wanted = |base: &ViewDefinition, reused: &ViewDefinition| match late_rename {
+            _ if !shares_history => true,
+            Some(rename) => rename.is_in(reused),
+            None => history::restores_feature(base, &present, &view),
         };
-        let has_rename = |reused: &ViewDefinition| late_rename.is_none_or(|rename| rename.is_in(reused));
-        let earlier = earlier.filter(|(_, reused)| !shares_history || has_rename(reused));
+        let earlier = history::earlier(&self.catalog, &present, authored, &view, is_wanted);
         let mut breaks = self.users_of(&present);
         if let Some(rename) = late_rename {
             match earlier.as_ref().is_some_and(|(_, reused)| rename.is_in(reused)) {
@@ -69,7 +71,10 @@ impl Planner<'_> {
         if let Some((earlier, reused)) = earlier {
             view = reused;
             let again = format!("{view} has the rows of {earlier} again");
-            let fill = format!("`lineate fill {}` adds those that only later versions have", view.name);
+            let fill = match view.identity {
+                Some(_) => format!("export and ingest the events that only {present} has"),
+                None => format!("`lineate fill {}` adds those that only later versions have", view.name),
+            };
             breaks.insert(0, format!("{again}; {fill}"));
             breaks.extend(retention::delayed_by(&self.catalog, &view));
         } else if shares_history {
@@ -77,6 +82,7 @@ impl Planner<'_> {
             breaks.extend(retention::delayed_by(&self.catalog, &view));
         } else {
             breaks.splice(0..0, likely_renames(&present, &view));
+            breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view));
             history::begin(&self.catalog, &mut view);
             let sources = self.catalog.sources_of(&view);
             let how = match never_filled(&sources, &view) {
@@ -139,6 +145,7 @@ impl Planner<'_> {
             identity: None,
             computation: None,
             files: authored.files.clone().filter(|options| !options.is_empty()),
+            revision: self.revision_of(&authored.name),
         })
     }
 

@@ -12,6 +12,7 @@ pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Str
         }
     };
     let or_none = |text: Option<String>| text.unwrap_or_else(|| "none".into());
+    differs("revision", old.revision.to_string(), new.revision.to_string());
     differs("entity", old.entity.to_string(), new.entity.to_string());
     differs("keys", show_keys(&old.keys), show_keys(&new.keys));
     differs("event_time", old.event_time.to_string(), new.event_time.to_string());

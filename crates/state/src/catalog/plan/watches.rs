@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{DataType, DurationUs, Name, VersionedName, ViewDefinition, limits};
+use lineate_types::{DataType, DurationUs, Name, Revision, VersionedName, ViewDefinition, limits};
 
 use super::{ChangeKind, Planner, check_limit, check_unique, view::duration};
 use crate::{
@@ -20,8 +20,6 @@ use crate::{
 const RULES: usize = 64;
 const EXPECTATIONS: usize = 16;
 const SLICES: usize = 8;
-/// The most checks and monitors of a file.
-const WATCHES: usize = 1_000;
 const SECOND: DurationUs = DurationUs(1_000_000);
 const HOUR: DurationUs = DurationUs(3_600 * SECOND.0);
 const DAY: DurationUs = DurationUs(24 * HOUR.0);
@@ -33,7 +31,6 @@ impl Planner<'_> {
         for view in views {
             self.view_watch(view).map_err(|error| error.within(&format!("view `{}`", view.name)))?;
         }
-        check_limit("checks and monitors", checks.len() + monitors.len(), WATCHES)?;
         check_unique("check", checks.iter().map(|check| &check.name))?;
         for authored::Check { name, every, fails } in checks {
             let check = period("every", every.as_deref()).and_then(|every| {
@@ -100,21 +97,24 @@ impl Planner<'_> {
         let (rules, fresh) = (authored.rules.clone(), period("fresh", authored.fresh.as_deref())?);
         check_limit("rules", rules.len(), RULES)?;
         check_unique("rule", rules.iter().map(|rule| &rule.name))?;
+        let mut warnings = Vec::new();
         for rule in &rules {
-            self.check_rule(&view, rule)
+            let doubts = self
+                .check_rule(&view, rule)
                 .map_err(|why| Error::Invalid(format!("rule `{}`: {why}", rule.name)))?;
+            warnings.extend(doubts.iter().map(|doubt| format!("warning: rule {}: {doubt}", rule.name)));
         }
         let holds = rules.iter().any(|rule| rule.otherwise == Action::Hold);
         let watch = (!rules.is_empty() || fresh.is_some())
             .then(|| Watch::View(ViewWatch { view: view.name.clone(), rules, fresh }));
         let (kind, details) = self.set_watch(format!("view:{}", view.name), watch);
-        if kind != ChangeKind::Unchanged {
+        if kind != ChangeKind::Unchanged || !warnings.is_empty() {
             let shown = view.to_string();
             for change in
                 self.changes.iter_mut().filter(|change| change.what == "view" && change.name == shown)
             {
-                change.details.extend(details.iter().cloned());
-                if change.kind == ChangeKind::Unchanged {
+                change.details.extend(details.iter().chain(&warnings).cloned());
+                if kind != ChangeKind::Unchanged && change.kind == ChangeKind::Unchanged {
                     change.kind = ChangeKind::Changed;
                 }
             }
@@ -127,7 +127,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<(), String> {
+    /// Returns what a valid rule probably does not mean as it is written.
+    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<Vec<String>, String> {
         if rule.check.len() > limits::EXPRESSION_BYTES {
             return Err(format!(
                 "it has {} bytes; at most {} are allowed",
@@ -139,9 +140,26 @@ impl Planner<'_> {
         let times =
             [&view.event_time].into_iter().chain(&view.created_time).map(|time| (time, DataType::Timestamp));
         let features = view.features.iter().map(|feature| (&feature.name, feature.data_type.clone()));
-        let columns =
-            keys.chain(times).chain(features).map(|(name, data_type)| (name.to_string(), data_type));
-        let checked = (self.check)(&rule.check, &columns.collect::<Vec<_>>()).map_err(|why| {
+        let columns: Vec<_> = keys
+            .chain(times)
+            .chain(features)
+            .map(|(name, data_type)| (name.to_string(), data_type))
+            .collect();
+        let latest = self.engine.check(self.revising.latest, &rule.check, &columns);
+        if let Err(why) = &latest
+            && self
+                .engine
+                .check(Revision::FIRST, &rule.check, &columns)
+                .is_ok_and(|first| first.data_type == DataType::Bool)
+        {
+            // A stored rule keeps its meaning, so that an unchanged file can still be applied.
+            let stored = self.before.view_watch(view).is_some_and(|watch| watch.rules.contains(rule));
+            return match stored && !self.revising.upgrade && self.before.view_by_id(view.id).is_some() {
+                true => Ok(vec![format!("it can judge rows wrongly until you change it: {why}")]),
+                false => Err(why.clone()),
+            };
+        }
+        let checked = latest.map_err(|why| {
             // The advice for the expressions of services does not apply.
             let why = why
                 .split('\n')
@@ -155,7 +173,7 @@ impl Planner<'_> {
         })?;
         match checked.data_type {
             DataType::Bool if checked.inputs.is_empty() => Err("it uses no column of the view".to_owned()),
-            DataType::Bool => Ok(()),
+            DataType::Bool => Ok(self.engine.warnings(&rule.check, &columns)),
             other => {
                 Err(format!("its values are {other}, but it must be a condition, such as `amount >= 0`"))
             }
@@ -177,7 +195,16 @@ impl Planner<'_> {
                 "`else: hold` defines the view `{name}` with the feature `{BROKEN_RULES}`; rename the view or feature that has this name"
             )));
         }
+        // Undoing a rename needs no `was`, but the held rows may never have had the earlier name.
+        let before = self.before.view_versions(&self.project, &of.name).pop();
+        let after = self.catalog.view_versions(&self.project, &of.name).pop();
+        let former_name = |name: &Name| {
+            let column = &after?.feature(name.as_str())?.1.column;
+            let former = before?.features.iter().find(|feature| feature.column == *column)?;
+            (former.name != *name).then(|| former.name.clone())
+        };
         let features = of.features.iter().map(|feature| authored::Feature {
+            was: feature.was.clone().or_else(|| former_name(&feature.name)),
             from: None,
             description: None,
             ..feature.clone()

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Hash, Name, ServiceDefinition, ViewDefinition};
+use lineate_types::{Hash, Name, Revision, ServiceDefinition, ViewDefinition};
 use minicbor::Encode;
 
 use crate::{catalog::Catalog, codec};
@@ -54,6 +54,9 @@ struct ViewForm<'a> {
     /// Absent in the form if there are none.
     #[n(16)]
     files: Option<&'a lineate_types::FileOptions>,
+    /// Absent in the form if it is the first.
+    #[n(17)]
+    revision: Revision,
 }
 
 #[derive(Encode)]
@@ -90,6 +93,9 @@ struct ServiceForm<'a> {
     /// Absent in the form if there are none.
     #[n(4)]
     on_demand: Option<&'a lineate_types::OnDemand>,
+    /// Absent in the form if it is the first.
+    #[n(5)]
+    revision: Revision,
 }
 
 #[derive(Encode)]
@@ -134,6 +140,7 @@ pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) ->
         sources: view.sources.as_ref(),
         retention: view.retention,
         files: view.files.as_ref(),
+        revision: view.revision,
         identity: view.identity.as_ref(),
         aggregates: view.aggregates().map(|aggregates| {
             let events = catalog.view_by_id(aggregates.events);
@@ -175,6 +182,7 @@ pub(in crate::meta) fn form_of_service(catalog: &Catalog, service: &ServiceDefin
         version: service.version,
         features: features.collect(),
         on_demand: service.on_demand.as_ref(),
+        revision: service.revision,
     };
     codec::encode_as(FORM_VERSION, &form)
 }
@@ -205,6 +213,7 @@ mod tests {
             naive_times_are_utc: false,
             sources: None,
             features: vec![],
+            revision: Revision::FIRST,
         }
     }
 
@@ -214,6 +223,7 @@ mod tests {
         let first = of_view(&catalog, &view(1, 1));
         assert_eq!(first, of_view(&catalog, &view(7, 9)));
         assert_ne!(first, of_view(&catalog, &ViewDefinition { ttl: Some(DurationUs(1)), ..view(1, 1) }));
+        assert_ne!(first, of_view(&catalog, &ViewDefinition { revision: Revision::LATEST, ..view(1, 1) }));
         assert_eq!(first.to_string(), "b3:48d66d30e3243d8f4043036c58e014ff67f45492f6bb0a76741ddd6bf244b1f0");
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
-    command::{FilledFrom, Load, RefreshPosition, SourceDraft},
+    command::{FilledFrom, Load, RefreshChange, SourceDraft, ViewPosition},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{RunSummary, RunToSeal},
@@ -96,7 +96,7 @@ impl Meta {
         at: Position,
         agent: Hash,
         loads: Vec<Load>,
-        refresh: Option<RefreshPosition>,
+        refresh: Option<&ViewPosition>,
         batch: &mut KvBatch,
     ) -> Result<Vec<Loaded>> {
         let next = self.loads.keys().next_back().map_or(1, |last| last.0 + 1);
@@ -113,9 +113,8 @@ impl Meta {
         agent: Hash,
         id: LoadId,
         load: Load,
-        refresh: Option<RefreshPosition>,
+        refresh: Option<&ViewPosition>,
     ) -> Result<CheckedLoad> {
-        let queried_up_to = refresh.map(|refresh| refresh.up_to);
         let (project, view_record) = self.project_and_record(load.view)?;
         let history = self
             .catalog
@@ -136,7 +135,7 @@ impl Meta {
         }
         let rows = load.segments.iter().map(|segment| segment.rows).sum();
         let in_files: u64 = load.sources.iter().map(|source| source.rows).sum();
-        let inputs = match (self.queried_inputs(&load, queried_up_to)?, &load.filled_from) {
+        let inputs = match (self.queried_inputs(&load, refresh)?, &load.filled_from) {
             (Some(inputs), _) => inputs,
             // The tombstones of held rows that are released.
             (None, Some(from))
@@ -159,7 +158,7 @@ impl Meta {
             }
             _ => Inputs::default(),
         };
-        if load.filled_from.is_none() && queried_up_to.is_none() && rows != in_files {
+        if load.filled_from.is_none() && refresh.is_none() && rows != in_files {
             return Err(Error::Invalid(format!(
                 "the files of the load have {in_files} rows, but its segments have {rows}"
             )));
@@ -193,7 +192,9 @@ impl Meta {
             segments: load.segments.len() as u64,
             segment_bytes: load.segments.iter().map(|info| info.segment_bytes + info.key_index_bytes).sum(),
             filled_from: load.filled_from,
-            refreshed_for: refresh.map(|refresh| refresh.at).filter(|_| self.level() >= Level::WITHDRAWALS),
+            refreshed_for: refresh
+                .map(|next| next.refresh().at)
+                .filter(|_| self.level() >= Level::WITHDRAWALS),
         };
         let inputs = sources.into_iter().chain(inputs.collections).collect();
         Ok(CheckedLoad { id, inputs, record, state, copies })
@@ -220,14 +221,26 @@ impl Meta {
     }
 
     /// Returns the loads and sealed runs that a refresh has read. `None` for another load, whose view must not be derived.
-    fn queried_inputs(&self, load: &Load, up_to: Option<TimestampUs>) -> Result<Option<Inputs>> {
+    fn queried_inputs(&self, load: &Load, refresh: Option<&ViewPosition>) -> Result<Option<Inputs>> {
         let view = self.catalog.view_by_id(load.view).ok_or_else(|| Error::no_view(load.view))?;
-        let Some(up_to) = up_to else { return self.catalog.check_writable(view).map(|()| None) };
+        let Some(next) = refresh else { return self.catalog.check_writable(view).map(|()| None) };
         if !load.sources.is_empty() || load.filled_from.is_some() {
             return Err(Error::Invalid("a refresh has no other rows than the result of its query".into()));
         }
+        if let Some(RefreshChange::Tombstones { of }) = next.change() {
+            let result = self
+                .loads
+                .get(&of)
+                .filter(|result| result.history == view.history && self.withdrawn_at(result).is_none());
+            let listed = [result.ok_or(Refusal::PositionChanged)?.record].into();
+            return Ok(Some(Inputs { collections: Vec::new(), listed }));
+        }
+        let up_to = next.refresh().up_to;
+        // A copy has the inputs of its original, also those that were withdrawn since.
+        let is_copy = matches!(next.change(), Some(RefreshChange::Copy { .. }));
         // The rows of the view itself decide which keys get tombstones. The refresh is computed again.
-        if view.inputs().into_iter().chain([view.id]).any(|read| self.has_lost_rows(read, up_to)) {
+        if !is_copy && view.inputs().into_iter().chain([view.id]).any(|read| self.has_lost_rows(read, up_to))
+        {
             return Err(Refusal::PositionChanged.into());
         }
         let inputs = view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input));

@@ -12,6 +12,7 @@ use lineate_types::{Hash, HistoryId, TimestampUs};
 use crate::{
     Error, Position, Refusal, Result, codec,
     command::{DatasetErasure, RewrittenBlob},
+    level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::RowErasure,
 };
@@ -138,7 +139,9 @@ impl Meta {
         let dataset = dataset.ok_or(Refusal::RowsErased)?;
         let (before, left) = (dataset.draft.rows, spine.rows);
         let in_files: u64 = files.iter().map(|file| file.rows).sum();
-        if left >= before || in_files != left {
+        // It keeps all its rows if only values were cleared.
+        let may_keep_all = self.level() >= Level::REVISIONS && files != dataset.draft.files;
+        if left > before || (left == before && !may_keep_all) || in_files != left {
             return Err(Error::Conflict(format!(
                 "rows of training set {id} cannot be erased: of {before} rows, its labels have {left} and its files {in_files}"
             )));

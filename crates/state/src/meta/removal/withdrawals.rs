@@ -79,7 +79,8 @@ impl Meta {
         later.any(|withdrawal| withdrawal.spans.contains_key(&view.recorded_history()))
     }
 
-    /// Returns a load, and those that its command wrote into other versions of the view and into the view with its held rows.
+    /// Returns a load, and those that its command wrote into other versions of the view and into the view with its held rows. For a
+    /// refresh, also those with its further tombstones.
     ///
     /// # Errors
     /// There is no such load.
@@ -96,7 +97,10 @@ impl Meta {
             other.commit_time == load.commit_time
                 && (name_of(other) == name_of(load) || holds_for(other) == name_of(load))
         };
-        Ok(self.loads().filter(|(_, other)| is_sibling(other)).collect())
+        Ok(self
+            .loads()
+            .filter(|(other, load)| is_sibling(load) || self.completed_refresh(*other) == Some(id))
+            .collect())
     }
 
     /// Returns what a withdrawal at a commit time would take. It has no spans if all these rows are withdrawn already.
@@ -104,13 +108,19 @@ impl Meta {
     /// # Errors
     /// The load or a view does not exist any more, or the times are not in order.
     pub fn plan_withdrawal(&self, rows: &WithdrawnRows, at: TimestampUs) -> Result<Withdrawal> {
-        let mut spans = BTreeMap::new();
+        let mut spans: BTreeMap<HistoryId, Vec<WithdrawnSpan>> = BTreeMap::new();
         match rows {
             WithdrawnRows::Load(id) => {
+                if let Some(LoadId(result)) = self.completed_refresh(*id) {
+                    return Err(Error::Invalid(format!(
+                        "load:l{} only lists keys that the refresh load:l{result} did not return, and is withdrawn with it",
+                        id.0
+                    )));
+                }
                 let (loads, read) = (self.loads_with(*id)?, self.catalog.histories());
                 for (_, load) in loads.into_iter().filter(|(_, load)| read.contains(&load.history)) {
                     let span = WithdrawnSpan { first: load.commit_time, last: load.commit_time, at };
-                    spans.insert(load.history, self.withdrawn(load.history).rest_of(span));
+                    spans.entry(load.history).or_default().extend(self.withdrawn(load.history).rest_of(span));
                 }
                 if spans.is_empty() {
                     let why = format!("load:l{} has no rows any more, because its view was removed", id.0);
@@ -187,8 +197,10 @@ impl Meta {
         let mut subjects = BTreeMap::new();
         match rows {
             WithdrawnRows::Load(id) => {
-                subjects
-                    .extend(self.loads_with(*id)?.into_iter().map(|(_, load)| (load.history, load.record)));
+                // The record about a refresh stands for its further tombstones, too.
+                let loads =
+                    self.loads_with(*id)?.into_iter().filter(|(id, _)| self.completed_refresh(*id).is_none());
+                subjects.extend(loads.map(|(_, load)| (load.history, load.record)));
             }
             WithdrawnRows::Pushed { views, .. } => {
                 for view in views {

@@ -144,6 +144,15 @@ pub(super) fn aggregates<'r>(
         };
         is_latest && !row.deleted
     });
+    rows.sort_by(|later, earlier| {
+        let by_id = if identity == Identity::Id { earlier.id.cmp(&later.id) } else { Ordering::Equal };
+        let lists = features.iter().filter(|feature| feature.function == "last_k");
+        let by_values = lists.map(|list| match (earlier.value(list.value), later.value(list.value)) {
+            (Some(one), Some(other)) => one.order(&other),
+            (one, other) => one.cmp(&other),
+        });
+        by_values.fold(earlier.time.cmp(&later.time).then(by_id), Ordering::then)
+    });
     let mut results = BTreeMap::new();
     for (feature, (window, length)) in
         features.iter().flat_map(|feature| WINDOWS.map(|window| (feature, window)))
@@ -223,6 +232,10 @@ impl Cell {
     }
 
     fn order(&self, other: &Self) -> Ordering {
-        if let Self::Integer(_) = self { self.cmp(other) } else { self.float().total_cmp(&other.float()) }
+        if let Self::Integer(_) | Self::Text(_) = self {
+            self.cmp(other)
+        } else {
+            self.float().total_cmp(&other.float())
+        }
     }
 }

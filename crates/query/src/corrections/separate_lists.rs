@@ -5,7 +5,7 @@
 //! - The value is null. `a NOT IN (1, 2) OR a NOT IN (3, 4)` would be true for it, instead of unknown.
 //!
 //! So such a condition becomes the argument of a function that returns it, and that the optimizer knows nothing about. This misses lists
-//! that only meet after other parts were simplified; `docs/sql.md` has an example.
+//! that only meet after other parts were simplified; `scalar::late_lists` finds those.
 
 use std::sync::{Arc, LazyLock};
 

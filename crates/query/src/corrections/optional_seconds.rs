@@ -87,8 +87,7 @@ impl OptimizerRule for OptionalSeconds {
                 return Ok(Transformed::no(expression));
             }
             let name = names.save(&expression);
-            let changed = expression
-                .transform_up(|part| Ok(completed(&part).map_or(Transformed::no(part), Transformed::yes)))?;
+            let changed = complete_times(expression)?;
             Ok(changed.update_data(|expression| name.restore(expression)))
         };
         plan.map_expressions(|expression| match expression {
@@ -97,6 +96,11 @@ impl OptimizerRule for OptionalSeconds {
             _ => complete(expression),
         })
     }
+}
+
+/// Completes the texts that an expression converts to times.
+pub(super) fn complete_times(expression: Expr) -> EngineResult<Transformed<Expr>> {
+    expression.transform_up(|part| Ok(completed(&part).map_or(Transformed::no(part), Transformed::yes)))
 }
 
 /// The same cast with seconds, if it converts a text without them to a time.

@@ -19,11 +19,11 @@ use datafusion::{
     optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule},
 };
 
-use crate::{Error, error::passed_on, separate_lists::map_terms};
+use crate::{Error, corrections::separate_lists::map_terms, error::passed_on};
 
 /// Must come before the rule that makes joins of subqueries. The engine only supports them in filters.
 #[derive(Debug)]
-pub(super) struct NullSubqueries;
+pub(crate) struct NullSubqueries;
 
 impl OptimizerRule for NullSubqueries {
     fn name(&self) -> &str {

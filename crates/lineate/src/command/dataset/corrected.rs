@@ -1,0 +1,82 @@
+//! Finds the columns of a service that DataFusion could compute otherwise without the store's corrections, as `leaks.py` runs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_client::{
+    Client,
+    v1::{View, definition::Definition, service::Feature},
+};
+use lineate_types::{DataType, Name, Revision};
+
+use crate::error::Error;
+
+/// Returns these columns in the order of the service.
+pub(super) async fn columns(client: &Client, project: &str, service: &str) -> Result<Vec<String>, Error> {
+    let described = client.describe(&format!("service:{project}/{service}")).await?.definition;
+    let Some(Definition::Service(service)) = described else { return Ok(Vec::new()) };
+    let stored = || service.features.iter().filter(|feature| feature.expression.is_empty());
+    let views: BTreeMap<&str, &str> =
+        stored().map(|feature| (feature.alias.as_str(), feature.view.as_str())).collect();
+    // As a key from a feature is written: `alias.feature`.
+    let mut aggregates = BTreeSet::new();
+    for (alias, name) in views {
+        let view = view(client, project, name).await?;
+        if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
+            let events = self::view(client, project, &view.events).await?;
+            aggregates
+                .extend(of_aggregates(&view, &events).iter().map(|feature| format!("{alias}.{feature}")));
+        }
+    }
+    let sent = service.request.iter().map(|column| (&column.name, column.r#type.as_str()));
+    let inputs = typed(sent.chain(stored().map(|feature| (&feature.column, feature.r#type.as_str()))));
+    let is_affected = |feature: &&Feature| match feature.expression.as_str() {
+        "" => {
+            aggregates.contains(&format!("{}.{}", feature.alias, feature.feature))
+                || feature.key_columns.iter().any(|key| aggregates.contains(key))
+        }
+        expression => service.revision > Revision::FIRST.number() && is_corrected(expression, &inputs),
+    };
+    Ok(service.features.iter().filter(is_affected).map(|feature| feature.column.clone()).collect())
+}
+
+async fn view(client: &Client, project: &str, name: &str) -> Result<View, Error> {
+    match client.describe(&format!("view:{project}/{name}")).await?.definition {
+        Some(Definition::View(view)) => Ok(view),
+        _ => Err(lineate_client::Error::Answer(format!("{name} is not described as a view")).into()),
+    }
+}
+
+fn of_aggregates<'v>(view: &'v View, events: &View) -> Vec<&'v str> {
+    let times = [&events.event_time].into_iter().chain(&events.created_time).map(|time| (time, "timestamp"));
+    let columns =
+        events.keys.iter().chain(&events.features).map(|column| (&column.name, column.r#type.as_str()));
+    let inputs = typed(columns.chain(times));
+    let mut texts: BTreeSet<&str> =
+        view.aggregates.iter().flat_map(|one| [one.value.as_str(), &one.filter]).collect();
+    texts
+        .retain(|text| !["", "*"].contains(text) && Name::new(*text).is_err() && is_corrected(text, &inputs));
+    // The values of each list order the events of all lists.
+    let has_other_order =
+        view.aggregates.iter().any(|one| one.k.is_some() && texts.contains(one.value.as_str()));
+    let affected = view.features.iter().zip(&view.aggregates).filter(|(_, one)| {
+        texts.contains(one.value.as_str())
+            || texts.contains(one.filter.as_str())
+            || (one.k.is_some() && has_other_order)
+    });
+    affected.map(|(feature, _)| feature.name.as_str()).collect()
+}
+
+fn typed<'a>(columns: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<(String, DataType)> {
+    columns.filter_map(|(name, data_type)| Some((name.clone(), data_type.parse().ok()?))).collect()
+}
+
+#[cfg(feature = "sql")]
+fn is_corrected(expression: &str, inputs: &[(String, DataType)]) -> bool {
+    lineate_node::expressions::review(Some(lineate_query::PLUGIN.compile), expression, inputs).is_corrected
+}
+
+/// A program without SQL cannot rule it out.
+#[cfg(not(feature = "sql"))]
+fn is_corrected(_: &str, _: &[(String, DataType)]) -> bool {
+    true
+}

@@ -1,0 +1,450 @@
+//! Adds a refresh to a history, withdraws one, or does both with one command (`docs/design/derived-views.md`).
+//!
+//! Invariant: a refresh has a tombstone for each key that it lacks and that a label would otherwise get from an earlier refresh. Such a
+//! tombstone has the times of that refresh, and is withdrawn with it. So it changes no answer by itself, and the tombstones that a change
+//! needs are committed before the change. Below level 7 they are in the load of the change (`foreign_tombstones`).
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use arrow::datatypes::SchemaRef;
+use lineate_bulk::{RangeWriter, SegmentPool, Target};
+use lineate_ledger::document::ContentHashes;
+use lineate_replica::{Cancellation, ErasedKeys, Replica, read::Snapshot};
+use lineate_segment::{
+    logical_hash::TableHasher,
+    run::RowSource,
+    schema::ViewSchema,
+    segment::{Segment, SegmentInfo},
+};
+use lineate_state::{
+    LoadId,
+    command::{
+        Advance, Command, Load, RefreshChange, RefreshPosition, Reply, ViewPosition, Withdraw, WithdrawnRows,
+    },
+    level::Level,
+};
+use lineate_storage::blob::Lease;
+use lineate_types::{BucketRange, Hash, HistoryId, Principal, TimestampUs, ViewDefinition, Withdrawals};
+use tokio::runtime::Handle;
+
+use super::{
+    rows::{RefreshRows, Take},
+    timeline::{RefreshTimes, StoredRefresh, Timeline},
+};
+use crate::{
+    Error, Node, Result,
+    api::{OnProgress, Progress},
+};
+
+/// How many keys are read at a time.
+const BATCH_KEYS: usize = 8_192;
+
+/// A change that has begun. Its commands are refused if another change comes between. All methods but `begin` block.
+pub(super) struct HistoryChange {
+    pub(super) replica: Replica,
+    view: ViewDefinition,
+    /// Has the history and its inputs.
+    pub(super) snapshot: Snapshot,
+    rows: RefreshRows,
+    position: Option<RefreshPosition>,
+    pub(super) progress: OnProgress,
+    pub(super) runtime: Handle,
+    principal: Principal,
+    /// The level of the store at the start. It decides where the tombstones for later refreshes go.
+    level: Level,
+    /// The number of erasures that `rows` knows.
+    erasures: u64,
+    /// The refresh to withdraw, and the reason.
+    withdrawal: Option<(LoadId, String)>,
+    /// The rows that are withdrawn after the change.
+    withdrawn: Withdrawals,
+}
+
+/// Rows in segments that are not committed yet.
+pub(super) struct WrittenRows {
+    pub(super) segments: Vec<SegmentInfo>,
+    /// The logical hash of all rows, in the order of their ordinals.
+    logical: Hash,
+    lease: Lease,
+}
+
+/// How many keys a refresh has.
+#[derive(Default)]
+pub(super) struct KeyCounts {
+    pub(super) rows: u64,
+    pub(super) vanished: u64,
+}
+
+/// The last row of a key so far.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LastRow {
+    times: RefreshTimes,
+    commit_time: TimestampUs,
+    is_deleted: bool,
+    run: usize,
+    row: u32,
+}
+
+impl HistoryChange {
+    /// Takes a snapshot of a view and its inputs.
+    ///
+    /// # Errors
+    /// This node does not lead, or the refresh to withdraw does not exist.
+    pub(super) async fn begin(
+        node: &Node,
+        principal: &Principal,
+        view: &ViewDefinition,
+        withdrawal: Option<(LoadId, String)>,
+        progress: OnProgress,
+    ) -> Result<Self> {
+        let replica = node.replica().clone();
+        let (position, histories, withdrawn, level) = {
+            let meta = replica.meta();
+            let position = meta.refreshes(view.history).map(|refreshes| refreshes.position);
+            let inputs = view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input));
+            let histories: Vec<HistoryId> = inputs.chain([view]).map(|read| read.history).collect();
+            let mut withdrawn = meta.withdrawn(view.history);
+            if let Some((load, _)) = &withdrawal {
+                let planned = meta.plan_withdrawal(&WithdrawnRows::Load(*load), TimestampUs::MAX)?;
+                withdrawn = withdrawn.with(planned.spans.into_values().flatten());
+            }
+            (position, histories, withdrawn, meta.level())
+        };
+        let erased = replica.erased_keys().await?;
+        let erased: &ErasedKeys = &erased;
+        Ok(Self {
+            snapshot: node.reads().snapshot(None, &histories).await?,
+            rows: RefreshRows::new(&replica, view, erased),
+            erasures: erased.erasures().begun(),
+            view: view.clone(),
+            principal: principal.clone(),
+            runtime: Handle::current(),
+            replica,
+            level,
+            position,
+            progress,
+            withdrawal,
+            withdrawn,
+        })
+    }
+
+    /// The refreshes before the change.
+    ///
+    /// # Errors
+    /// A segment cannot be read, or the work is cancelled.
+    pub(super) fn timeline(&self, cancellation: &Cancellation) -> Result<Timeline> {
+        Timeline::read(&self.replica, &self.snapshot, &self.view, cancellation)
+    }
+
+    /// Writes the result that `produce` has as a refresh, with tombstones for the keys that it lacks.
+    ///
+    /// # Errors
+    /// `produce` fails, its rows do not fit the view, or a segment cannot be read or written.
+    pub(super) fn write_result(
+        &self,
+        timeline: &Timeline,
+        times: RefreshTimes,
+        created: Option<TimestampUs>,
+        cancellation: &Cancellation,
+        produce: impl FnOnce(&mut Take<'_>) -> Result<()>,
+    ) -> Result<(WrittenRows, KeyCounts)> {
+        let columns = [Some(times.at), created];
+        // An earlier release cannot apply a load that has only the tombstones of a later refresh, so this load gets them.
+        let mut following = Vec::new();
+        if self.level < Level::REVISIONS {
+            for later in timeline.successors(times) {
+                let mut keys = HashSet::new();
+                self.read_result(later, cancellation, &mut |rows| {
+                    keys.extend(self.rows.fingerprints(rows)?);
+                    Ok(())
+                })?;
+                following.push(([Some(later.times.at), Some(later.times.known)], keys));
+            }
+        }
+        self.write(cancellation, |take| {
+            let (mut returned, mut counts) = (HashSet::new(), KeyCounts::default());
+            produce(&mut |result| {
+                let rows = self.rows.of_result(result, columns, &mut returned)?;
+                counts.rows += rows.num_rows() as u64;
+                take(&rows)?;
+                for (later, keys) in &following {
+                    take(&self.rows.tombstones(&self.rows.except(&rows, keys)?, *later)?)?;
+                }
+                Ok(())
+            })?;
+            self.earlier_keys(times, &[], cancellation, &mut |keys| {
+                let tombstones = self.rows.except(&self.rows.tombstones(keys, columns)?, &returned)?;
+                counts.vanished += tombstones.num_rows() as u64;
+                take(&tombstones)
+            })?;
+            Ok(counts)
+        })
+    }
+
+    /// Reads the canonical rows of a refresh, without tombstones.
+    ///
+    /// # Errors
+    /// A segment cannot be read, or `take` fails.
+    pub(super) fn read_result(
+        &self,
+        refresh: StoredRefresh,
+        cancellation: &Cancellation,
+        take: &mut Take<'_>,
+    ) -> Result<()> {
+        let schema = ViewSchema::of(&self.view);
+        for range in BucketRange::all() {
+            for run in self.snapshot.runs(self.view.history, range, refresh.times.at)? {
+                cancellation.check()?;
+                let keys = run.keys_in(range.buckets())?;
+                let mut rows: Vec<u32> = Vec::new();
+                for (position, _) in
+                    keys.keys().iter().enumerate().filter(|(_, key)| key.bucket.range() == range)
+                {
+                    let own = keys.rows_of(position).filter(|entry| {
+                        keys.commit_time(*entry) == refresh.commit_time && !keys.is_deleted(*entry)
+                    });
+                    rows.extend(own.map(|entry| keys.row_number(position, entry)));
+                }
+                rows.sort_unstable();
+                for part in rows.chunks(BATCH_KEYS) {
+                    take(&run.gather(part, schema.arrow())?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Withdraws the refresh without a replacement, and returns the record of that.
+    ///
+    /// # Errors
+    /// A segment cannot be read or written, or a command is refused.
+    pub(super) fn withdraw(mut self, load: LoadId, cancellation: &Cancellation) -> Result<Hash> {
+        let timeline = self.timeline(cancellation)?;
+        let times =
+            timeline.refreshes.iter().find(|refresh| refresh.load == load).map(|refresh| refresh.times);
+        if let Some(times) = times {
+            self.complete_successors(&timeline, times, &[], cancellation)?;
+        }
+        let next = self.next_position(times.map_or(TimestampUs::MIN, |times| times.at));
+        match self.commit(next, RefreshChange::Withdrawal, None)? {
+            Reply::Recorded { record } => Ok(record),
+            other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
+        }
+    }
+
+    /// Commits the tombstones that later refreshes need once the refresh with these times is added or withdrawn. `added` are its segments.
+    ///
+    /// # Errors
+    /// A segment cannot be read or written, or a command is refused.
+    pub(super) fn complete_successors(
+        &mut self,
+        timeline: &Timeline,
+        times: RefreshTimes,
+        added: &[SegmentInfo],
+        cancellation: &Cancellation,
+    ) -> Result<()> {
+        if self.level < Level::REVISIONS {
+            return Ok(());
+        }
+        let withdrawn = self.withdrawal.as_ref().map(|(load, _)| *load);
+        for later in timeline.affected_by(times, withdrawn) {
+            let RefreshTimes { at, known } = later.times;
+            let (written, ()) = self.write(cancellation, |take| {
+                self.earlier_keys(later.times, added, cancellation, &mut |keys| {
+                    take(&self.rows.tombstones(keys, [Some(at), Some(known)])?)
+                })
+            })?;
+            if !written.segments.is_empty() {
+                self.commit(
+                    self.next_position(at),
+                    RefreshChange::Tombstones { of: later.load },
+                    Some(written),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the keys that a label could get from an earlier refresh, although it sees the one with these times. `added` are segments that
+    /// are about to be committed. Keeps the keys of one range of buckets in memory.
+    ///
+    /// # Errors
+    /// A segment cannot be read, or `take` fails.
+    fn earlier_keys(
+        &self,
+        times: RefreshTimes,
+        added: &[SegmentInfo],
+        cancellation: &Cancellation,
+        take: &mut Take<'_>,
+    ) -> Result<()> {
+        (self.progress)(Progress { phase: "finding keys that vanished", ..Progress::default() });
+        let schema = ViewSchema::of(&self.view);
+        let key_schema: SchemaRef =
+            Arc::new(schema.arrow().project(&schema.key_columns().collect::<Vec<_>>())?);
+        let next_commit = TimestampUs(self.snapshot.at().0.saturating_add(1));
+        for range in BucketRange::all() {
+            cancellation.check()?;
+            let mut runs = self.snapshot.runs(self.view.history, range, times.at)?;
+            for info in added.iter().filter(|info| info.bucket_range().is_none_or(|own| own == range)) {
+                let info = info.clone().committed_at(next_commit);
+                runs.push(Arc::new(Segment::open(self.replica.blobs.store().as_ref(), &info)?));
+            }
+            for of_run in self.earlier_rows(times, &runs, range)?.chunk_by(|left, right| left.0 == right.0) {
+                let Some(run) = of_run.first().and_then(|(run, _)| runs.get(*run)) else { continue };
+                for rows in of_run.chunks(BATCH_KEYS) {
+                    take(&run.gather(&rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(), &key_schema)?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The run and the row number of one row for each of [`Self::earlier_keys`], in order.
+    fn earlier_rows(
+        &self,
+        wanted: RefreshTimes,
+        runs: &[Arc<dyn RowSource>],
+        range: BucketRange,
+    ) -> Result<Vec<(usize, u32)>> {
+        let corrections = self.replica.commands.clock_corrections();
+        let of_runs = runs.iter().map(|run| Ok(run.keys_in(range.buckets())?)).collect::<Result<Vec<_>>>()?;
+        let mut of_keys: HashMap<&[u8], LastRow> = HashMap::new();
+        for (run, keys) in of_runs.iter().enumerate() {
+            for (position, key) in
+                keys.keys().iter().enumerate().filter(|(_, key)| key.bucket.range() == range)
+            {
+                let mut rows = keys.rows_of(position).rev().map(|entry| LastRow {
+                    times: RefreshTimes::of(&keys.rank(entry), &corrections),
+                    commit_time: keys.commit_time(entry),
+                    is_deleted: keys.is_deleted(entry),
+                    run,
+                    row: keys.row_number(position, entry),
+                });
+                // A tombstone that is known only later does not hide the key from all labels that see the wanted refresh.
+                let last = rows.find(|row| {
+                    row.times <= wanted
+                        && (!row.is_deleted || row.times.known <= wanted.known)
+                        && !self.withdrawn.has(row.commit_time)
+                });
+                if let Some(last) = last {
+                    of_keys.entry(key.bytes).and_modify(|known| *known = last.max(*known)).or_insert(last);
+                }
+            }
+        }
+        let earlier = of_keys.into_values().filter(|last| !last.is_deleted && last.times < wanted);
+        let mut rows: Vec<(usize, u32)> = earlier.map(|last| (last.run, last.row)).collect();
+        rows.sort_unstable();
+        Ok(rows)
+    }
+
+    /// Writes the rows of `produce` to segments.
+    ///
+    /// # Errors
+    /// `produce` fails, the disk is full, or the work is cancelled.
+    fn write<T>(
+        &self,
+        cancellation: &Cancellation,
+        produce: impl FnOnce(&mut Take<'_>) -> Result<T>,
+    ) -> Result<(WrittenRows, T)> {
+        let (lease, schema) = (self.replica.blobs.lease(), ViewSchema::of(&self.view));
+        let blobs = self.replica.blobs.new_blobs(&lease);
+        let target = Target { blobs: &blobs, history: self.view.history, schema: schema.clone() };
+        let mut hasher = TableHasher::new(schema.arrow())?;
+        let (segments, produced) = SegmentPool::run(&target, SegmentPool::threads(), |pool| {
+            let mut writer = RangeWriter::new(pool, &schema);
+            let produced = produce(&mut |batch| {
+                if batch.num_rows() > 0 {
+                    hasher.update(batch)?;
+                    writer.push(batch)?;
+                }
+                cancellation.check()
+            })?;
+            writer.finish(|written| {
+                let (done, total) = (written.segments as u64, Some(written.of as u64));
+                (self.progress)(Progress {
+                    phase: "sorting and storing",
+                    done,
+                    total,
+                    unit: "segments",
+                    rows: 0,
+                });
+                cancellation.check()
+            })?;
+            Ok(produced)
+        })?;
+        self.replica.written.add_new(&segments);
+        cancellation.check()?;
+        Ok((WrittenRows { segments, logical: hasher.finish(), lease }, produced))
+    }
+
+    /// The position after a command about the refresh for a time.
+    pub(super) fn next_position(&self, at: TimestampUs) -> RefreshPosition {
+        let (number, period) = self.position.map_or((1, None), |last| (last.number + 1, last.period));
+        RefreshPosition { number, at, up_to: self.snapshot.at(), period }
+    }
+
+    /// Commits one command. Unless it only adds tombstones, it includes the withdrawal.
+    ///
+    /// # Errors
+    /// The command is refused, or this node no longer leads.
+    pub(super) fn commit(
+        &mut self,
+        next: RefreshPosition,
+        change: RefreshChange,
+        written: Option<WrittenRows>,
+    ) -> Result<Reply> {
+        (self.progress)(Progress { phase: "committing", ..Progress::default() });
+        let reply = self.runtime.block_on(self.propose(next, change, written))?;
+        self.position = Some(next);
+        Ok(reply)
+    }
+
+    async fn propose(
+        &self,
+        next: RefreshPosition,
+        change: RefreshChange,
+        written: Option<WrittenRows>,
+    ) -> Result<Reply> {
+        let (commands, view) = (&self.replica.commands, self.view.id);
+        if let Some(written) = &written {
+            commands.copy_files(&written.lease, &written.segments).await?;
+        }
+        let withdrawal =
+            self.withdrawal.as_ref().filter(|_| !matches!(change, RefreshChange::Tombstones { .. }));
+        let hashes = written.as_ref().map(|written| ContentHashes::new([written.logical]).encode());
+        let reason = withdrawal.map(|(_, reason)| reason.as_bytes());
+        let texts: Vec<&[u8]> = hashes.as_deref().into_iter().chain(reason).collect();
+        let mut texts = commands.store_texts(&self.principal, &texts).await?.knowing(self.erasures);
+        let (first, last) = (texts.commitments().first().copied(), texts.commitments().last().copied());
+        let mut command = None;
+        if let Some((WrittenRows { segments, lease, .. }, hashes)) = written.zip(first) {
+            texts = texts.with(&lease);
+            let sources = Vec::new();
+            let load = Load {
+                view,
+                sources,
+                again: false,
+                hashes,
+                segments,
+                run: None,
+                filled_from: None,
+                copies: None,
+            };
+            command = Some(Box::new(Command::Load(load)));
+        }
+        if let Some(((load, _), note)) = withdrawal.zip(last) {
+            let withdraw = Withdraw { rows: WithdrawnRows::Load(*load), note, replacement: command };
+            command = Some(Box::new(Command::Withdraw(withdraw)));
+        }
+        let command =
+            command.ok_or_else(|| Error::Internal("a refresh has neither rows nor a withdrawal".into()))?;
+        let is_described = self.level >= Level::REVISIONS;
+        let next =
+            if is_described { ViewPosition::Changed(next, change) } else { ViewPosition::Refresh(next) };
+        let advance = Advance { view, expected: self.position.map(ViewPosition::Refresh), next, command };
+        Ok(commands.propose_with_texts(texts, None, Command::Advance(advance)).await?.reply)
+    }
+}

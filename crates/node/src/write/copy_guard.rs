@@ -1,0 +1,183 @@
+//! Keeps a fill or a release from hiding rows that are written while it runs (`docs/design/definitions.md#writes-during-a-fill`).
+//!
+//! Copies of old rows get a new commit time, so they would win over a correction that arrives meanwhile. They are prepared beside the
+//! pushes. Then the pushes wait, the new rows are compared with the copies, and the state refuses the command if there are further ones.
+
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
+
+use lineate_bulk::copied::{self, CopiedLoad};
+use lineate_intake::Notice;
+use lineate_replica::{ErasedKeys, Replica, read::TiedRows};
+use lineate_segment::segment::SegmentInfo;
+use lineate_state::{
+    Refusal,
+    catalog::watches::holds_rows_of,
+    command::{Advance, Command, ViewPosition},
+    level::Level,
+};
+use lineate_storage::blob::Lease;
+use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
+use tokio::task::spawn_blocking;
+
+use super::pauses::{MAX_PAUSE, Pause, Pauses};
+use crate::{Error, Result};
+
+/// How often copies are prepared before the request fails.
+const ATTEMPTS: usize = 4;
+
+/// Guards the attempts to copy rows into one view version.
+pub(crate) struct CopyGuard {
+    pub(super) replica: Replica,
+    principal: Principal,
+    pauses: Pauses,
+    pause: Option<Arc<Pause>>,
+    to: ViewDefinition,
+    /// A version for each history whose new rows can outdate the copies.
+    watched: Arc<BTreeMap<HistoryId, ViewDefinition>>,
+    by_created_time: bool,
+    /// Up to which commit time no row ties with a copy.
+    checked_up_to: TimestampUs,
+    /// Whether the state refuses the command after further writes. Below level 7, it cannot.
+    is_enforced: bool,
+    attempt: usize,
+    attempt_began: Instant,
+}
+
+impl CopyGuard {
+    pub(crate) fn new(
+        replica: &Replica,
+        pauses: &Pauses,
+        principal: &Principal,
+        from: &ViewDefinition,
+        to: &ViewDefinition,
+    ) -> Self {
+        let is_release = holds_rows_of(from) == Some(to.name.as_str());
+        let meta = replica.meta();
+        let watched = match is_release {
+            true => [meta.catalog().view_versions(&to.project, &to.name), meta.catalog().held_versions(to)]
+                .concat(),
+            false => vec![to],
+        };
+        Self {
+            replica: replica.clone(),
+            principal: principal.clone(),
+            pauses: pauses.clone(),
+            pause: None,
+            to: to.clone(),
+            watched: Arc::new(watched.into_iter().map(|view| (view.history, view.clone())).collect()),
+            // A discard needs no created time, and one that a copy is given is not that of its corrections.
+            by_created_time: !is_release && from.created_time.is_some() && to.known_after().is_none(),
+            checked_up_to: TimestampUs::MIN,
+            is_enforced: false,
+            attempt: 1,
+            attempt_began: Instant::now(),
+        }
+    }
+
+    /// Ends an attempt. Returns `None` if a write has outdated it, and another one must begin with a new snapshot.
+    ///
+    /// # Errors
+    /// The attempt has failed for another reason, or was the last one.
+    pub(crate) fn settle<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
+        if !matches!(outcome, Err(Error::Refused(Refusal::PositionChanged))) {
+            return outcome.map(Some);
+        }
+        if self.attempt == ATTEMPTS || self.pause.as_ref().is_some_and(|pause| pause.is_over()) {
+            return Err(Error::State(lineate_state::Error::Conflict(format!(
+                "nothing was filled, because {} kept getting writes that the older rows could hide; repeat it when the corrections \
+                 and loads are done",
+                self.to.name
+            ))));
+        }
+        // Pushes wait for the whole next attempt, if that can end in time.
+        match self.attempt_began.elapsed() < MAX_PAUSE {
+            true => self.pause_pushes(),
+            false => self.pause = None,
+        }
+        (self.attempt, self.attempt_began) = (self.attempt + 1, Instant::now());
+        Ok(None)
+    }
+
+    /// Commits a load without files. Returns its commit time, its record, and the notice of [`Self::finish`].
+    pub(super) async fn commit(
+        &mut self,
+        lease: &Lease,
+        erased: &ErasedKeys,
+        load: CopiedLoad,
+    ) -> Result<(TimestampUs, Hash, Option<Notice>)> {
+        let of_side = load.side.iter().flat_map(|side| &side.segments);
+        let copies: Vec<SegmentInfo> = load.segments.iter().chain(of_side).cloned().collect();
+        let by_other_keys = load.copies.iter().flat_map(|copy| &copy.segments);
+        let all: Vec<SegmentInfo> = copies.iter().chain(by_other_keys).cloned().collect();
+        // Copying to other nodes can take long, so pushes do not wait for it.
+        self.replica.commands.copy_files(lease, &all).await?;
+        self.catch_up(copies, load.from.up_to).await?;
+        let guarded = |command| self.guarded(command);
+        let (commit_time, record) =
+            copied::commit_as(&self.replica, &self.principal, lease, erased, load, guarded).await?;
+        Ok((commit_time, record, self.finish(commit_time).await?))
+    }
+
+    /// Pauses the pushes, and checks what was written since the snapshot of some copies.
+    ///
+    /// # Errors
+    /// [`Refusal::PositionChanged`] if the copies are outdated.
+    pub(super) async fn catch_up(&mut self, copies: Vec<SegmentInfo>, snapshot: TimestampUs) -> Result<()> {
+        let copies: Arc<[SegmentInfo]> = copies.into();
+        self.checked_up_to = snapshot;
+        // Most rows are checked before pushes wait.
+        self.check(copies.clone()).await?;
+        self.pause_pushes();
+        // This changes nothing, but follows the pushes that are in the log already.
+        self.replica.commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
+        self.is_enforced = self.replica.meta().level() >= Level::REVISIONS;
+        self.check(copies).await
+    }
+
+    /// Returns a command that only has an effect if nothing was written since [`Self::catch_up`].
+    pub(super) fn guarded(&self, command: Command) -> Command {
+        if !self.is_enforced {
+            return command;
+        }
+        let next = ViewPosition::Unchanged {
+            histories: self.watched.keys().copied().collect(),
+            since: self.checked_up_to,
+        };
+        Command::Advance(Advance { view: self.to.id, expected: None, next, command: Box::new(command) })
+    }
+
+    /// Ends the pause after the commit. Below level 7, returns a notice if a write has come between the check and the commit.
+    pub(super) async fn finish(&mut self, committed: TimestampUs) -> Result<Option<Notice>> {
+        self.pause = None;
+        if self.is_enforced {
+            return Ok(None);
+        }
+        let (replica, to, after) = (self.replica.clone(), self.to.clone(), self.checked_up_to);
+        Ok(spawn_blocking(move || copied::overwritten(&replica, &to, after, committed)).await?)
+    }
+
+    fn pause_pushes(&mut self) {
+        self.pause.get_or_insert_with(|| self.pauses.begin(self.watched.keys().copied().collect()));
+    }
+
+    /// Moves [`Self::checked_up_to`] to the present.
+    async fn check(&mut self, copies: Arc<[SegmentInfo]>) -> Result<()> {
+        let (replica, watched, by_created_time) =
+            (self.replica.clone(), self.watched.clone(), self.by_created_time);
+        let (after, up_to) = (self.checked_up_to, replica.commands.read().await?);
+        let checking = spawn_blocking(move || {
+            for view in watched.values() {
+                let has_lost_rows =
+                    replica.meta().withdrawn(view.history).spans().iter().any(|span| span.at > after);
+                let written = TiedRows { view, after, up_to, by_created_time };
+                if has_lost_rows || written.with_pending(&replica, &copies)? > 0 {
+                    return Err(Error::Refused(Refusal::PositionChanged));
+                }
+            }
+            Ok(())
+        });
+        checking.await??;
+        self.checked_up_to = up_to;
+        Ok(())
+    }
+}

@@ -1,0 +1,286 @@
+//! Recognises data that a view has under another identity: a table in other batches, or a file under another path.
+//!
+//! Such a file takes the identity that the view knows, so the rest of a load skips it like any other known file.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use lineate_intake::{ForeignFile, Intake, Notice, NoticeKind, RowOrder};
+use lineate_ledger::Record;
+use lineate_replica::{Cancellation, Replica};
+use lineate_state::{LoadId, level::Level};
+use lineate_types::{EventIdentity, Hash, Name, ViewDefinition};
+
+use super::{
+    asked_for,
+    sources::{PathValues, Source, Sources, identity, path_values},
+};
+use crate::{
+    Error, Result,
+    api::LoadRequest,
+    write::{
+        WithdrawRequest,
+        earlier_version::Receiver,
+        known_files::{loaded_without_features, replaces_its_rows},
+    },
+};
+
+/// How many values of a path are left out, in every combination, to find the identity of an earlier load.
+const MOST_LEFT_OUT: usize = 8;
+
+/// Settles the identities of the files of a request. Also returns notices about those that are only assumed to be known.
+///
+/// # Errors
+/// Files of several partitions can be the same earlier file, or the caller disconnected.
+pub(super) async fn recognise(
+    replica: &Replica,
+    mut sources: Sources,
+    request: &LoadRequest,
+    receivers: &[Receiver],
+    replaced: Option<&WithdrawRequest>,
+    cancellation: &Cancellation,
+) -> Result<(Sources, Vec<Notice>)> {
+    let view = asked_for(receivers)?.view.clone();
+    let recognition = Recognition {
+        replica: replica.clone(),
+        intake: sources.intake(&view, request.reading.clone()),
+        view,
+        receivers: receivers.to_vec(),
+        replaced: replaced.cloned(),
+        again: request.again,
+        cancellation: cancellation.clone(),
+    };
+    let comparing = tokio::task::spawn_blocking(move || {
+        let notices = recognition.identify(Arc::make_mut(&mut sources.files))?;
+        Ok((sources, notices))
+    });
+    comparing.await?
+}
+
+/// Compares the files of a request with earlier loads.
+struct Recognition {
+    replica: Replica,
+    /// The version that the request names.
+    view: ViewDefinition,
+    intake: Intake,
+    receivers: Vec<Receiver>,
+    replaced: Option<WithdrawRequest>,
+    again: bool,
+    cancellation: Cancellation,
+}
+
+/// An earlier load of the same bytes.
+struct EarlierFile {
+    identity: Hash,
+    load: LoadId,
+    /// Empty if it was erased.
+    path: String,
+    /// What the view would take from its path today.
+    values: PathValues,
+}
+
+impl Recognition {
+    fn identify(&self, files: &mut [Source]) -> Result<Vec<Notice>> {
+        // The report of a retried request finds the skipped ones of several files by their bytes.
+        let may_be_table = files.len() == 1 && self.replica.meta().level() >= Level::REVISIONS;
+        let would_count_twice = !replaces_its_rows(self.replica.meta().catalog(), &self.view);
+        let mut by_content: BTreeMap<Hash, Vec<&mut Source>> = BTreeMap::new();
+        for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {
+            by_content.entry(file.hash()).or_default().push(file);
+        }
+        let (mut loaded, mut notices) =
+            (self.loads_of(|content| by_content.contains_key(content)), Vec::new());
+        for (content, mut files) in by_content {
+            let Some(first) = files.first().map(|first| Source::clone(first)) else { continue };
+            let loaded = loaded.remove(&content).unwrap_or_default();
+            let is_table = may_be_table && first.values.is_empty();
+            let tables = self.table_identities(&first, is_table, !loaded.is_empty())?;
+            let table =
+                tables.iter().find(|table| self.is_known(table)).or(tables.first().filter(|_| is_table));
+            for file in files.iter_mut().filter(|file| file.values.is_empty()) {
+                file.identity = table.copied().unwrap_or(file.identity);
+            }
+            files.retain(|file| !self.again && !self.is_known(&file.identity));
+            if files.is_empty() || loaded.is_empty() {
+                continue;
+            }
+            let loaded = if would_count_twice { loaded } else { self.with_shorter_paths(&files, loaded) };
+            let earlier = self.earlier_files(&first, loaded)?;
+            files.retain(|file| {
+                would_count_twice || earlier.iter().any(|earlier| earlier.is_end_of(&file.path))
+            });
+            notices.extend(self.match_paths(files, &earlier, &tables)?);
+        }
+        Ok(notices)
+    }
+
+    /// The loads that can have had these files without some partition directories. If rows replace each other, only such a file is
+    /// skipped, so that it does not undo later corrections. One from before the view had all its features is loaded again.
+    fn with_shorter_paths(
+        &self,
+        files: &[&mut Source],
+        mut loaded: BTreeMap<Hash, LoadId>,
+    ) -> BTreeMap<Hash, LoadId> {
+        let possible: BTreeSet<Hash> = files
+            .iter()
+            .flat_map(|file| partial_identities(file.hash(), file.values.iter().collect()))
+            .collect();
+        loaded.retain(|identity, _| possible.contains(identity));
+        let narrow = loaded_without_features(&self.replica.meta(), &self.view, loaded.keys().copied());
+        loaded.retain(|identity, _| !narrow.contains(identity));
+        loaded
+    }
+
+    fn is_known(&self, identity: &Hash) -> bool {
+        let meta = self.replica.meta();
+        self.receivers.iter().any(|receiver| meta.load_of_file(receiver.view.history, identity).is_some())
+    }
+
+    /// For the wanted hashes of bytes, the identities under which the view has them, and their loads. One that is being replaced does not
+    /// count.
+    fn loads_of(&self, is_wanted: impl Fn(&Hash) -> bool) -> BTreeMap<Hash, BTreeMap<Hash, LoadId>> {
+        let (meta, mut found) = (self.replica.meta(), BTreeMap::<_, BTreeMap<_, _>>::new());
+        let files = meta
+            .loads()
+            .flat_map(|(_, load)| load.files.iter().flatten().map(|file| (load.content_of(*file), *file)));
+        for (content, identity) in files.filter(|(content, _)| is_wanted(content)) {
+            let stays =
+                |load: &LoadId| !self.replaced.as_ref().is_some_and(|replaced| replaced.takes(&meta, *load));
+            if let Some(load) = meta.load_of_file(self.view.history, &identity).filter(stays) {
+                found.entry(content).or_default().insert(identity, load);
+            }
+        }
+        found
+    }
+
+    /// The identities that a file can have as a table. A new load records the first.
+    fn table_identities(&self, file: &Source, is_table: bool, has_known_bytes: bool) -> Result<Vec<Hash>> {
+        let counts_rows = |view: &ViewDefinition| view.identity == Some(EventIdentity::Row);
+        let mut orders = match self.receivers.iter().any(|receiver| counts_rows(&receiver.view)) {
+            true => vec![RowOrder::Ignored, RowOrder::Matters],
+            false => vec![RowOrder::Matters, RowOrder::Ignored],
+        };
+        // The second is that of a load from when the view had another `identity`.
+        orders.truncate(if has_known_bytes { 2 } else { usize::from(is_table) });
+        let (opened, is_cancelled) = (file.open()?, || self.cancellation.check().is_err());
+        let of_order = |order| opened.table_identity(order, &is_cancelled).unwrap_or(file.hash());
+        let identities = orders.into_iter().map(of_order).collect();
+        self.cancellation.check()?;
+        Ok(identities)
+    }
+
+    /// Reads the recorded paths of the earlier loads of a file's bytes.
+    fn earlier_files(&self, file: &Source, loaded: BTreeMap<Hash, LoadId>) -> Result<Vec<EarlierFile>> {
+        let mut found = Vec::new();
+        for (identity, load) in loaded {
+            self.cancellation.check()?;
+            let path = self.recorded_path(load, identity)?.unwrap_or_default();
+            // A value that does not fit its column differs from all that do.
+            if let Ok(values) =
+                path_values(&self.view, &self.intake, &ForeignFile::open_as(file.upload.path(), &path)?)
+            {
+                found.push(EarlierFile { identity, load, path, values });
+            }
+        }
+        Ok(found)
+    }
+
+    fn recorded_path(&self, load: LoadId, identity: Hash) -> Result<Option<String>> {
+        let meta = self.replica.meta();
+        let Some(state) = meta.load(load) else { return Ok(None) };
+        let Some(Record::Load(recorded)) = meta.ledger().record(&state.record)? else { return Ok(None) };
+        let source = recorded.sources.iter().zip(&state.files).find(|(_, file)| **file == Some(identity));
+        let record = source.map(|(source, _)| meta.ledger().record(source)).transpose()?.flatten();
+        drop(meta);
+        let Some(Record::Source(source)) = record else { return Ok(None) };
+        Ok(self.replica.text(source.path))
+    }
+
+    /// Gives files with equal bytes the identity of an earlier one, unless their paths show that they are in different partitions.
+    fn match_paths(
+        &self,
+        files: Vec<&mut Source>,
+        earlier: &[EarlierFile],
+        tables: &[Hash],
+    ) -> Result<Vec<Notice>> {
+        let (mut taken, mut notices) = (BTreeMap::<Hash, Source>::new(), Vec::new());
+        for file in files {
+            self.cancellation.check()?;
+            let possible = earlier.iter().filter(|earlier| earlier.may_be(file, tables));
+            let Some(found) =
+                possible.max_by_key(|earlier| (earlier.path == file.path, earlier.values == file.values))
+            else {
+                continue;
+            };
+            let load = found.load;
+            let advice = format!(
+                "load all files of load:l{load} with their partition directories and `--replace load:l{load}` first"
+            );
+            if let Some(other) =
+                taken.insert(found.identity, file.clone()).filter(|other| differ(&other.values, &file.values))
+            {
+                return Err(Error::Invalid(format!(
+                    "`{}` and `{}` both have the bytes of a file of load:l{load}, whose partition is unknown; {advice}",
+                    other.path, file.path
+                )));
+            }
+            if found.values != file.values {
+                let advice = if file.values.len() < found.values.len() {
+                    "name it with its partition directories"
+                } else {
+                    &advice
+                };
+                notices.push(Notice {
+                    kind: NoticeKind::Ignored,
+                    file: file.path.clone(),
+                    column: String::new(),
+                    message: format!(
+                        "skipped, since load:l{load} has a file with the same bytes, and only one of their paths names the partition; if \
+                         this is another file, {advice}"
+                    ),
+                    rows: 0,
+                });
+            }
+            file.identity = found.identity;
+        }
+        Ok(notices)
+    }
+}
+
+impl EarlierFile {
+    /// Whether no value in its path or in its identity tells it from a file.
+    fn may_be(&self, file: &Source, tables: &[Hash]) -> bool {
+        if differ(&self.values, &file.values) {
+            return false;
+        }
+        let mut values: Vec<_> = self.values.iter().chain(&file.values).collect();
+        values.sort();
+        values.dedup();
+        // Its identity lacks the columns that the view or its path lacked then, and can have those of a later version.
+        self.identity == file.hash()
+            || !self.path.is_empty() && self.path == file.path
+            || tables.contains(&self.identity)
+            || partial_identities(file.hash(), values).any(|partial| partial == self.identity)
+    }
+
+    /// Whether a path ends with its own.
+    fn is_end_of(&self, path: &str) -> bool {
+        path.ends_with(self.path.trim_start_matches(['.', '/', '\\']))
+    }
+}
+
+/// The identities of a file's content with each subset of some values.
+fn partial_identities(content: Hash, values: Vec<&(Name, Option<String>)>) -> impl Iterator<Item = Hash> {
+    (0..1_usize << values.len().min(MOST_LEFT_OUT)).map(move |left_out| {
+        let kept =
+            values.iter().enumerate().filter(|(at, _)| *at >= MOST_LEFT_OUT || left_out & (1 << at) == 0);
+        identity(content, kept.map(|(_, value)| *value))
+    })
+}
+
+/// Whether two paths have different values for a column.
+fn differ(one: &PathValues, other: &PathValues) -> bool {
+    one.iter().any(|(column, value)| other.iter().any(|(same, found)| same == column && found != value))
+}

@@ -1,0 +1,126 @@
+//! What SQL means: the types, settings and rewrites that queries, on-demand features, windows and rules share.
+//!
+//! Every workaround for a wrong result of the query engine (DataFusion 55.3) is in this folder. Each has a test which shows that the
+//! engine alone is still wrong. If that test fails after an update, delete the workaround.
+//!
+//! Invariants:
+//! - a plan and a single expression go through the same steps in the same order;
+//! - a correction never changes the name of a column;
+//! - the values of a released revision never change. [`first_revision`] has the rules that only it uses.
+
+mod first_revision;
+pub(crate) mod optional_seconds;
+pub(crate) mod relational;
+mod scalar;
+pub(crate) mod separate_lists;
+pub(crate) mod syntax;
+pub(crate) mod warnings;
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::DFSchema,
+    execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
+    logical_expr::{Expr, ScalarUDF, simplify::SimplifyContext},
+    optimizer::{
+        Optimizer, OptimizerRule,
+        analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercion},
+        simplify_expressions::ExprSimplifier,
+    },
+    prelude::SessionConfig,
+};
+use lineate_types::Revision;
+use optional_seconds::{OptionalSeconds, complete_times};
+use relational::NullSubqueries;
+pub(crate) use scalar::with_written_names;
+use separate_lists::{SeparateLists, separate_lists};
+
+use crate::{Result, type_limits::TypeLimits};
+
+/// An engine for statements, with these settings and functions.
+pub(crate) fn for_statements(
+    revision: Revision,
+    config: SessionConfig,
+    functions: Vec<Arc<ScalarUDF>>,
+) -> SessionStateBuilder {
+    let engine = for_expressions(revision, config, functions)
+        .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
+        .with_window_functions(SessionStateDefaults::default_window_functions());
+    if revision.is_first() {
+        return first_revision::for_statements(engine);
+    }
+    let engine = engine
+        .with_aggregate_functions(relational::aggregate_functions())
+        .with_physical_optimizer_rules(relational::physical_rules());
+    let own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
+        Arc::new(OptionalSeconds),
+        Arc::new(NullSubqueries),
+        Arc::new(SeparateLists),
+        Arc::new(scalar::LateLists),
+    ];
+    let rules = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
+    engine.with_optimizer_rules(rules).with_analyzer_rules(vec![
+        Arc::new(ResolveGroupingFunction::new()),
+        Arc::new(relational::BEFORE_COERCION),
+        Arc::new(scalar::ChooseTypes),
+        Arc::new(TypeCoercion::new()),
+        Arc::new(relational::AFTER_COERCION),
+        Arc::new(scalar::CorrectValues),
+        Arc::new(relational::AFTER_CORRECTIONS),
+    ])
+}
+
+/// An engine that plans single expressions for [`simplified`].
+pub(crate) fn for_expressions(
+    revision: Revision,
+    mut config: SessionConfig,
+    mut functions: Vec<Arc<ScalarUDF>>,
+) -> SessionStateBuilder {
+    let mut planners = SessionStateDefaults::default_expr_planners();
+    if !revision.is_first() {
+        // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
+        config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
+        planners.insert(0, Arc::new(scalar::ChooseTypes));
+        functions = functions.into_iter().map(|stock| scalar::overloaded(stock, config.options())).collect();
+    }
+    SessionStateBuilder::new()
+        .with_config(config)
+        .with_type_planner(Arc::new(TypeLimits))
+        .with_expr_planners(planners)
+        .with_scalar_functions(functions)
+}
+
+/// Does to one expression what the analyzer and the optimizer do to those of a statement.
+///
+/// # Errors
+/// Its types do not fit, or it has a form whose value would be wrong.
+pub(crate) fn simplified(
+    revision: Revision,
+    engine: &SessionState,
+    planned: Expr,
+    schema: &DFSchema,
+) -> Result<Expr> {
+    let context = SimplifyContext::builder()
+        .with_schema(Arc::new(schema.clone()))
+        .with_config_options(engine.config().options().clone());
+    let simplifier = ExprSimplifier::new(context.build());
+    if revision.is_first() {
+        return first_revision::simplified(&simplifier, planned, schema);
+    }
+    let typed = scalar::choose_types(planned, schema)?.data;
+    let corrected = scalar::correct_values(typed, schema)?.data;
+    let separated =
+        complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;
+    Ok(simplifier.simplify(separated.data)?)
+}
+
+/// Names the values for which an expression differs in two revisions, if it only differs for rare ones. `engine` is that of the first.
+pub(crate) fn rare_difference(
+    engine: &SessionState,
+    first: &Expr,
+    latest: Expr,
+    schema: &DFSchema,
+) -> Option<&'static str> {
+    let (plain, values) = scalar::without_rare_corrections(latest, schema)?;
+    (simplified(Revision::FIRST, engine, plain, schema).ok()? == *first).then_some(values)
+}

@@ -1,0 +1,176 @@
+//! Aggregate functions that replace those of the engine, under the same names.
+//!
+//! Most only compute in another type ([`conversion`]). Frames that slide ([`sliding`]) and percentiles ([`percentile`]) have accumulators
+//! of their own.
+//!
+//! Deliberately absent: the simplifications of the engine, which would bring back its own functions and unchecked arithmetic.
+
+mod conversion;
+mod moments;
+mod percentile;
+mod sliding;
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, FieldRef};
+use conversion::{Conversion, Converted};
+use datafusion::{
+    common::ScalarValue,
+    error::Result as EngineResult,
+    execution::SessionStateDefaults,
+    logical_expr::{
+        Accumulator, AggregateUDF, AggregateUDFImpl, Documentation, GroupsAccumulator, ReversedUDAF,
+        Signature, StatisticsArgs,
+        function::{AccumulatorArgs, StateFieldsArgs},
+        utils::AggregateOrderSensitivity,
+    },
+};
+use percentile::Percentile;
+
+use crate::corrections::scalar::decimals::{median_type, quotient_type};
+
+/// All aggregate functions of queries.
+pub(crate) fn aggregate_functions() -> Vec<Arc<AggregateUDF>> {
+    let correct = |stock: Arc<AggregateUDF>| {
+        let is_wrong = moments::statistic(stock.name()).is_some()
+            || matches!(stock.name(), "min" | "max" | "median" | "percentile_cont" | "bit_xor");
+        if is_wrong { Arc::new(Corrected { stock }.into()) } else { stock }
+    };
+    SessionStateDefaults::default_aggregate_functions().into_iter().map(correct).collect()
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Corrected {
+    stock: Arc<AggregateUDF>,
+}
+
+/// How the function of the engine is called in another type.
+struct InnerCall {
+    conversion: Conversion,
+    arguments: Vec<FieldRef>,
+    result: FieldRef,
+}
+
+impl Corrected {
+    /// Returns `None` if the arguments need no conversion.
+    fn inner_call(&self, arguments: &[FieldRef]) -> EngineResult<Option<InnerCall>> {
+        let Some((first, others)) = arguments.split_first() else { return Ok(None) };
+        let Some(conversion) = Conversion::of(self.name(), first.data_type()) else { return Ok(None) };
+        let converted = Arc::new(first.as_ref().clone().with_data_type(conversion.inner_type.clone()));
+        let arguments = [&[converted], others].concat();
+        Ok(Some(InnerCall { conversion, result: self.stock.return_field(&arguments)?, arguments }))
+    }
+
+    /// Creates an accumulator for the converted arguments, if they need a conversion. `boxed` hides that.
+    fn converted<A>(
+        &self,
+        call: AccumulatorArgs<'_>,
+        create: impl FnOnce(AccumulatorArgs<'_>) -> EngineResult<A>,
+        boxed: fn(Converted<A>) -> A,
+    ) -> EngineResult<A> {
+        let Some(InnerCall { conversion, arguments, result }) = self.inner_call(call.expr_fields)? else {
+            return create(call);
+        };
+        let result_type = call.return_type().clone();
+        let inner = create(AccumulatorArgs { return_field: result, expr_fields: &arguments, ..call })?;
+        Ok(boxed(Converted { inner, conversion, result_type }))
+    }
+
+    fn is_percentile(&self, call: &AccumulatorArgs<'_>) -> bool {
+        self.name() == "percentile_cont"
+            && call.expr_fields.iter().all(|field| field.data_type().is_floating())
+    }
+}
+
+impl AggregateUDFImpl for Corrected {
+    fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
+        match (self.name(), arguments) {
+            ("avg", [values]) if values.is_decimal() => Ok(quotient_type(values)),
+            ("median", [values]) if values.is_decimal() => Ok(median_type(values)),
+            _ => self.stock.return_type(arguments),
+        }
+    }
+
+    fn accumulator(&self, call: AccumulatorArgs<'_>) -> EngineResult<Box<dyn Accumulator>> {
+        let create = |inner: AccumulatorArgs<'_>| -> EngineResult<Box<dyn Accumulator>> {
+            // This also checks the arguments.
+            let stock = self.stock.accumulator(inner.clone())?;
+            Ok(if self.is_percentile(&inner) { Box::new(Percentile::new(&inner)?) } else { stock })
+        };
+        self.converted(call, create, |converted| Box::new(converted))
+    }
+
+    fn create_sliding_accumulator(&self, call: AccumulatorArgs<'_>) -> EngineResult<Box<dyn Accumulator>> {
+        if self.is_percentile(&call) {
+            return self.accumulator(call);
+        }
+        self.converted(
+            call,
+            |inner| sliding::accumulator(&self.stock, inner),
+            |converted| Box::new(converted),
+        )
+    }
+
+    fn groups_accumulator_supported(&self, call: AccumulatorArgs<'_>) -> bool {
+        // For groups, the engine computes `corr` from sums of squares, which cancel.
+        self.name() != "corr" && !self.is_percentile(&call) && self.stock.groups_accumulator_supported(call)
+    }
+
+    fn create_groups_accumulator(
+        &self,
+        call: AccumulatorArgs<'_>,
+    ) -> EngineResult<Box<dyn GroupsAccumulator>> {
+        self.converted(
+            call,
+            |inner| self.stock.create_groups_accumulator(inner),
+            |converted| Box::new(converted),
+        )
+    }
+
+    fn state_fields(&self, call: StateFieldsArgs<'_>) -> EngineResult<Vec<FieldRef>> {
+        match self.inner_call(call.input_fields)? {
+            Some(InnerCall { arguments, result, .. }) => self.stock.state_fields(StateFieldsArgs {
+                input_fields: &arguments,
+                return_field: result,
+                ..call
+            }),
+            None => self.stock.state_fields(call),
+        }
+    }
+
+    fn value_from_stats(&self, call: &StatisticsArgs<'_>) -> Option<ScalarValue> {
+        self.stock.value_from_stats(call).filter(|_| Conversion::of(self.name(), call.return_type).is_none())
+    }
+
+    fn name(&self) -> &str {
+        self.stock.name()
+    }
+
+    fn aliases(&self) -> &[String] {
+        self.stock.aliases()
+    }
+
+    fn signature(&self) -> &Signature {
+        self.stock.signature()
+    }
+
+    fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
+        self.stock.coerce_types(arguments)
+    }
+
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        self.stock.order_sensitivity()
+    }
+
+    fn reverse_expr(&self) -> ReversedUDAF {
+        self.stock.reverse_udf()
+    }
+
+    fn supports_within_group_clause(&self) -> bool {
+        self.stock.supports_within_group_clause()
+    }
+
+    fn documentation(&self) -> Option<&Documentation> {
+        self.stock.documentation()
+    }
+}

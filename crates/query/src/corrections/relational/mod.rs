@@ -1,0 +1,97 @@
+//! Corrects joins, aggregates, frames and subqueries that `DataFusion` 55.3 computes wrongly. Only queries have them.
+//!
+//! Invariant: a statement that the engine answers correctly keeps its rows, and the names and order of its columns.
+//!
+//! `cases.txt` has statements for each module that the engine alone gets wrong. If it gets those of a module right, delete the module.
+
+mod aggregates;
+mod computed_keys;
+mod correlated;
+mod filters_first;
+mod frames;
+mod null_subqueries;
+mod set_operations;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod using;
+
+use std::sync::Arc;
+
+pub(super) use aggregates::aggregate_functions;
+use datafusion::{
+    common::tree_node::Transformed,
+    config::ConfigOptions,
+    error::{DataFusionError, Result as EngineResult},
+    execution::SessionState,
+    logical_expr::{Expr, LogicalPlan, expr_rewriter::NamePreserver},
+    optimizer::AnalyzerRule,
+    sql::parser::Statement,
+};
+pub(super) use filters_first::physical_rules;
+use lineate_types::Revision;
+pub(super) use null_subqueries::NullSubqueries;
+
+use crate::{Error, Result, error::passed_on};
+
+/// The first rule of the analyzer, so that the expressions which it writes are coerced and corrected like any other.
+pub(super) const BEFORE_COERCION: Rewrites = Rewrites {
+    name: "operators_before_coercion",
+    rewrites: &[using::remove_marker, correlated::correct, frames::read_offsets],
+};
+
+/// The rule of the analyzer that needs the final types.
+pub(super) const AFTER_COERCION: Rewrites = Rewrites {
+    name: "operators_after_coercion",
+    rewrites: &[frames::order_dates_as_times, set_operations::count_rows],
+};
+
+/// The last rule of the analyzer.
+pub(super) const AFTER_CORRECTIONS: Rewrites =
+    Rewrites { name: "operators_after_corrections", rewrites: &[computed_keys::correct] };
+
+/// Prepares a statement, and the copy of the state that plans it.
+///
+/// # Errors
+/// It has a clause that the engine would ignore.
+pub(crate) fn prepare(revision: Revision, state: &mut SessionState, statement: &mut Statement) -> Result<()> {
+    if revision.is_first() {
+        return Ok(());
+    }
+    let scopes = syntax::prepare(statement)?;
+    Ok(state.register_relation_planner(Arc::new(using::UsingJoins::new(scopes)))?)
+}
+
+type Rewritten<T> = EngineResult<Transformed<T>>;
+
+/// Applies functions to each operator of a plan, from the leaves up. None of them changes the columns of an operator.
+#[derive(Debug)]
+pub(super) struct Rewrites {
+    name: &'static str,
+    rewrites: &'static [fn(LogicalPlan) -> Rewritten<LogicalPlan>],
+}
+
+impl AnalyzerRule for Rewrites {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        let all =
+            |operator| self.rewrites.iter().try_fold(Transformed::no(operator), Transformed::transform_data);
+        Ok(plan.transform_up_with_subqueries(all)?.data)
+    }
+}
+
+/// Rewrites the expressions of an operator. Their columns keep their names.
+fn map_named(plan: LogicalPlan, rewrite: impl Fn(Expr) -> Rewritten<Expr>) -> Rewritten<LogicalPlan> {
+    let names = NamePreserver::new(&plan);
+    plan.map_expressions(|expression| {
+        let name = names.save(&expression);
+        Ok(rewrite(expression)?.update_data(|new| name.restore(new)))
+    })
+}
+
+fn refused(why: impl Into<String>) -> DataFusionError {
+    passed_on(Error::Invalid(why.into()))
+}

@@ -1,0 +1,165 @@
+//! Functions that need another implementation for some arguments. The engine converts the arguments of `ifnull` and `length` to text, and
+//! returns the instant of `from_unixtime` without a zone.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::{
+    common::{DFSchema, ScalarValue, plan_err},
+    config::ConfigOptions,
+    error::Result as EngineResult,
+    functions::{core::coalesce, datetime::to_timestamp::ToTimestampSecondsFunc},
+    functions_nested::length::array_length_udf,
+    logical_expr::{
+        ColumnarValue, Documentation, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
+        ScalarUDFImpl, Signature, Volatility, cast,
+        simplify::{ExprSimplifyResult, SimplifyContext},
+        type_coercion::functions::fields_with_udf,
+    },
+};
+
+use crate::corrections::optional_seconds::with_seconds;
+
+const IFNULL: &str = "nvl";
+const FROM_UNIXTIME: &str = "from_unixtime";
+
+/// Returns the function that statements get in place of one of the engine.
+pub(in crate::corrections) fn overloaded(stock: Arc<ScalarUDF>, config: &ConfigOptions) -> Arc<ScalarUDF> {
+    let other = match stock.name() {
+        IFNULL => coalesce(),
+        FROM_UNIXTIME => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
+        name if name.starts_with("to_timestamp") => {
+            stock.inner().with_updated_config(config).map_or_else(|| stock.clone(), Arc::new)
+        }
+        _ => return stock,
+    };
+    Arc::new(Overloaded { stock, other, signature: Signature::user_defined(Volatility::Immutable) }.into())
+}
+
+/// Replaces a call by the implementation for its arguments.
+pub(super) fn resolve(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+    let Expr::ScalarFunction(call) = part else { return Ok(part) };
+    let types =
+        || call.args.iter().map(|argument| argument.get_type(schema)).collect::<EngineResult<Vec<_>>>();
+    if let Some(function) = call.func.inner().downcast_ref::<Overloaded>()
+        && function.name() == IFNULL
+    {
+        let constants: Vec<_> = call.args.iter().map(Expr::as_literal).collect();
+        let given = types()?;
+        let types = match function.type_with_text(&given, &constants) {
+            Some(common) => vec![common; 2],
+            None => function.coerce_types(&given)?,
+        };
+        let arguments =
+            call.args.into_iter().zip(&types).map(|(argument, wanted)| argument.cast_to(wanted, schema));
+        return Ok(function.chosen(&types).call(arguments.collect::<EngineResult<_>>()?));
+    }
+    if call.name() == "character_length" {
+        match types()?.as_slice() {
+            [DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..)] => {
+                return Ok(cast(array_length_udf().call(call.args), DataType::Int32));
+            }
+            [other] if other.is_nested() => {
+                return plan_err!("`length` takes a text or a list; for a map, write `cardinality`");
+            }
+            _ => {}
+        }
+    }
+    Ok(Expr::ScalarFunction(call))
+}
+
+/// Has the name of `stock`, so that columns keep theirs.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Overloaded {
+    stock: Arc<ScalarUDF>,
+    other: Arc<ScalarUDF>,
+    signature: Signature,
+}
+
+impl Overloaded {
+    /// The type of `ifnull` of a text and a value such as a date: a date for `'2024-01-01'`, and text for `'never'` or a column.
+    fn type_with_text(&self, arguments: &[DataType], constants: &[Option<&ScalarValue>]) -> Option<DataType> {
+        let position = arguments.iter().position(DataType::is_string).filter(|_| self.name() == IFNULL)?;
+        let other = arguments.iter().find(|given| !is_kept(given)).filter(|_| arguments.len() == 2)?;
+        let text = constants.get(position).copied().flatten().and_then(|value| value.try_as_str().flatten());
+        let fits = |text: &str| {
+            ScalarValue::from(with_seconds(text).as_deref().unwrap_or(text)).cast_to(other).is_ok()
+        };
+        Some(if text.is_some_and(fits) { other.clone() } else { DataType::Utf8 })
+    }
+
+    fn chosen(&self, arguments: &[DataType]) -> &ScalarUDF {
+        let is_wrong = match self.stock.name() {
+            IFNULL => arguments.len() == 2 && !arguments.iter().all(is_kept),
+            FROM_UNIXTIME => arguments.len() == 1,
+            _ => true,
+        };
+        if is_wrong { &self.other } else { &self.stock }
+    }
+}
+
+impl ScalarUDFImpl for Overloaded {
+    fn name(&self) -> &str {
+        self.stock.name()
+    }
+
+    fn aliases(&self) -> &[String] {
+        self.stock.aliases()
+    }
+
+    fn documentation(&self) -> Option<&Documentation> {
+        self.stock.documentation()
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
+        // Their type depends on the text, so `resolve` converts them.
+        if self.type_with_text(arguments, &[]).is_some() {
+            return Ok(arguments.to_vec());
+        }
+        let fields: Vec<FieldRef> =
+            arguments.iter().map(|given| Field::new("", given.clone(), true).into()).collect();
+        Ok(types_of(&fields_with_udf(&fields, self.chosen(arguments))?))
+    }
+
+    fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
+        self.chosen(arguments).return_type(arguments)
+    }
+
+    fn return_field_from_args(&self, arguments: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
+        let types = types_of(arguments.arg_fields);
+        match self.type_with_text(&types, arguments.scalar_arguments) {
+            Some(common) => Ok(Arc::new(Field::new(IFNULL, common, true))),
+            None => self.chosen(&types).return_field_from_args(arguments),
+        }
+    }
+
+    /// The arguments of table functions are computed without [`resolve`].
+    fn simplify(&self, arguments: Vec<Expr>, context: &SimplifyContext) -> EngineResult<ExprSimplifyResult> {
+        self.other.simplify(arguments, context)
+    }
+
+    fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
+        // For a column of texts, `to_timestamp` returns times without the zone of its return type.
+        let promised = arguments.return_field.data_type().clone();
+        self.chosen(&types_of(&arguments.arg_fields))
+            .inner()
+            .invoke_with_args(arguments)?
+            .cast_to(&promised, None)
+    }
+}
+
+/// Whether `ifnull` of the engine keeps a type.
+fn is_kept(given: &DataType) -> bool {
+    given.is_integer()
+        || given.is_floating()
+        || given.is_string()
+        || matches!(given, DataType::Boolean | DataType::Null)
+}
+
+fn types_of(fields: &[FieldRef]) -> Vec<DataType> {
+    fields.iter().map(|field| field.data_type().clone()).collect()
+}

@@ -1,0 +1,124 @@
+//! Shows when a correction can be deleted, and that the first revision does without them.
+
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    util::display::array_value_to_string,
+};
+use datafusion::{
+    error::Result as EngineResult,
+    prelude::{SessionConfig, SessionContext},
+};
+use lineate_node::expressions::with_revision;
+use lineate_types::Revision;
+
+use crate::compile;
+
+/// The section, the SQL and the right value of each case.
+fn cases() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
+    let sections = include_str!("../../../tests/corrections.txt").split("\n[").skip(1);
+    sections.filter_map(|section| section.split_once(']')).flat_map(|(name, lines)| {
+        lines.lines().filter_map(|line| line.split_once(" => ")).map(move |(sql, right)| (name, sql, right))
+    })
+}
+
+async fn run(engine: &SessionContext, sql: &str) -> EngineResult<RecordBatch> {
+    Ok(engine
+        .sql(sql)
+        .await?
+        .collect()
+        .await?
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| RecordBatch::new_empty(arrow::datatypes::Schema::empty().into())))
+}
+
+async fn row() -> RecordBatch {
+    let columns: Vec<String> =
+        cases().filter(|case| case.0 == "row").map(|(_, name, sql)| format!("{sql} AS {name}")).collect();
+    let engine = SessionContext::new_with_config(
+        SessionConfig::new().set_str("datafusion.execution.time_zone", "UTC"),
+    );
+    run(&engine, &format!("SELECT {}", columns.join(", "))).await.expect("a row")
+}
+
+fn text(values: &ArrayRef) -> String {
+    if values.is_null(0) { "NULL".to_owned() } else { array_value_to_string(values, 0).expect("a text") }
+}
+
+#[tokio::test]
+async fn the_engine_alone_still_needs_each_correction() {
+    let (stock, mut needless) = (SessionContext::new(), Vec::new());
+    stock.register_batch("v", row().await).expect("a table");
+    for (section, sql, right) in cases().filter(|case| !["row", "kept"].contains(&case.0)) {
+        let query = if sql.starts_with("SELECT") { sql.to_owned() } else { format!("SELECT {sql} FROM v") };
+        let is_right = match run(&stock, &query).await {
+            Ok(rows) => rows.columns().first().is_some_and(|values| text(values) == right),
+            Err(_) => right.starts_with('!'),
+        };
+        needless.extend(is_right.then_some((section, sql)));
+    }
+    assert!(needless.is_empty(), "delete the corrections for these, and move them to [kept]: {needless:#?}");
+}
+
+#[tokio::test]
+async fn the_first_revision_keeps_its_values() {
+    let row = row().await;
+    for (sql, value, is_corrected, warnings) in [
+        ("cents * cents", "-1794967296", true, 0),
+        ("t - signup < INTERVAL '7 days'", "true", true, 0),
+        ("t - signup > INTERVAL '1 year'", "false", true, 1),
+        ("single = 0.1", "false", true, 0),
+        ("nan <= 1", "true", true, 0),
+        ("x ^ 2", "0", true, 1),
+        ("ok IS DISTINCT FROM true AND n > 0", "true", true, 0),
+        ("extract(hour FROM to_timestamp(n) AT TIME ZONE 'Asia/Tokyo')", "0", true, 0),
+        ("s SIMILAR TO 'a'", "true", true, 0),
+        ("x * 2.0", "5.0", false, 0),
+        ("x / nullif(id, 0)", "2.5", false, 0),
+        ("s = 'DE'", "false", false, 0),
+        ("cents > 5 AND s IN ('a', 'b')", "false", false, 0),
+        ("cents / 7", "7142", false, 1),
+    ] {
+        let compiled = compile(sql, &with_revision(&row.schema(), Revision::FIRST)).expect(sql);
+        let values =
+            compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them")).expect(sql);
+        let review = compiled.expression.review();
+        assert_eq!(
+            (text(&values).as_str(), review.is_corrected, review.warnings.len()),
+            (value, is_corrected, warnings),
+            "{sql}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_review_says_if_only_rare_values_differ() {
+    let columns = row().await.schema();
+    for (sql, differs_only) in [
+        ("x > 0", Some("for NaN or -0.0")),
+        ("cents * cents + 1", Some("for an overflow")),
+        ("big - n > 5 AND x < 2.5", Some("for NaN, -0.0 or an overflow")),
+        ("single > 0.1", None),
+        ("x > 0 AND t - signup < INTERVAL '7 days'", None),
+        ("price / (n + 1)", None),
+    ] {
+        let review = compile(sql, &columns).expect(sql).expression.review();
+        assert_eq!((review.is_corrected, review.differs_only), (true, differs_only), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn single_expressions_are_right_or_fail_with_the_reason() {
+    let (row, mut wrong) = (row().await, Vec::new());
+    for (_, sql, right) in cases().filter(|case| case.0 != "row" && !case.1.starts_with("SELECT")) {
+        let found = compile(&format!("CAST(({sql}) AS TEXT)"), &row.schema()).and_then(|compiled| {
+            compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them"))
+        });
+        match (found.map(|values| text(&values)), right.strip_prefix('!')) {
+            (Ok(value), None) if value == right => {}
+            (Err(error), Some(reason)) if error.to_string().contains(reason) => {}
+            (other, _) => wrong.push((sql, other)),
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}

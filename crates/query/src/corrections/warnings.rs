@@ -1,0 +1,73 @@
+//! Finds operators that are valid SQL, but often not what their author means. `apply` warns about them.
+
+use std::collections::BTreeSet;
+
+use datafusion::{
+    common::{
+        DFSchema, ScalarValue,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    error::Result as EngineResult,
+    logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, utils::merge_schema},
+};
+
+use super::scalar::{chain_of, is_comparison};
+
+const DIVISION: &str =
+    "`/` of two integers drops the fraction, so 3 / 12 is 0; write `CAST(a AS DOUBLE) / b` for 0.25";
+const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
+const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
+
+/// The warnings about an expression whose types are coerced.
+pub(crate) fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResult<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    expression.apply(|part| {
+        if let Expr::BinaryExpr(BinaryExpr {
+            op: op @ (Operator::Divide | Operator::BitwiseXor), right, ..
+        }) = part
+            && right.get_type(schema)?.is_integer()
+        {
+            found.insert(if *op == Operator::Divide { DIVISION } else { CARET }.to_owned());
+        }
+        if chain_of(part).is_some_and(|operators| operators.contains(&Operator::BitwiseXor)) {
+            found.insert(CARET.to_owned());
+        }
+        if compares_months(part) {
+            found.insert(MONTHS.to_owned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(found)
+}
+
+/// The warnings about an analyzed plan.
+pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
+    let mut found = BTreeSet::new();
+    plan.apply_with_subqueries(|operator| {
+        let schema = merge_schema(&operator.inputs());
+        operator.apply_expressions(|expression| {
+            found.extend(of_expression(expression, &schema)?);
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(found)
+}
+
+fn compares_months(part: &Expr) -> bool {
+    match part {
+        Expr::BinaryExpr(both) => {
+            is_comparison(both.op) && (has_months(&both.left) || has_months(&both.right))
+        }
+        Expr::Between(range) => has_months(&range.low) || has_months(&range.high),
+        _ => false,
+    }
+}
+
+fn has_months(operand: &Expr) -> bool {
+    match operand {
+        Expr::Literal(ScalarValue::IntervalMonthDayNano(Some(length)), _) => length.months != 0,
+        // In an analyzed plan, it is the argument of a correction.
+        Expr::ScalarFunction(call) => matches!(call.args.as_slice(), [only] if has_months(only)),
+        _ => false,
+    }
+}

@@ -1,0 +1,147 @@
+//! Plans and applies definition files.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use lineate_node::{
+    api::{DefinitionChanges, Intent, OnProgress},
+    refresh::plan_queries_revising,
+};
+use lineate_proto::v1::{
+    ApplyRequest, Plan, PlanEvent,
+    plan::{self, Change, Kind},
+    plan_event::Event,
+};
+use lineate_state::catalog::{ChangeKind, ChangedAnswers, Revising, authored};
+use lineate_types::{Name, Requester};
+
+use super::{
+    first_project::{self, SecondProject},
+    watches, yaml,
+};
+use crate::{
+    App, Result, blocking,
+    messages::parse,
+    streams::{Events, work},
+};
+
+/// Applies the definitions in some files, or only plans that.
+///
+/// # Errors
+/// They are invalid, or the caller lacks the role in their project.
+pub async fn apply(app: &App, request: ApplyRequest) -> Result<Plan> {
+    Prepared::of(app, request).await?.run(Arc::new(|_| ())).await
+}
+
+/// Applies definitions that the server wrote for a caller.
+///
+/// # Errors
+/// They are invalid, or the caller lacks the role in their project.
+pub async fn apply_definitions(app: &App, definitions: &authored::Definitions) -> Result<()> {
+    app.for_writing()?.check_project(&definitions.project)?;
+    app.node().definitions().apply(app.principal(), definitions, false).await?;
+    Ok(())
+}
+
+/// Like [`apply`], but streams progress first.
+///
+/// # Errors
+/// The files are invalid, or the caller lacks the role in their project.
+pub async fn apply_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
+    let prepared = Prepared::of(app, request).await?;
+    Ok(work::stream(
+        None,
+        |progress| prepared.run(progress),
+        |progress| PlanEvent { event: Some(Event::Progress(progress)) },
+        |plan| PlanEvent { event: Some(Event::Report(plan)) },
+    ))
+}
+
+/// Plans definitions. Streams progress, then the plan.
+pub async fn plan_with_progress(app: &App, request: ApplyRequest) -> Result<Events<PlanEvent>> {
+    apply_with_progress(app, ApplyRequest { plan_only: true, ..request }).await
+}
+
+/// A request whose files are read, and whose queries are planned.
+struct Prepared {
+    app: App,
+    requester: Requester,
+    definitions: authored::Definitions,
+    intent: Intent,
+    revising: Revising,
+    /// By the name of their derived view.
+    query_warnings: BTreeMap<Name, Vec<String>>,
+}
+
+impl Prepared {
+    async fn of(app: &App, request: ApplyRequest) -> Result<Self> {
+        let ApplyRequest { files, plan_only, position, confirmed_version, upgrade } = request;
+        let requester = parse::requester(app.principal(), position.filter(|_| !plan_only))?;
+        let intent = match plan_only {
+            true => Intent::Plan,
+            false => confirmed_version.map_or(Intent::Apply, Intent::ApplyConfirmed),
+        };
+        let read = blocking(move || yaml::read(&files)).await?;
+        app.check_project(&read.project)?;
+        read.check_counts()?;
+        watches::check(app, &read).await?;
+        let revising = app.node().definitions().revising(upgrade).await?;
+        let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {
+            true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
+            false => (read, BTreeMap::new()),
+        };
+        Ok(Self { app: app.clone(), requester, definitions, intent, revising, query_warnings })
+    }
+
+    async fn run(self, progress: OnProgress) -> Result<Plan> {
+        let Self { app, requester, definitions, intent, revising, query_warnings } = self;
+        let second = SecondProject::of(&app, &definitions.project);
+        let applying = app.node().definitions().apply_revising(
+            requester,
+            definitions.clone(),
+            intent,
+            revising,
+            progress,
+        );
+        let mut plan = watches::warn(&app, &definitions, plan_message(applying.await?, revising)).await;
+        for change in plan.changes.iter_mut().filter(|change| change.what == "view") {
+            let name = change.name.split_once('@').and_then(|(name, _)| Name::new(name).ok());
+            let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
+            change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
+        }
+        first_project::settle(&app, second, plan, intent == Intent::Plan).await
+    }
+}
+
+fn plan_message(applied: DefinitionChanges, revising: Revising) -> Plan {
+    let changed_answers = applied
+        .changed_answers
+        .into_iter()
+        .map(|ChangedAnswers { from, to, differences, .. }| plan::ChangedAnswers { from, to, differences });
+    let old_rows = applied.old_rows.into_iter().map(|old| plan::OldRows {
+        view: old.view.to_string(),
+        kept_for_us: old.kept_for.0,
+        rows: old.rows,
+        all: old.all,
+    });
+    let changes = applied.changes.into_iter().map(|change| Change {
+        kind: match change.kind {
+            ChangeKind::New => Kind::New,
+            ChangeKind::Changed => Kind::Changed,
+            ChangeKind::Unchanged => Kind::Unchanged,
+        }
+        .into(),
+        what: change.what.to_owned(),
+        name: change.name,
+        details: change.details,
+        consequences: change.breaks,
+    });
+    Plan {
+        changes: changes.collect(),
+        applied: applied.applied,
+        repeated: applied.repeated,
+        catalog_version: applied.catalog_version,
+        changed_answers: changed_answers.collect(),
+        old_rows: old_rows.collect(),
+        latest_revision: revising.latest.number(),
+    }
+}

@@ -1,0 +1,49 @@
+//! Keeps releases of held rows whole, and refuses a release or a fill that has not seen all writes
+//! (`docs/design/definitions.md#writes-during-a-fill`).
+
+use lineate_types::{HistoryId, TimestampUs};
+
+use super::Parts;
+use crate::{Error, Refusal, Result, command::WithdrawnRows, level::Level, meta::Meta, rows::History};
+
+/// Checks that some histories got and lost no rows after a commit time.
+pub(super) fn check_unchanged(
+    parts: &mut impl Parts,
+    histories: &[HistoryId],
+    since: TimestampUs,
+) -> Result<()> {
+    let has_lost_rows = {
+        let meta = parts.meta();
+        meta.check_level(Level::REVISIONS, "a fill with a condition")?;
+        let later = meta.withdrawals().iter().rev().take_while(|withdrawal| withdrawal.at > since);
+        later.flat_map(|withdrawal| withdrawal.spans.keys()).any(|history| histories.contains(history))
+    };
+    let rows = parts.rows();
+    let last = histories.iter().filter_map(|history| last_commit(rows.history(*history)?)).max();
+    match has_lost_rows || last > Some(since) {
+        true => Err(Refusal::PositionChanged.into()),
+        false => Ok(()),
+    }
+}
+
+/// Refuses to withdraw only the tombstones of a release. Its rows would be released a second time.
+pub(super) fn check_withdrawal(meta: &Meta, rows: &WithdrawnRows) -> Result<()> {
+    let WithdrawnRows::Load(id) = rows else { return Ok(()) };
+    let load = meta.loads().find(|(other, _)| other == id).filter(|_| meta.level() >= Level::REVISIONS);
+    let has_tombstones = load.is_some_and(|(_, load)| {
+        load.files.is_empty() && load.filled_from.is_some_and(|from| from.view == load.view)
+    });
+    if !has_tombstones {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!(
+        "load:l{} only notes which held rows were released; to take the release back, withdraw load:l{}",
+        id.0,
+        id.0 - 1
+    )))
+}
+
+fn last_commit(history: &History) -> Option<TimestampUs> {
+    let sealed = history.sealed.values().filter_map(|run| Some(run.segment.commit_times()?.max));
+    sealed.chain(history.unsealed().map(|(_, run)| run.summary.last_commit)).max()
+}

@@ -1,0 +1,299 @@
+//! Which revision a definition gets, and what a later revision could change about it (`docs/upgrading.md#revisions`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_types::{
+    Aggregate, AggregateFunction, DataType, EventExpression, EventIdentity, Name, Revision,
+    ServiceDefinition, ViewDefinition,
+};
+
+use super::{Catalog, CheckExpression, CheckedExpression, on_demand};
+
+/// The most features or views that one warning names.
+const NAMED: usize = 5;
+
+/// How a request chooses the revisions of its definitions. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Revising {
+    /// The latest revision that all nodes can read.
+    pub latest: Revision,
+    /// Whether existing names get it, too.
+    pub upgrade: bool,
+}
+
+/// What the catalog asks a query engine about an expression over some columns. Internal.
+#[doc(hidden)]
+pub trait ExpressionEngine {
+    /// Returns its type and inputs in a revision, or what is wrong with it.
+    fn check(
+        &self,
+        revision: Revision,
+        text: &str,
+        columns: &[(String, DataType)],
+    ) -> Result<CheckedExpression, String>;
+
+    /// Whether the latest revision could compute other values than the first.
+    fn is_corrected(&self, text: &str, columns: &[(String, DataType)]) -> bool;
+
+    /// If these values only differ in rare cases, returns the cases: "for an overflow".
+    fn differs_only(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
+        None
+    }
+
+    /// What is probably not meant as it is written.
+    fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
+}
+
+/// An engine that knows no revisions.
+pub(super) struct OnlyCheck<'a>(pub(super) &'a CheckExpression<'a>);
+
+impl ExpressionEngine for OnlyCheck<'_> {
+    fn check(
+        &self,
+        _: Revision,
+        text: &str,
+        columns: &[(String, DataType)],
+    ) -> Result<CheckedExpression, String> {
+        (self.0)(text, columns)
+    }
+
+    fn is_corrected(&self, _: &str, _: &[(String, DataType)]) -> bool {
+        true
+    }
+
+    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl Revising {
+    /// For a store whose level is unknown.
+    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false };
+
+    /// The revision of a new version, given that of the one before it.
+    pub(super) fn after(self, predecessor: Option<Revision>) -> Revision {
+        predecessor.filter(|_| !self.upgrade).unwrap_or(self.latest)
+    }
+}
+
+/// Finds what may be wrong with the definitions of a catalog. Internal.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Reviewer<'a> {
+    /// The catalog, which has the views that the definitions read.
+    pub catalog: &'a Catalog,
+    /// The engine.
+    pub engine: &'a dyn ExpressionEngine,
+}
+
+impl Reviewer<'_> {
+    /// Warns if a correction could change the values of a view.
+    pub fn outdated_view(self, view: &ViewDefinition) -> Option<String> {
+        let corrected = self.corrected_in_view(view);
+        let why = match (view.aggregates(), view.derived()) {
+            (_, None) if corrected.is_empty() => return None,
+            _ if corrected.is_empty() => {
+                return self.outdated_inputs(
+                    view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
+                );
+            }
+            (Some(_), _) => {
+                let mut expressions = self.event_expressions(view);
+                expressions.retain(|text, columns| self.engine.is_corrected(text, columns));
+                computes_wrongly(&corrected, |name| {
+                    let aggregate = view.aggregate(name.as_str())?;
+                    let mut cases = expressions_of(aggregate).filter_map(|expression| {
+                        let text = expression.text.as_str();
+                        Some(self.engine.differs_only(text, expressions.get(text)?))
+                    });
+                    let first = cases.next()?;
+                    let is_ordered = matches!(aggregate.function, AggregateFunction::LastK { .. });
+                    first.filter(|_| !is_ordered && cases.all(|other| other == first))
+                })
+            }
+            (_, Some(_)) => "in which some queries have wrong results".to_owned(),
+            _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
+        };
+        Some(outdated(view.revision, &why))
+    }
+
+    /// Warns if a correction could change the values of a service.
+    pub fn outdated_service(self, service: &ServiceDefinition) -> Option<String> {
+        match self.corrected_in_service(service) {
+            corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
+            corrected => {
+                let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
+                let why = computes_wrongly(&corrected, |name| {
+                    let feature =
+                        service.on_demand_features().iter().find(|feature| feature.name == *name)?;
+                    self.engine.differs_only(&feature.expression, &columns)
+                });
+                Some(outdated(service.revision, &why))
+            }
+        }
+    }
+
+    /// The features of a view that could have other values in the latest revision.
+    pub(super) fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
+        if !view.revision.is_first() {
+            return BTreeSet::new();
+        }
+        let names = view.features.iter().map(|feature| &feature.name);
+        let Some(aggregates) = view.aggregates() else {
+            let is_corrected = view.derived().is_some() || has_timed_events(view);
+            return names.filter(|_| is_corrected).collect();
+        };
+        let mut corrected = self.event_expressions(view);
+        corrected.retain(|text, columns| self.engine.is_corrected(text, columns));
+        let is_corrected = |aggregate: &Aggregate| {
+            matches!(aggregate.function, AggregateFunction::LastK { .. })
+                || expressions_of(aggregate)
+                    .any(|expression| corrected.contains_key(expression.text.as_str()))
+        };
+        names
+            .zip(&aggregates.features)
+            .filter(|(_, aggregate)| is_corrected(aggregate))
+            .map(|(name, _)| name)
+            .collect()
+    }
+
+    /// The on-demand features of a service that could have other values in the latest revision.
+    pub(super) fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
+        if !service.revision.is_first() || service.on_demand.is_none() {
+            return BTreeSet::new();
+        }
+        let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
+        let features = service.on_demand_features().iter();
+        features
+            .filter(|feature| self.engine.is_corrected(&feature.expression, &columns))
+            .map(|feature| &feature.name)
+            .collect()
+    }
+
+    /// What a view probably does not mean as it is written.
+    pub(super) fn doubts_about_view(self, view: &ViewDefinition) -> Vec<String> {
+        let expressions = self.event_expressions(view);
+        let mut doubts: Vec<String> =
+            expressions.iter().flat_map(|(text, columns)| self.engine.warnings(text, columns)).collect();
+        let Some(sql) = view.derived().map(|derived| derived.sql.to_lowercase()) else { return doubts };
+        let words = sql.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_@".contains(letter));
+        let histories: BTreeSet<&str> =
+            words.filter_map(|word| word.strip_suffix("__history")?.split('@').next()).collect();
+        let adds_up_all_rows = ["sum(", "count(", "avg("].iter().any(|call| sql.contains(*call))
+            && !sql.contains("__commit_time");
+        for input in view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)) {
+            let name = &input.name;
+            if matches!(input.identity, Some(EventIdentity::Columns(_))) && histories.contains(name.as_str())
+            {
+                doubts.push(format!(
+                    "`{name}__history` also has duplicate, corrected and deleted events; `{name}__events` has each event once"
+                ));
+            }
+            if input.identity.is_none() && adds_up_all_rows && histories.contains(name.as_str()) {
+                doubts.push(format!(
+                    "a sum or count over `{name}__history` takes a row twice if it was corrected, backfilled or written again; if \
+                     that can happen, keep only the last copy of each row, by `__commit_time`"
+                ));
+            }
+        }
+        doubts
+    }
+
+    /// What a service probably does not mean as it is written.
+    pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
+        let Some(on_demand) = &service.on_demand else { return Vec::new() };
+        let columns = on_demand::columns(self.catalog, &on_demand.request, &service.features);
+        let mut doubts = Vec::new();
+        for feature in &on_demand.features {
+            let warnings = self.engine.warnings(&feature.expression, &columns);
+            doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
+        }
+        doubts
+    }
+
+    fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {
+        let mut unvisited: Vec<&ViewDefinition> = inputs.collect();
+        let (mut seen, mut outdated) = (BTreeSet::new(), BTreeSet::new());
+        while let Some(view) = unvisited.pop() {
+            if !seen.insert(view.id) {
+                continue;
+            }
+            if !self.corrected_in_view(view).is_empty() {
+                outdated.insert(view.to_string());
+            }
+            // Aggregates do not depend on the revision of their events.
+            let queried = view.derived().into_iter().flat_map(|derived| &derived.inputs);
+            unvisited.extend(queried.filter_map(|input| self.catalog.view_by_id(input.view)));
+        }
+        (!outdated.is_empty()).then(|| {
+            format!(
+                "it reads {} of revision 1, whose values can be wrong; `lineate apply --upgrade` makes corrected versions",
+                listed(&outdated)
+            )
+        })
+    }
+
+    /// The distinct expressions of a view of aggregates, each with its columns.
+    fn event_expressions(self, view: &ViewDefinition) -> BTreeMap<&str, Vec<(String, DataType)>> {
+        let mut found = BTreeMap::new();
+        let Some(aggregates) = view.aggregates() else { return found };
+        let Some(events) = self.catalog.view_by_id(aggregates.events) else { return found };
+        let column = |name: &Name| Some((name.to_string(), events.stored_column(name.as_str())?.1));
+        for EventExpression { text, inputs, .. } in aggregates.features.iter().flat_map(expressions_of) {
+            found.entry(text.as_str()).or_insert_with(|| inputs.iter().filter_map(column).collect());
+        }
+        found
+    }
+}
+
+/// Whether two versions with one history put its rows in the same order. A query reads them by its own revision, if that is later.
+pub(super) fn ranks_alike(old: &ViewDefinition, new: &ViewDefinition, query: Option<Revision>) -> bool {
+    let ranks_as_events = |view: &ViewDefinition| {
+        !(view.revision.is_first() && query.is_none_or(Revision::is_first)) && has_timed_events(view)
+    };
+    ranks_as_events(old) == ranks_as_events(new)
+}
+
+/// The line of a plan for a revision that changes.
+pub(super) fn difference(old: Revision, new: Revision) -> Option<String> {
+    (old != new).then(|| format!("revision: {old} -> {new}"))
+}
+
+fn has_timed_events(view: &ViewDefinition) -> bool {
+    view.identity.is_some() && view.created_time.is_some()
+}
+
+/// The value and the filter of an aggregate, unless they are plain columns.
+fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpression> {
+    aggregate
+        .value
+        .iter()
+        .chain(&aggregate.filter)
+        .filter(|expression| Name::new(expression.text.as_str()).is_err())
+}
+
+/// Names features, each with the rare cases in which it is wrong, if there are no others.
+fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&'static str>) -> String {
+    let described = features.iter().copied().enumerate().map(|(place, name)| {
+        match (place < NAMED).then(|| only(name)).flatten() {
+            Some(cases) => format!("{name} (only {cases})"),
+            None => name.to_string(),
+        }
+    });
+    format!("which can compute {} wrongly", listed(&described.collect::<BTreeSet<String>>()))
+}
+
+fn outdated(revision: Revision, why: &str) -> String {
+    format!(
+        "it has revision {revision}, {why}; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)"
+    )
+}
+
+fn listed(names: &BTreeSet<impl ToString>) -> String {
+    let named = names.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

@@ -1,0 +1,67 @@
+//! The revision of the rules by which a definition is read (`docs/upgrading.md`).
+//!
+//! Correcting a wrong result changes the inputs of live models, and stored training sets would no longer verify. So a correction belongs to
+//! a new revision, and a definition keeps its revision until it is upgraded.
+
+use std::fmt;
+
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+
+/// A revision of the rules by which views and services are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Revision(u32);
+
+impl Revision {
+    /// The revision of definitions that were made below level 7. It is encoded as an absent field.
+    pub const FIRST: Self = Self(1);
+    /// The revision of new names, ad hoc queries, checks and rules.
+    pub const LATEST: Self = Self(2);
+
+    /// The revision with this number. `None` if this release does not know it.
+    pub fn new(number: u32) -> Option<Self> {
+        (Self::FIRST.0..=Self::LATEST.0).contains(&number).then_some(Self(number))
+    }
+
+    /// Its number, from 1.
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+
+    /// Whether it is [`Self::FIRST`].
+    #[inline]
+    pub const fn is_first(self) -> bool {
+        self.0 == Self::FIRST.0
+    }
+}
+
+impl fmt::Display for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<C> Encode<C> for Revision {
+    fn encode<W: encode::Write>(
+        &self,
+        to: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        (!self.is_first()).then_some(self.0).encode(to, context)
+    }
+
+    fn is_nil(&self) -> bool {
+        self.is_first()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for Revision {
+    fn decode(from: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let Some(number) = Option::<u32>::decode(from, context)? else { return Ok(Self::FIRST) };
+        Self::new(number)
+            .ok_or_else(|| decode::Error::message(format!("revision {number} needs a later release")))
+    }
+
+    fn nil() -> Option<Self> {
+        Some(Self::FIRST)
+    }
+}

@@ -1,0 +1,60 @@
+# `build_site.py` collects the pages, and runs MkDocs with this file.
+site_name: Lineate
+docs_dir: ../../target/site-pages
+site_dir: ../../target/site
+use_directory_urls: false
+theme:
+  name: material
+  font: false
+  features: [content.code.copy, navigation.footer, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+extra_css: [assets/manual.css]
+extra: {polyfills: [assets/iframe-worker.js]}
+plugins: [search, offline]
+markdown_extensions:
+  - pymdownx.highlight: {pygments_lang_class: true}
+  - pymdownx.superfences
+  # The anchors of GitHub, so that links work in the checkout, too.
+  - toc: {permalink: true, toc_depth: 3, slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}}
+validation: {omitted_files: warn, unrecognized_links: warn, anchors: warn}
+not_in_nav: |
+  /design/
+  /formats/
+  /files/
+nav:
+  - Overview: README.md
+  - Start: [install.md, python.md, cli.md, feast.md]
+  - Concepts: [data-model.md, time.md, guarantees.md]
+  - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, backfill.md, undo.md]
+  - Train and serve: [training-sets.md, models.md, serving.md]
+  - Monitor: [rules.md, checks.md, monitoring.md, promotion-gates.md, console.md]
+  - Audit: [lineage.md, evidence.md, erasing.md]
+  - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
+  - Operate: [configuration.md, access.md, cluster.md, object-stores.md, backup.md, upgrading.md, runbook.md, performance.md]
+  - Reference:
+      - reference/commands.md
+      - reference/definitions.md
+      - reference/settings.md
+      - reference/python.md
+      - types.md
+      - expressions.md
+      - reference/errors.md
+      - reference/limits.md
+      - reference/metrics.md
+      - reference/server.md
+      - reference/cluster.md
+      - reference/platforms.md
+      - reference/erasure.md
+      - reference/audit.md
+      - reference/damage.md
+      - reference/delta.md
+      - reference/integrations.md
+      - gRPC: files/proto/contents.md
+      - glossary.md
+  - Internals:
+      - files/ARCHITECTURE.md
+      - Design: design/contents.md
+      - Formats: formats/contents.md
+      - testing.md

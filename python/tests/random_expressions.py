@@ -1,0 +1,228 @@
+"""Random typed expressions and rows, and their values according to DuckDB.
+
+DuckDB gets the same text as Lineate, except in forms that are a `Dialect`. Each of those is described in
+docs/expressions.md, or avoids a fault of DuckDB.
+
+SQL does not say whether `false AND x` computes `x`. So what can fail is only generated where it must be computed, or
+must not: in arithmetic, comparisons, and the results of `CASE`.
+"""
+
+import math
+import random
+import re
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from typing import NamedTuple
+
+import duckdb
+import pyarrow as pa
+
+
+class Dialect(NamedTuple):
+    """The same meaning in two texts. They have the same `<parts>` in the same order."""
+
+    lineate: str
+    duckdb: str
+
+
+class Expression(NamedTuple):
+    text: str
+    is_condition: bool
+    values: list
+    """For each row. Null if it fails."""
+    failing: list[int]
+    """The rows for which it fails."""
+
+
+TIMES = [
+    datetime(*parts, tzinfo=UTC)
+    for parts in [
+        (1969, 12, 31, 23, 59, 59, 500_000),
+        (2020, 2, 29),
+        (2023, 12, 31, 23, 30),
+        (2024, 1, 1),
+        (2024, 1, 1, 0, 0, 10, 900_000),
+        (2024, 1, 8),
+        (2024, 3, 31, 1),
+        (2024, 11, 3, 5, 30),
+    ]
+]
+FLOATS = [0.0, -0.0, 1.0, -2.5, 0.1, 19.99, 16_777_217.0, math.nan, -math.nan, math.inf, -math.inf]
+TYPES = {
+    "small": ("int64", pa.int64(), [-7, -1, 0, 1, 2, 3, 19]),
+    "narrow": ("int32", pa.int32(), [0, -1, 50_000, 60_000, 2**31 - 1, -(2**31)]),
+    "wide": ("int64", pa.int64(), [0, 1, -2, 3_037_000_500, 2**53 + 1, 2**62, 2**63 - 1, -(2**63)]),
+    "single": ("float32", pa.float32(), FLOATS),
+    "double": ("float64", pa.float64(), FLOATS),
+    "decimal": (
+        "decimal(12, 2)",
+        pa.decimal128(12, 2),
+        [Decimal(text) for text in ("19.25", "-0.75", "2", "32.02", "25000")],
+    ),
+    "text": ("string", pa.string(), ["", "a", "A", "banana", " b ", "été", "12", "a%"]),
+    "bool": ("bool", pa.bool_(), [True, False]),
+    "date": ("date", pa.date32(), [date(2020, 2, 29), date(2023, 12, 31), date(2024, 1, 1), date(2024, 1, 31)]),
+    "time": ("timestamp", pa.timestamp("us", "UTC"), TIMES),
+    "span": ("duration", pa.duration("us"), [timedelta(seconds=s) for s in (0, 0.9, -10.9, 86_400, 604_800, 10**8)]),
+}
+"""The declared type, that of Arrow, and the values. Each has two columns, such as `small_1` and `small_2`."""
+COLUMNS = {f"{kind}_{number}": described for kind, described in TYPES.items() for number in (1, 2)}
+
+WORDS = {
+    "is": ["=", "<>", "<", "<=", ">", ">=", "IS DISTINCT FROM", "IS NOT DISTINCT FROM"],
+    "than": ["=", "<>", "<", "<=", ">", ">="],
+    "in": ["IN", "NOT IN"],
+    "plus": ["+", "-"],
+    "times": ["+", "-", "*"],
+    "number": ["0", "1", "2", "3", "19", "(-1)"],
+    "item": ["0", "1", "2", "3", "19", "NULL"],
+    "length": [f"INTERVAL '{text}'" for text in ("1 second", "12 hours", "1 day", "36 hours", "7 days", "400 days")],
+    "zone": ["'UTC'", "'Asia/Tokyo'", "'America/New_York'", "'Europe/Berlin'", "'Asia/Kolkata'"],
+    "field": ["year", "month", "day", "hour", "minute", "dow", "doy"],
+}
+FORMS = {
+    "small": [
+        "<small> <times> <small>",
+        "<small> <times> <number>",
+        "-<small>",
+        "abs(<small>)",
+        "<small> % 3",
+        Dialect("<small> / 2", "<small> // 2"),
+        "CAST(length(<text>) AS BIGINT)",
+        "CAST(<bool> AS BIGINT)",
+        "CAST(extract(<field> FROM <time>) AS BIGINT)",
+        "CAST(extract(<field> FROM <time> AT TIME ZONE <zone>) AS BIGINT)",
+        Dialect("CAST(<decimal> AS BIGINT)", "CAST(trunc(<decimal>) AS BIGINT)"),
+        "<date> - <date>",
+    ],
+    "wide": [
+        "<small>",
+        Dialect("<narrow> <times> <narrow>", "CAST(<narrow> AS BIGINT) <times> <narrow>"),
+        "TRY_CAST(<text> AS BIGINT)",
+        "<wide> & <wide>",
+        "<wide> >> 3",
+        Dialect("<wide> ^ <wide>", "xor(<wide>, <wide>)"),
+    ],
+    "single": ["<single> <times> <single>", "-<single>", "abs(<single>)"],
+    "double": [
+        "<double> <times> <double>",
+        "<double> <times> <single>",
+        "<double> <times> <small>",
+        "<double> * <number>",
+        "<double> / <double>",
+        "-<double>",
+        "floor(<double>)",
+        "CAST(<wide> AS DOUBLE)",
+        "CAST(<single> AS DOUBLE)",
+        "CAST(CAST(<small> / decimal_1 AS DECIMAL(18, 8)) AS DOUBLE)",
+        "extract(epoch FROM <span>)",
+        "extract(epoch FROM <time>)",
+    ],
+    "decimal": ["<decimal> <plus> <decimal>", "-<decimal>"],
+    "text": [
+        "<text> || <text>",
+        "concat(<text>, <text>)",
+        "upper(<text>)",
+        "trim(<text>)",
+        "substr(<text>, 2, 3)",
+        "replace(<text>, 'a', 'bb')",
+        "CAST(<wide> AS VARCHAR)",
+        "CAST(<date> AS VARCHAR)",
+    ],
+    "bool": [
+        *(f"<{kind}> <is> <{kind}>" for kind in TYPES),
+        *(f"<{kind}> <is> <number>" for kind in ("small", "narrow", "single", "double", "decimal")),
+        *(f"<{kind}> BETWEEN <{kind}> AND <{kind}>" for kind in ("small", "double", "time")),
+        *(f"<{kind}> <in> (<item>, <item>)" for kind in ("small", "double")),
+        *(f"<{kind}> <in> (<item>, <item>, <item>, <item>, <{kind}>)" for kind in ("small", "double")),
+        *(3 * ["<bool> AND <bool>", "<bool> OR <bool>", "NOT <bool>"]),
+        "(small_1 <in> (<item>, <item>) AND bool_1) OR (small_1 <in> (<item>, <item>) AND bool_1)",
+        "<double> <in> (<item>, <item>, <item>, <item>)",
+        "<small> IS DISTINCT FROM <small> AND <bool>",
+        "<single> <is> <double>",
+        "<decimal> <is> 32.02",
+        "<decimal> <is> <double>",
+        "<narrow> <is> <wide>",
+        "<span> <is> <length>",
+        "<time> - <time> <than> <length>",
+        "<span> BETWEEN <length> AND <length>",
+        "<time> <is> <date>",
+        "<time> - CAST(<date> AS TIMESTAMPTZ) <than> <span>",
+        "<time> <than> <date> <plus> <length>",
+        "<time> <than> TIMESTAMPTZ '2024-01-01 09:00:00+09:00'",
+        "<date> <than> DATE '2024-01-01'",
+        "<text> LIKE '%a_'",
+        "<text> ILIKE 'a%'",
+        "<text> ~ '.*'",
+        "<text> SIMILAR TO '(a|12)'",
+        "<double> IS NULL",
+        "<bool> IS NOT TRUE",
+        "isnan(<double>)",
+    ],
+    "date": ["CAST(<time> AS DATE)", "CAST(<time> AT TIME ZONE <zone> AS DATE)"],
+    "time": [
+        "<time> <plus> <length>",
+        "<time> <plus> INTERVAL '1 month'",
+        "<time> <plus> span_1",
+        "date_trunc('day', <time>)",
+    ],
+    # DuckDB's `least` and `greatest` compare the days of intervals first, so all its durations are in microseconds.
+    "span": [Dialect("<time> - <time>", "to_microseconds(epoch_us(<time>) - epoch_us(<time>))")],
+    "overflowing": [
+        "<wide> <times> <wide>",
+        "<wide> <times> <narrow>",
+        "<wide> <plus> <number>",
+        "<wide> * <small> <plus> <wide>",
+        "-<wide>",
+        "abs(<wide>)",
+        "CAST(<wide> AS INT)",
+    ],
+    "fallible": ["<overflowing>", "CASE WHEN <bool> THEN <overflowing> ELSE <small> END"],
+    "fallible_bool": ["<overflowing> <than> <small>"],
+}
+OF_ANY_TYPE = [
+    "CASE WHEN <bool> THEN <same> ELSE <same> END",
+    "CASE <small> WHEN 1 THEN <same> WHEN 2 THEN <same> END",
+    "coalesce(<same>, <same>)",
+    "ifnull(<same>, <same>)",
+    "nullif(<same>, <same>)",
+    "greatest(<same>, <same>)",
+    "least(<same>, <same>)",
+]
+PART = re.compile(r"<(\w+)>")
+
+
+def random_rows(chosen: random.Random, count: int) -> pa.Table:
+    """`id` is the number of a row."""
+    columns = {
+        name: pa.array(chosen.choices([*values, None], k=count), kind) for name, (_, kind, values) in COLUMNS.items()
+    }
+    return pa.table({"id": range(count)} | columns)
+
+
+def random_expressions(chosen: random.Random, rows: pa.Table) -> list[Expression]:
+    """Some of each type."""
+    found = []
+    with duckdb.connect() as reference:
+        reference.execute("SET TimeZone = 'UTC'; PRAGMA disable_optimizer")
+        reference.from_arrow(rows).create("t")
+        for kind in [*TYPES, "small", "double", "fallible", "fallible", "fallible_bool", *5 * ["bool"]]:
+            written = write(chosen, kind, chosen.randint(1, 3))
+            # A list tells a failure from a null.
+            lists = reference.sql(f"SELECT TRY([{written.duckdb}]) FROM t ORDER BY id").fetchall()
+            failing = [row for row, (one,) in enumerate(lists) if one is None]
+            found.append(
+                Expression(written.lineate, kind.endswith("bool"), [one and one[0] for (one,) in lists], failing)
+            )
+    return found
+
+
+def write(chosen: random.Random, kind: str, depth: int) -> Dialect:
+    if kind in WORDS or (kind in TYPES and depth <= 0):
+        word = chosen.choice(WORDS.get(kind, [f"{kind}_1", f"{kind}_2"]))
+        return Dialect(word, word)
+    is_general = kind not in FORMS or (kind in TYPES and chosen.random() < 0.25)
+    form = chosen.choice(OF_ANY_TYPE).replace("same", kind) if is_general else chosen.choice(FORMS[kind])
+    texts = form if isinstance(form, Dialect) else Dialect(form, form)
+    parts = [write(chosen, part, depth - chosen.randint(1, 2)) for part in PART.findall(texts.lineate)]
+    return Dialect(*(f"({PART.sub('{}', text)})".format(*own) for text, *own in zip(texts, *parts, strict=True)))

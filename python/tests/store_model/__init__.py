@@ -1,0 +1,9 @@
+"""A model-based test: a model in memory and a real server get the same operations, and must give the same answers.
+
+- `definitions`: the views and services, and what can change about them.
+- `model`: what writes do. `answers`: what reads return. Both follow the manual, and import nothing of Lineate.
+- `session`: the server and its model. `operations`: what is done to both. `comparisons`: what is asked of both.
+- `runs`: drawing, replaying and shrinking sequences.
+
+The server tells the model only what cannot be predicted: commit times, and the names of versions and records.
+"""

@@ -1,0 +1,232 @@
+"""Every way of reading, compared with the model. `random` chooses times and versions, never what has to agree."""
+
+from collections import Counter
+from itertools import cycle, product
+from math import inf
+from random import Random
+
+import lineate
+import pyarrow as pa
+from lineate._times import from_us, to_us
+from lineate.flight import Stream
+
+from . import answers
+from .answers import ABSENT, EXPIRED, Point
+from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, keys_of
+from .model import Row, Service, TrainingSet, View
+from .session import TIMESTAMP, Session
+
+MODES = ("event", "known", "served")
+PAID = (3, -50_000, 7, 2**58)
+"""Values for the on-demand feature. The last one makes it overflow for large limits."""
+
+
+class Difference(AssertionError):
+    """The server and the model disagree. Shrinking keeps `route` the same."""
+
+    def __init__(self, route: str, where: object, server: object, model: object) -> None:
+        super().__init__(f"{route}: {where}\n  server: {server}\n  model:  {model}")
+        self.route = route
+
+
+def expect(route: str, where: object, server: object, model: object) -> None:
+    if server != model:
+        raise Difference(route, where, server, model)
+
+
+def expect_rows(route: str, where: str, server: list[dict], model: list[dict]) -> None:
+    """Compares rows in their order, and reports only the columns that differ."""
+    expect(route, f"the number of rows of {where}", len(server), len(model))
+    for found, wanted in zip(server, model, strict=True):
+        if found != wanted:
+            keys = {name: wanted[name] for name in ("card", "shop", "paid", "time") if name in wanted}
+            differing = [name for name in found | wanted if found.get(name, ...) != wanted.get(name, ...)]
+            sides = ({name: row[name] for name in differing if name in row} for row in (found, wanted))
+            raise Difference(route, f"{where}, {keys}", *sides)
+
+
+def expect_table(route: str, where: str, server: pa.Table, model: list[dict]) -> None:
+    """Compares rows in any order, and reports those that one side lacks."""
+    found, wanted = (Counter(tuple(sorted(row.items())) for row in rows) for rows in (rows_of(server), model))
+    expect(route, where, *([dict(row) for row in more.elements()] for more in (found - wanted, wanted - found)))
+
+
+def rows_of(table: pa.Table) -> list[dict]:
+    """The rows, with times as microseconds."""
+    columns = [column.cast("int64") if pa.types.is_timestamp(column.type) else column for column in table.columns]
+    return pa.table(columns, table.column_names).to_pylist()
+
+
+def shown(view: View, rows: list[Row], *, as_history: bool = False) -> list[dict]:
+    """Rows of the model, with the columns of a table."""
+    return [
+        {"card": row.card, "time": row.time}
+        | ({"created": row.created} if view.shape.has_created else {})
+        | {name: row.values.get(feature) for feature, (name, _) in view.shape.features().items()}
+        | ({"__deleted": row.deleted, "__commit_time": row.commit} if as_history else {})
+        for row in rows
+    ]
+
+
+def present_lookups(session: Session) -> int:
+    """Follows every operation, since it seals nothing. Returns its time."""
+    return _lookup(session, _widest(session))
+
+
+def lookups(session: Session, random: Random) -> None:
+    services = list(session.model.services.values())
+    for service in random.sample(services, min(3, len(services))):
+        _lookup(session, service)
+    for mode in MODES:
+        service = random.choice([_widest(session), random.choice(services)])
+        times = session.model.moments if mode == "served" else _times(session, random)
+        _lookup(session, service, Point(random.choice(times), mode))
+
+
+def all_entities(session: Session, random: Random) -> None:
+    services = [service for service in session.model.services.values() if service.name in ("grades", "shops")]
+    service, point = random.choice(services), Point(session.now())
+    (key,) = keys_of(service.name)
+    found = sorted(rows_of(session.store.get_batch(service.reference).to_arrow()), key=lambda row: row[key])
+    if key == "card":
+        keys = {card for card, value in answers.derived(service.views["grade"], point).items() if value != EXPIRED}
+    else:
+        # A shop stays an entity after its events were deleted.
+        rows = [row for row in service.views["pay"].history.rows if point.sees(row) and not row.deleted]
+        keys = {row.key("shop") for row in rows} - {None}
+    wanted = [{key: one} | answers.nulled(answers.features(service, {key: one}, point)) for one in sorted(keys)]
+    expect_rows("all entities", service.reference, found, wanted)
+
+
+def tables(session: Session, random: Random) -> None:
+    """The tables of the newest versions now, and one table of any version at an earlier time."""
+    model = session.model
+    now = Point(session.now())
+    names = [(name, "") for name in model.versions] + [(name, "__history") for name in WRITTEN] + [("pay", "__events")]
+    for name, suffix in names:
+        table(session, model.view(name), suffix, now)
+    (name, suffix), moment = random.choice(names), random.choice(model.moments)
+    table(session, random.choice(model.versions[name]), suffix, Point(moment, snapshot=moment))
+
+
+def exports(session: Session, random: Random) -> None:
+    for name in WRITTEN:
+        view = random.choice(session.model.versions[name])
+        found = session.store.history(view.reference).to_arrow()
+        expect_table("export", view.reference, found, shown(view, answers.history(view), as_history=True))
+
+
+def held_rows(session: Session, random: Random) -> None:
+    for view in map(session.model.view, WRITTEN):
+        statement = f"SELECT * EXCLUDE (broken_rules) FROM {view.name}_held__history WHERE NOT __deleted"
+        found = _query(session, statement)
+        held = [row for row in view.history.held if not row.deleted and row.withdrawn == inf]
+        expect_table("held rows", view.name, found, shown(view, held, as_history=True))
+
+
+def earlier_training_set(session: Session, random: Random) -> None:
+    if session.model.training_sets:
+        stored_training_set(session, random.choice(session.model.training_sets))
+
+
+def stored_training_set(session: Session, stored: TrainingSet) -> None:
+    """It has its rows, and verifies unless an erasure has changed them or the result of its join."""
+    found = session.store.dataset(stored.name)
+    expect_rows("stored training set", stored.name, rows_of(found.to_arrow()), stored.rows)
+    is_repeatable = answers.joined(stored.service, stored.rows, stored.mode, stored.snapshot) == stored.rows
+    try:
+        report = found.verify()
+        outcome = "verified" if report.verified else repr(report)
+    except lineate.NotFoundError as error:
+        outcome = str(error)
+    wanted = "verified" if is_repeatable and not stored.is_rewritten else "names the erasure"
+    expect("verify", f"{stored.name}: {outcome}", "names the erasure" if "eras" in outcome else outcome, wanted)
+
+
+def training_sets(session: Session, random: Random) -> None:
+    """One in each mode. One of them is of any service, and sometimes of an earlier snapshot."""
+    model, varied = session.model, random.choice(MODES)
+    for mode in MODES:
+        service = random.choice(list(model.services.values())) if mode == varied else _widest(session)
+        snapshot = random.choice(model.moments) if mode == varied and random.random() < 0.3 else None
+        entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
+        labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
+        random.shuffle(labels)
+        schema = pa.schema([(name, TIMESTAMP if name == "time" else pa.int64()) for name in labels[0]])
+        spine, now = pa.Table.from_pylist(labels, schema), session.now()
+        found = session.store.training_set(
+            spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot)
+        )
+        kept = [label for label in labels if not model.is_erased(label, label["time"])]
+        rows = answers.joined(service, kept, mode, snapshot or now)
+        where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
+        expect_rows("training set", where, rows_of(found.to_arrow()), rows)
+        model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows))
+
+
+def joins_in_sql(session: Session, random: Random) -> None:
+    """A training set in which each view has its default mode."""
+    service, times = _widest(session), random.sample(_times(session, random), 8)
+    labels = [entity | {"time": time} for entity, time in zip(cycle(_entities(service)), times)]
+    values = ", ".join(str(tuple(label.values())) for label in labels)
+    keys = ", ".join(keys_of(service.name))
+    spine = f"SELECT {keys}, to_timestamp_micros(us)::TIMESTAMPTZ AS time FROM (VALUES {values}) AS t({keys}, us)"
+    statement = f"SELECT * FROM training_set(({spine}), '{service.reference}', 'time')"
+    found = rows_of(_query(session, statement))
+    expect_rows("training set in SQL", statement, found, answers.joined(service, labels, "default", answers.NEWEST))
+
+
+COMPARISONS = (lookups, tables, exports, held_rows, all_entities, joins_in_sql, earlier_training_set, training_sets)
+"""Training sets come last because they seal pushed rows, which the others should also read unsealed."""
+
+
+def _query(session: Session, statement: str) -> pa.Table:
+    """Unlike `to_arrow`, this runs no further queries to explain an empty result."""
+    query = session.store.sql(statement)
+    return pa.Table.from_batches(Stream.batches(query), query.schema)
+
+
+def _widest(session: Session) -> Service:
+    newest = session.model.newest_services()
+    return newest.get("both", newest["cards"])
+
+
+def _entities(service: Service) -> list[dict]:
+    entities = [{"card": card, "shop": shop, "paid": paid} for card, shop, paid in zip(CARDS, cycle(SHOPS), PAID)]
+    return [{key: entity[key] for key in keys_of(service.name)} for entity in entities]
+
+
+def _times(session: Session, random: Random) -> list[int]:
+    """Times at the edges of windows and TTLs, and around commits."""
+    days = [session.micros(day) + random.choice([0, 0, 1]) for day in range(-6, 1)]
+    return days + session.model.moments[-4:] + random.choices(session.model.moments, k=5)
+
+
+def _lookup(session: Session, service: Service, point: Point | None = None) -> int:
+    entities = _entities(service)
+    past = {"at": from_us(point.time), "mode": point.mode} if point else {}
+    reply = session.store.get(service.reference, entities, **past)
+    point = point or Point(to_us(reply.as_of))
+    found = [entity | row for entity, row in zip(entities, reply, strict=True)]
+    for index, row in enumerate(found):
+        statuses = {name: reply.status(index, name) for name, value in row.items() if value is None}
+        row |= {name: status for name, status in statuses.items() if status in (ABSENT, EXPIRED)}
+    wanted = [entity | answers.features(service, entity, point) for entity in entities]
+    expect_rows("past lookup" if past else "lookup", f"{service.reference}, {point}", found, wanted)
+    return point.time
+
+
+def table(session: Session, view: View, suffix: str, point: Point) -> None:
+    columns = "*"
+    if view.name in INPUTS:
+        feature = answers.DERIVED_FEATURE[view.name]
+        columns, values = f"card, {feature}", answers.derived(view, point)
+        rows = [{"card": card, feature: value} for card, value in values.items() if value != EXPIRED]
+    elif suffix == "__history":
+        rows = shown(view, answers.history(view, point.snapshot), as_history=True)
+    else:
+        rows = shown(view, answers.events(view, point) if suffix else answers.current(view, point))
+    statement = f'SELECT {columns} FROM "{view.reference}{suffix}"'
+    if point.snapshot != answers.NEWEST:
+        statement += f" FOR SYSTEM_TIME AS OF '{from_us(point.snapshot).isoformat()}'"
+    expect_table("SQL", statement, _query(session, statement), rows)

@@ -1,0 +1,124 @@
+"""The definitions of the tested store.
+
+`limits` is a plain view with a TTL, and `pay` has events. `by_card` and `by_shop` are windows over `pay`. `profile` is
+derived from `pay`, and `grade` from `profile` and `limits`.
+"""
+
+from dataclasses import dataclass
+
+DAY_US = 86_400_000_000
+CARDS = (1, 2, 3, 4)
+SHOPS = (71, 72, 73)
+WRITTEN = ("limits", "pay")
+INPUTS = {"profile": ("pay",), "grade": ("profile", "limits")}
+WINDOW_DAYS = (2, 30)
+GRADE_TTL_DAYS = 4
+SERVICES = {
+    "cards": ("limits", "pay", "by_card", "profile", "grade"),
+    "grades": ("grade",),
+    "both": ("limits", "pay", "by_card", "by_shop", "profile", "grade"),
+    "shops": ("by_shop",),
+}
+"""The views that each service reads. Those with `by_shop` exist once `pay` has its second key."""
+
+
+@dataclass(frozen=True)
+class Shape:
+    """The definition of `limits` or `pay`, without its rules."""
+
+    has_created: bool
+    has_extra: bool
+    identity: str | None = None
+    """`id` stands for `[pid]`, `time` for `[]`, and `row` for itself."""
+    ttl_days: int | None = None
+    amount_name: str = "amount"
+    amount_type: str = "int32"
+    shop_name: str = "shop"
+    """The feature is a second key as soon as it has the name `shop`."""
+
+    def features(self) -> dict[str, tuple[str, str]]:
+        """The name and type of each feature, by the name that it always has in the model."""
+        features = {"pid": ("pid", "string"), "shop": (self.shop_name, "int64")} if self.identity else {}
+        features["amount"] = (self.amount_name, self.amount_type)
+        return features | ({"extra": ("extra", "float64")} if self.has_extra else {})
+
+
+@dataclass(frozen=True)
+class Rules:
+    """The amounts from which rows are held and rejected."""
+
+    hold_from: int = 70
+    reject_from: int = 1000
+
+
+def keys_of(service: str) -> list[str]:
+    """The columns that a lookup or a label needs."""
+    views = SERVICES[service]
+    return ["card"] * (service != "shops") + ["shop"] * ("by_shop" in views) + ["paid"] * ("limits" in views)
+
+
+def queries(shapes: dict[str, Shape], profile_table: str) -> dict[str, str]:
+    """The SQL of the derived views. Both leave out some keys, so that keys come and go between refreshes."""
+    paid, limit = shapes["pay"].amount_name, shapes["limits"].amount_name
+    condition = " WHERE NOT __deleted" if profile_table == "pay__history" else ""
+    return {
+        "profile": f"SELECT card, sum({paid}) AS total FROM {profile_table}{condition} "
+        f"GROUP BY card HAVING sum({paid}) % 3 <> 0",
+        "grade": f"SELECT p.card, p.total - l.{limit} AS excess FROM profile p LEFT JOIN limits l ON p.card = l.card",
+    }
+
+
+def document(shapes: dict[str, Shape], before: dict[str, Shape], rules: dict[str, Rules], profile_table: str) -> dict:
+    """The definition file that changes the shapes `before` to `shapes`."""
+    sql = queries(shapes, profile_table)
+    keys = ("card", "shop") if shapes["pay"].shop_name == "shop" else ("card",)
+    views = [_written(name, shapes[name], before[name], rules[name]) for name in WRITTEN]
+    views += [_windows(key, shapes["pay"].amount_name) for key in keys]
+    views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
+    views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})
+    services = [name for name, read in SERVICES.items() if "shop" in keys or "by_shop" not in read]
+    return {
+        "project": "bank",
+        "entities": [{"name": key, "keys": [{"name": key, "type": "int64"}]} for key in ("card", "shop")],
+        "views": views,
+        "services": [_service(name, shapes["limits"].amount_name) for name in services],
+    }
+
+
+def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
+    view = {"name": name, "entity": "card", "event_time": "time", "features": []}
+    for feature, (column, kind) in shape.features().items():
+        was, _ = before.features().get(feature, (column, kind))
+        view["features"].append({"name": column, "type": kind} | ({"was": was} if was != column else {}))
+    view["rules"] = [
+        {"name": "small", "check": f"{shape.amount_name} < {rules.hold_from}", "else": "hold"},
+        {"name": "possible", "check": f"{shape.amount_name} < {rules.reject_from}", "else": "reject"},
+        {"name": "positive", "check": f"{shape.amount_name} > 0", "else": "warn"},
+    ]
+    if shape.has_created:
+        view["created_time"] = "created"
+    if shape.ttl_days:
+        view["ttl"] = f"{shape.ttl_days}d"
+    if shape.identity:
+        view["identity"] = {"id": ["pid"], "time": [], "row": "row"}[shape.identity]
+    return view
+
+
+def _windows(key: str, amount: str) -> dict:
+    aggregates = [
+        {"name": "count", "count": "*"},
+        {"name": "sum", "sum": amount, "where": f"{amount} > 0"},
+        {"name": "max", "max": amount},
+        {"name": "ids", "distinct": "pid"},
+        {"name": "last", "last_k": amount, "k": 3},
+    ]
+    over = {"over": [f"{days}d" for days in WINDOW_DAYS]}
+    return {"name": f"by_{key}", "entity": key, "events": "pay", "aggregates": [one | over for one in aggregates]}
+
+
+def _service(name: str, limit: str) -> dict:
+    service = {"name": name, "features": [f"{view}.*" for view in SERVICES[name]]}
+    if "paid" in keys_of(name):
+        service["request"] = [{"name": "paid", "type": "int64"}]
+        service["on_demand"] = [{"name": "risk", "expression": f"paid * limits__{limit} + by_card__sum_30d"}]
+    return service

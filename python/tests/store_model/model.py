@@ -1,0 +1,388 @@
+"""What a store contains, and what each write does to it. There are only lists: no log, segments, caches or copies."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from math import inf
+
+from . import answers
+from .definitions import INPUTS, SERVICES, WRITTEN, Rules, Shape, queries
+
+
+@dataclass(eq=False)
+class Row:
+    """A row or a deletion. `known` is when the default mode begins to see it."""
+
+    card: int
+    time: int
+    created: int | None
+    values: dict
+    deleted: bool = False
+    commit: int = 0
+    ordinal: int = 0
+    known: float = -inf
+    withdrawn: float = inf
+    original: Row | None = None
+    """The row that a fill has copied, or that a release has let in."""
+    is_filled: bool = False
+
+    @property
+    def first(self) -> Row:
+        """The row as the user wrote it."""
+        return self.original.first if self.original else self
+
+    @property
+    def place(self) -> tuple[int, int]:
+        """Its place in the order of writes."""
+        return self.first.commit, self.first.ordinal
+
+    def keys(self) -> dict[str, int | None]:
+        return {"card": self.card, "shop": self.values.get("shop")}
+
+    def key(self, entity: str) -> int | None:
+        return self.keys()[entity]
+
+
+@dataclass(eq=False)
+class Refresh:
+    """The result of a derived view for a time."""
+
+    time: int
+    known: int
+    commit: int
+    result: dict
+    withdrawn: float = inf
+
+
+@dataclass(eq=False)
+class History:
+    """The rows or refreshes that some versions of a view share."""
+
+    rows: list = field(default_factory=list)
+    held: list[Row] = field(default_factory=list)
+    """The rows that were held, and the deletions that discard them."""
+    withdrawals: list[tuple[int, int]] = field(default_factory=list)
+    """When each withdrawn write was committed, and when it was withdrawn."""
+    had_rows: bool = False
+    """Whether it had rows before an erasure."""
+
+
+@dataclass(eq=False)
+class View:
+    """A version of a view. A derived view has a query and inputs instead of a shape."""
+
+    name: str
+    reference: str
+    history: History
+    shape: Shape | None = None
+    sql: str = ""
+    inputs: tuple[View, ...] = ()
+
+    def sources(self) -> list[View]:
+        """All that it reads at any depth, inputs first, and then itself."""
+        return [source for view in self.inputs for source in view.sources()] + [self]
+
+    def extends(self, earlier: View) -> bool:
+        """Whether it has the rows and features of an earlier version, so that what was derived from these stays."""
+        shapes = [earlier.shape, earlier.shape and replace(earlier.shape, has_extra=True)]
+        return self.history is earlier.history and self.shape in shapes
+
+    def stored(self, row: Row, commit: int, ordinal: int) -> Row:
+        """A row as this version stores it."""
+        values = {feature: row.values.get(feature) for feature in self.shape.features()}
+        known = (row.created or commit) if self.shape.has_created else -inf
+        return replace(row, values=values, commit=commit, ordinal=ordinal, known=known)
+
+
+@dataclass(eq=False)
+class Service:
+    """A version of a service, and the versions of the views at its definition."""
+
+    name: str
+    reference: str
+    views: dict[str, View]
+
+    def sources(self) -> list[View]:
+        names = ["pay" if name.startswith("by_") else name for name in SERVICES[self.name]]
+        return [source for name in names for source in self.views[name].sources()]
+
+
+@dataclass(eq=False)
+class Write:
+    """A commit that can be withdrawn. A push has no record."""
+
+    operation: int
+    kind: str
+    view: str
+    commit: int
+    record: str
+    histories: list[History]
+    version: View
+    """The newest version of the view at that time."""
+
+    def rows(self) -> list:
+        return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]
+
+
+@dataclass(eq=False)
+class TrainingSet:
+    """A stored training set."""
+
+    name: str
+    service: Service
+    mode: str
+    snapshot: int
+    rows: list[dict]
+    is_rewritten: bool = False
+
+    def erase(self, entity: str, key: int) -> None:
+        """The entity's labels go. Those of others stay, without the values of an event that is about to be erased."""
+        kept = [dict(row) for row in self.rows if row.get(entity) != key]
+        for row in kept if "pay" in SERVICES[self.service.name] else []:
+            point = answers.Point(row["time"], self.mode, self.snapshot)
+            event = answers.latest(self.service.views["pay"], row["card"], point)
+            if isinstance(event, Row) and event.key(entity) == key:
+                row.update({column: None for column in row if column.startswith("pay__")})
+        self.is_rewritten |= kept != self.rows
+        self.rows = kept
+
+
+class Model:
+    """A whole store. A copy of it is a backup."""
+
+    def __init__(self, profile_table: str) -> None:
+        self.profile_table = profile_table
+        self.versions: dict[str, list[View]] = {name: [] for name in (*WRITTEN, *INPUTS)}
+        self.services: dict[str, Service] = {}
+        self.rules = dict.fromkeys(WRITTEN, Rules())
+        self.writes: list[Write] = []
+        self.erasures: list[tuple[str, int, int]] = []
+        self.training_sets: list[TrainingSet] = []
+        self.moments: list[int] = []
+        """Times at which answers have changed, or were about to."""
+
+    # Definitions.
+
+    def view(self, name: str) -> View:
+        """The newest version."""
+        return self.versions[name][-1]
+
+    def shapes(self) -> dict[str, Shape]:
+        return {name: self.view(name).shape for name in WRITTEN}
+
+    def histories(self, name: str) -> list[View]:
+        """The newest version with each history of a view, oldest first."""
+        newest = {view.history: view for view in self.versions[name]}
+        return [view for view in self.versions[name] if newest[view.history] is view]
+
+    def newest_services(self) -> dict[str, Service]:
+        return {service.name: service for service in self.services.values()}
+
+    def define(self, shapes: dict[str, Shape], references: dict[str, str]) -> None:
+        """Applies definitions. `references` has the names of their versions."""
+        for name, shape in shapes.items():
+            if not self.versions[name] or self.view(name).shape != shape:
+                self.versions[name].append(View(name, references[name], self._history_for(name, shape), shape))
+        for name, sql in queries(shapes, self.profile_table).items():
+            inputs = tuple(map(self.view, INPUTS[name]))
+            if not self.versions[name] or self.view(name).inputs != inputs:
+                same = [view for view in reversed(self.versions[name]) if view.sql == sql]
+                history = next(
+                    (view.history for view in same if all(map(View.extends, inputs, view.inputs))), History()
+                )
+                self.versions[name].append(View(name, references[name], history, sql=sql, inputs=inputs))
+        views = {name: self.view(name) for name in self.versions}
+        for name in SERVICES:
+            if name in references:
+                self.services[references[name]] = Service(name, references[name], views)
+
+    def _history_for(self, name: str, shape: Shape) -> History:
+        """A history never loses a feature or changes a type. An earlier one returns if it has had these names."""
+        fitting = [
+            view
+            for view in reversed(self.histories(name))
+            if view.shape.amount_type == shape.amount_type and view.shape.has_extra <= shape.has_extra
+        ]
+        named = {view.history for view in self.versions[name] if view.shape.amount_name == shape.amount_name}
+        views = [view for view in fitting if view is self.view(name) or view.history in named]
+        if views and views[0] is self.view(name):
+            # A feature that is put back gets its values again.
+            views = [view for view in views if view.shape.has_extra == shape.has_extra] or views
+        return views[0].history if views else History()
+
+    # Rows.
+
+    def receivers(self, name: str) -> list[View]:
+        """The versions that a write reaches: the newest, and earlier ones that have had rows and are served."""
+        read = {view.history for service in self.services.values() for view in service.sources()}
+        *earlier, newest = self.histories(name)
+        used = [view for view in earlier if view.history.rows or view.history.had_rows]
+        return [newest] + [view for view in used if view.history in read]
+
+    def verdict(self, name: str, row: Row) -> str:
+        """What happens to a new row: `ambiguous`, `erased`, `rejected`, `held` or `written`."""
+        shape = self.view(name).shape
+        if row.deleted and answers.event_of(shape, row) == row.place:
+            return "ambiguous"
+        if self.is_erased(row.keys(), row.time):
+            return "erased"
+        amount, rules = row.values["amount"], self.rules[name]
+        if row.deleted or amount is None or amount < min(rules.hold_from, rules.reject_from):
+            return "written"
+        return "rejected" if amount >= rules.reject_from else "held"
+
+    def write(self, name: str, rows: list[Row], commit: int) -> list[History]:
+        """Loads or pushes rows, and returns the histories that they are for."""
+        receivers, newest = self.receivers(name), self.view(name)
+        for ordinal, row in enumerate(rows):
+            verdict = self.verdict(name, row)
+            if verdict == "held":
+                newest.history.held.append(newest.stored(row, commit, ordinal))
+            elif verdict == "written":
+                for view in receivers:
+                    view.history.rows.append(view.stored(row, commit, ordinal))
+        return [view.history for view in receivers]
+
+    def missing(self, source: View) -> list[Row]:
+        """The rows of an earlier version that a fill copies. Filled rows replace nothing, and never go back."""
+        history = self.view(source.name).history
+        present = history.rows + [row for row in history.held if row.is_filled]
+
+        def is_missing(row: Row) -> bool:
+            same = [one for one in present if (one.card, one.time, one.created) == (row.card, row.time, row.created)]
+            commits = [one.commit for one in same if one.withdrawn == inf]
+            if row.is_filled:
+                return not commits and row.original not in history.rows
+            return all(commit < row.commit for commit in commits)
+
+        return list(filter(is_missing, answers.history(source)))
+
+    def copy(self, name: str, rows: list[Row], commit: int, *, is_filled: bool) -> None:
+        """Writes filled or released rows to the newest version. Released events keep their rank."""
+        view = self.view(name)
+        for ordinal, row in enumerate(rows):
+            created = row.known if view.shape.identity and view.shape.has_created else row.created
+            target = view.history.held if self.verdict(name, row) == "held" else view.history.rows
+            target.append(
+                view.stored(replace(row, created=created, original=row, is_filled=is_filled), commit, ordinal)
+            )
+
+    def withdraw(self, write: Write, commit: int) -> None:
+        self.writes.remove(write)
+        histories = [] if write.kind == "discard" else write.histories
+        if write.kind == "push":
+            # Pushes are withdrawn as a span of time, from all versions of their view.
+            histories = [view.history for view in self.histories(write.view)]
+        for history in histories:
+            history.withdrawals.append((write.commit, commit))
+        for row in write.rows():
+            row.withdrawn = commit
+
+    # Held rows.
+
+    def waiting(self, name: str) -> list[Row]:
+        """The held rows that are neither withdrawn, released nor discarded, in the order of their writes."""
+        views = self.histories(name)
+        gone = {row.original for view in views for row in answers.history(view)}
+        log = [row for view in views for row in view.history.held if row.withdrawn == inf]
+        held = []
+        for row in sorted(log, key=lambda row: (row.commit, row.ordinal)):
+            if row.deleted:
+                gone.update(_discarded(views[-1].shape, row, held))
+            else:
+                held.append(row)
+        return [row for row in held if row not in gone]
+
+    def releasable(self, source: View) -> list[Row]:
+        """The rows that were held for a history, pass today's rules, and were not replaced by a later write."""
+        name, shape = source.name, source.shape
+        written = [row for view in self.histories(name) for row in answers.history(view)]
+
+        def is_replaced(held: Row) -> bool:
+            version = answers.event_of(shape, held), held.created
+            same = [row for row in written if (answers.event_of(shape, row), row.first.created) == version]
+            if any(row.commit == held.commit and row.ordinal > held.ordinal for row in same):
+                return True
+            return any(place > _place_of(held, same) for place in _places(same))
+
+        rows = [row for row in self.waiting(name) if row in source.history.held]
+        return [row for row in rows if self.verdict(name, row) == "written" and not is_replaced(row)]
+
+    # Derived views.
+
+    def refreshes(self, view: View, time: int) -> list[Refresh]:
+        """Those for a time that are not withdrawn."""
+        return [refresh for refresh in answers.history(view) if refresh.time == time]
+
+    def refresh(self, view: View, time: int, known: int, commit: int) -> Refresh:
+        refresh = Refresh(time, known, commit, answers.query(view, time, self.profile_table))
+        view.history.rows.append(refresh)
+        return refresh
+
+    def repair(self, view: View, refresh: Refresh) -> str | None:
+        """What an outdated refresh needs: `replaced` after a withdrawal, and `repeated` after late rows."""
+        if any(began < refresh.commit < ended for one in view.inputs for began, ended in one.history.withdrawals):
+            return "replaced"
+        is_last = refresh is max(self.refreshes(view, refresh.time), key=lambda one: one.known)
+        for source in view.inputs:
+            point = answers.Point(refresh.time, "event" if source.inputs else "default")
+            if is_last and any(row.commit > refresh.commit and point.sees(row) for row in source.history.rows):
+                return "repeated"
+        return None
+
+    def stale(self) -> list[tuple[str, int]]:
+        """The versions and times whose result is not that of their query today. Erasing a shop changes no result."""
+        erased = max((time for entity, _, time in self.erasures if entity == "shop"), default=0)
+        return [
+            (view.reference, one.time)
+            for name in INPUTS
+            for view in self.histories(name)
+            for one in answers.history(view)
+            if one.commit > erased
+            and one is max(self.refreshes(view, one.time), key=lambda other: other.known)
+            and one.result != answers.query(view, one.time, self.profile_table)
+        ]
+
+    # Erasures.
+
+    def is_erased(self, keys: dict, time: int) -> bool:
+        """Whether a new row or label is left out."""
+        return any(keys.get(entity) == key and time <= erased for entity, key, erased in self.erasures)
+
+    def erase(self, entity: str, key: int, time: int) -> None:
+        self.erasures.append((entity, key, time))
+        for stored in self.training_sets:
+            stored.erase(entity, key)
+        for history in (view.history for name in WRITTEN for view in self.histories(name)):
+            history.had_rows |= bool(history.rows)
+            history.rows = [row for row in history.rows if row.key(entity) != key]
+            history.held = [row for row in history.held if row.key(entity) != key]
+        if entity == "card":
+            for refresh in (one for name in INPUTS for view in self.histories(name) for one in view.history.rows):
+                refresh.result.pop(key, None)
+
+
+def _places(rows: list[Row]) -> list[tuple]:
+    """Where rows of a view stand in the order of writes. A copy is no new write, and a released row keeps its place."""
+    writes = [row.original or row for row in rows if not row.is_filled]
+    return [_place_of(row, rows) for row in writes if row.withdrawn == inf]
+
+
+def _place_of(row: Row, same: list[Row]) -> tuple:
+    """A fill repeats the writes before it, so the rows that it holds follow these directly."""
+    repeated = _places([one for one in same if one.commit < row.commit]) if row.is_filled else []
+    return max((place[0] for place in repeated), default=row.commit), row.commit, row.ordinal
+
+
+def _discarded(shape: Shape, deletion: Row, held: list[Row]) -> list[Row]:
+    """The held rows that a deletion without `broken_rules` discards."""
+    rows = [row for row in held if (row.card, row.time) == (deletion.card, deletion.time)]
+    event = answers.event_of(shape, deletion)
+    if event == deletion.place:
+        given = {feature: value for feature, value in deletion.values.items() if value is not None}
+        rows = [row for row in rows if given.items() <= row.values.items()]
+    else:
+        rows = [row for row in rows if answers.event_of(shape, row) == event]
+    if deletion.created and any(row.created == deletion.created for row in rows):
+        return [row for row in rows if (row.created or 0) <= deletion.created]
+    return rows

@@ -1,0 +1,609 @@
+"""What is done to the server and the model. To add an operation, write one class with `@operation`:
+
+- Its fields are JSON, and say all that it does, so that it can be printed and replayed.
+- `draw` chooses them. It may look at the model, and returns `None` if there is nothing to do.
+- `run` changes the server and the model, and yields the effects that it had. Shrinking leaves out earlier operations,
+  so it does nothing if what it refers to is missing. Shrinking also shortens its lists.
+"""
+
+import copy
+from dataclasses import dataclass, replace
+from random import Random
+
+import lineate
+import pyarrow as pa
+import pyarrow.parquet as pq
+from deltalake import DeltaTable
+from lineate import _push, _wire
+from lineate._times import from_us
+from program import Lineate
+
+from . import answers, comparisons
+from .comparisons import Difference, expect
+from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
+from .model import View, Write
+from .session import Session, Time
+
+OPERATIONS: dict[str, type] = {}
+REFUSALS = {"rejected": "`possible`", "ambiguous": "which event"}
+"""The verdicts that refuse a whole write, and what its error says."""
+
+
+def operation(weight: int, *effects: str):
+    """Registers an operation: how often it is drawn, and the effects that the seeds of CI must reach."""
+
+    def register(kind: type) -> type:
+        kind.weight, kind.effects = weight, effects
+        OPERATIONS[kind.__name__] = dataclass(kind)
+        return kind
+
+    return register
+
+
+# Rows.
+
+
+@operation(14, "written", "corrected", "deleted", "held", "rejected", "ambiguous", "erased", "fed an earlier history")
+class Push:
+    view: str
+    rows: list[dict]
+
+    @classmethod
+    def draw(cls, session, random):
+        view = _any_view(random)
+        return cls(view, _draw_rows(session, random, view))
+
+    def run(self, session):
+        yield from _write(session, "push", self.view, self.rows, lambda table: (_pushed(session, self.view, table), ""))
+
+
+@operation(12, "written", "corrected", "deleted", "held", "replaced a load")
+class Load:
+    view: str
+    rows: list[dict]
+    replaces: int | None
+
+    @classmethod
+    def draw(cls, session, random):
+        view = _any_view(random)
+        loads = [write.operation for write in session.model.writes if (write.kind, write.view) == ("load", view)]
+        replaces = random.choice(loads) if loads and random.random() < 0.2 else None
+        return cls(view, _draw_rows(session, random, view), replaces)
+
+    def run(self, session):
+        model = session.model
+        replaced = _write_of(session, self.replaces, self.view)
+
+        def load(table):
+            # The metadata makes it another file than any that was loaded before.
+            path = session.directory / f"{session.operation}.parquet"
+            pq.write_table(table.replace_schema_metadata({"name": path.name}), path)
+            session.store.ingest(self.view, path, replace=replaced and replaced.record, yes=True)
+            if replaced:
+                model.withdraw(replaced, session.report.commit_time_us)
+            return session.report.commit_time_us, session.report.record
+
+        yield from _write(session, "load", self.view, self.rows, load)
+        if replaced and replaced not in model.writes:
+            yield "replaced a load"
+
+
+@operation(2, "skipped")
+class RepeatLoad:
+    """Sends the file of an earlier load to the same version. Nothing may change."""
+
+    operation: int
+    view: str
+
+    @classmethod
+    def draw(cls, session, random):
+        if loads := cls.loads(session.model):
+            write = random.choice(loads)
+            return cls(write.operation, write.view)
+
+    @staticmethod
+    def loads(model):
+        return [write for write in model.writes if write.kind == "load" and write.version is model.view(write.view)]
+
+    def run(self, session):
+        if _write_of(session, self.operation, self.view) in self.loads(session.model):
+            session.store.ingest(self.view, session.directory / f"{self.operation}.parquet")
+            expect("load", "the file is known", session.report.already_loaded, True)
+            yield "skipped"
+
+
+@operation(8, "load", "push", "release", "refresh")
+class Withdraw:
+    """Takes back what an earlier operation wrote to a view."""
+
+    operation: int
+    view: str
+
+    @classmethod
+    def draw(cls, session, random):
+        if writes := session.model.writes:
+            kind = random.choice(sorted({write.kind for write in writes}))
+            write = random.choice([write for write in writes if write.kind == kind])
+            return cls(write.operation, write.view)
+
+    def run(self, session):
+        write = _write_of(session, self.operation, self.view)
+        if write and (write.record or write.rows()):
+            if write.record:
+                session.store.withdraw(write.record, yes=True)
+            else:
+                time = from_us(write.commit)
+                session.store.withdraw(f"view:{write.view}", since=time, until=time, yes=True)
+            session.model.withdraw(write, session.report.commit_time_us)
+            session.changed_at(session.report.commit_time_us)
+            yield write.kind
+
+
+@operation(2, "card", "shop")
+class Erase:
+    entity: str
+    key: int
+
+    @classmethod
+    def draw(cls, session, random):
+        if len(session.model.erasures) < 3:
+            return random.choice([cls("card", random.choice(CARDS)), cls("shop", random.choice(SHOPS))])
+
+    def run(self, session):
+        if self.entity in ("card", session.model.view("pay").shape.shop_name):
+            session.model.erase(self.entity, self.key, session.now())
+            request = _wire.EraseRowsRequest(entities=[{"entity": self.entity, "values": [str(self.key)]}], order="law")
+            if any(view.rows for view in session.store._client.change("Lineage.EraseRows", request).views):
+                yield self.entity
+            for stored in session.model.training_sets[-3:]:
+                comparisons.stored_training_set(session, stored)
+
+
+# Definitions.
+
+
+@operation(6, "added", "removed", "renamed", "widened", "ttl", "second key", "undone", "returned to a history")
+class ChangeSchema:
+    view: str
+    change: str
+
+    @classmethod
+    def draw(cls, session, random):
+        view = random.choice(WRITTEN)
+        if session.model.view("pay").shape.shop_name != "shop":
+            return cls("pay", "second key")
+        changes = list(cls.changes(session, view))
+        return cls(view, "undone" if "undone" in changes and random.random() < 0.3 else random.choice(changes))
+
+    @staticmethod
+    def changes(session, view):
+        """The shape after each change that is possible."""
+        *earlier, shape = (version.shape for version in session.model.versions[view])
+        if shape.shop_name != "shop":
+            return {"second key": replace(shape, shop_name="shop")}
+        changes = {
+            "added": replace(shape, has_extra=True),
+            "removed": replace(shape, has_extra=False),
+            "renamed": replace(shape, amount_name="price" if shape.amount_name == "amount" else "amount"),
+            "widened": replace(shape, amount_type="int64"),
+            "ttl": replace(shape, ttl_days=5 if shape.ttl_days == 3 else 3),
+            "undone": replace(earlier[-1], shop_name="shop") if earlier else shape,
+        }
+        return {change: changed for change, changed in changes.items() if changed != shape}
+
+    def run(self, session):
+        model = session.model
+        if shape := self.changes(session, self.view).get(self.change):
+            before = model.view(self.view).history
+            shapes = model.shapes() | {self.view: shape}
+            # A change is undone with the earlier file, which has no `was`.
+            session.define(shapes, shapes if self.change == "undone" else model.shapes())
+            yield self.change
+            after = model.view(self.view).history
+            if after is not before and after.rows:
+                yield "returned to a history"
+
+
+@operation(2, "retired")
+class Retire:
+    """Stops all earlier versions of some services."""
+
+    services: list[str]
+
+    @classmethod
+    def draw(cls, session, random):
+        if len(session.model.services) > len(session.model.newest_services()):
+            return cls(["cards", "both", "shops"] + ["grades"] * random.randrange(2))
+
+    def run(self, session):
+        newest = session.model.newest_services()
+        for service in list(session.model.services.values()):
+            if service.name in self.services and service is not newest[service.name]:
+                session.store.retire(f"service:{service.reference}", yes=True)
+                del session.model.services[service.reference]
+                yield "retired"
+
+
+@operation(4, "filled")
+class Fill:
+    """Brings the rows of an earlier history of `limits` into its newest one. Without `age`, it takes all of them."""
+
+    age: int | None
+
+    @classmethod
+    def draw(cls, session, random):
+        if earlier := len(session.model.histories("limits")) - 1:
+            return cls(random.choice([None, random.randrange(earlier)]))
+
+    def run(self, session):
+        model = session.model
+        earlier = model.histories("limits")[-2::-1]
+        sources = earlier if self.age is None else earlier[self.age : self.age + 1]
+        if self.age is None and sources and not any(self.rejects(model, answers.history(one)) for one in sources):
+            yield from self.fill(session, sources, None)
+            return
+        # An error does not say when the histories before it were committed, so each gets its own request.
+        for source in sources:
+            is_rejected = self.rejects(model, model.missing(source))
+            try:
+                yield from self.fill(session, [source], source.reference)
+            except lineate.InvalidError as error:
+                if not is_rejected or REFUSALS["rejected"] not in str(error):
+                    raise
+            else:
+                expect("refusals", f"the fill from {source.reference}", False, is_rejected)
+
+    @staticmethod
+    def rejects(model, rows):
+        return any(model.verdict("limits", row) == "rejected" for row in rows)
+
+    @staticmethod
+    def fill(session, sources, reference):
+        session.store.fill("limits", from_view=reference)
+        if _copy(session, "fill", sources, session.model.missing):
+            yield "filled"
+
+
+# Rules and held rows.
+
+
+@operation(5, "changed")
+class ChangeRules:
+    view: str
+    hold_from: int
+    reject_from: int
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(_any_view(random), random.choice([40, 55, 70]), random.choice([90, 1000, 1000]))
+
+    def run(self, session):
+        rules = Rules(self.hold_from, self.reject_from)
+        if rules != session.model.rules[self.view]:
+            session.model.rules[self.view] = rules
+            session.define(session.model.shapes(), session.model.shapes())
+            yield "changed"
+
+
+@operation(4, "discarded")
+class Discard:
+    view: str
+    row: dict
+
+    @classmethod
+    def draw(cls, session, random):
+        view = _any_view(random)
+        if waiting := session.model.waiting(view):
+            cells = session.cells(random.choice(waiting)) | {"extra": None, "deleted": True}
+            cells["created"] = random.choice([cells["created"], None, _now(session)])
+            return cls(view, _brief(cells | random.choice([{}, {"amount": None}])))
+
+    def run(self, session):
+        model, row = session.model, session.row(self.view, self.row)
+        if not model.is_erased(row.keys(), row.time):
+            view, waiting = model.view(self.view), model.waiting(self.view)
+            table = session.table(self.view, [row]).append_column("broken_rules", pa.nulls(1, pa.string()))
+            commit = _pushed(session, f"{self.view}_held", table)
+            view.history.held.append(view.stored(row, commit, 0))
+            session.wrote("discard", f"{self.view}_held", commit, "", [view.history])
+            if model.waiting(self.view) != waiting:
+                yield "discarded"
+
+
+@operation(7, "released", "left a replaced row")
+class Release:
+    """Sets the limit for held rows, and releases those that pass."""
+
+    view: str
+    hold_from: int
+
+    @classmethod
+    def draw(cls, session, random):
+        view = _any_view(random)
+        return cls(view, random.choice([70, 85, 85, 100])) if session.model.waiting(view) else None
+
+    def run(self, session):
+        model = session.model
+        if model.waiting(self.view):
+            yield from ChangeRules(self.view, self.hold_from, model.rules[self.view].reject_from).run(session)
+            session.store.fill(self.view, from_view=f"{self.view}_held")
+            oldest_first = {view.history: view for view in model.versions[self.view]}
+            if _copy(session, "release", list(oldest_first.values()), model.releasable):
+                yield "released"
+            if any(model.verdict(self.view, row) == "written" for row in model.waiting(self.view)):
+                yield "left a replaced row"
+
+
+# Derived views.
+
+
+@operation(12, "now", "past", "again", "an input first")
+class Refresh:
+    """Refreshes the version that is `age` versions before the newest one."""
+
+    view: str
+    at: Time | None
+    again: bool
+    age: int
+
+    @classmethod
+    def draw(cls, session, random):
+        view, age = random.choice(list(INPUTS)), int(random.random() < 0.2)
+        earlier = session.model.view(view).history.rows
+        if earlier and random.random() < 0.4:
+            return cls(view, session.time(random.choice(earlier).time), random.random() < 0.8, 0)
+        at = random.choice([None, None, -5, -3, -2, -1, 0])
+        return cls(view, at, at is not None and random.random() < 0.2, age)
+
+    def run(self, session):
+        model, at = session.model, session.micros(self.at)
+        view, before = model.versions[self.view][-1 - self.age :][0], session.now()
+        session.store.refresh(view.reference, at=at and from_us(at), again=self.again)
+        reports = list(session.report.refreshes)
+        if at is None:
+            at = reports[-1].at_us
+            expect("refresh", "its time is the present", before <= at <= reports[-1].commit_time_us, True)
+            session.name_time(_now(session), at)
+        due = [one for one in view.sources() if one.inputs and (self.again or not model.refreshes(one, at))]
+        for one in due if view in due else []:
+            kind = "now" if self.at is None else "again" if model.refreshes(one, at) else "past"
+            if _refreshed(session, reports, one, at, at if kind == "past" else None).result:
+                yield kind if one is view else "an input first"
+        expect("refresh", "further refreshes", reports, [])
+
+
+@operation(5, "replaced", "repeated")
+class RefreshOutdated:
+    @classmethod
+    def draw(cls, session, random):
+        return cls() if any(write.kind == "refresh" for write in session.model.writes) else None
+
+    def run(self, session):
+        model = session.model
+        session.store.refresh_outdated()
+        reports = list(session.report.refreshes)
+        for view in (view for name in INPUTS for view in model.histories(name)):
+            for old in sorted(answers.history(view), key=lambda one: (one.time, one.known)):
+                if repair := model.repair(view, old):
+                    new = _refreshed(session, reports, view, old.time, old.known if repair == "replaced" else None)
+                    if repair == "replaced":
+                        model.withdraw(next(one for one in model.writes if one.commit == old.commit), new.commit)
+                    if new.result != old.result:
+                        yield repair
+        expect("refresh", "further refreshes", reports, [])
+        expect("refresh", "results that differ from their query", model.stale(), [])
+
+
+# The server and its files.
+
+
+@operation(3, "stopped", "killed")
+class Restart:
+    kill: bool
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(random.random() < 0.5)
+
+    def run(self, session):
+        if self.kill:
+            session.server.kill()
+        session.stop()
+        session.start()
+        # After a crash, the time of the store can be ahead of the clock.
+        now = session.now()
+        comparisons.table(session, session.model.view("pay"), "", answers.Point(now, snapshot=now))
+        yield "killed" if self.kill else "stopped"
+
+
+@operation(2, "made")
+class Backup:
+    @classmethod
+    def draw(cls, session, random):
+        return cls() if session.model.writes else None
+
+    def run(self, session):
+        session.server.client.json("backup", f"{session.data_dir}-backups")
+        session.backup = copy.deepcopy(session.model)
+        yield "made"
+
+
+@operation(3, "restored")
+class Restore:
+    """Goes on with a new store from the last backup. Only erasures are repeated."""
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls() if session.backup else None
+
+    def run(self, session):
+        if restored := session.backup:
+            backups, session.data_dir = f"{session.data_dir}-backups", f"store{session.operation}"
+            program = Lineate(session.directory, ("--data-dir", session.data_dir))
+            program.json("restore", backups, "--erasures-from", session.server.address)
+            for erasure in session.model.erasures[len(restored.erasures) :]:
+                restored.erase(*erasure)
+            session.model, session.backup = restored, None
+            session.stop()
+            session.start()
+            yield "restored"
+
+
+@operation(3, "exported")
+class ExportDelta:
+    """Brings the Delta table of a view up to date, and reads it."""
+
+    view: str
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(_any_view(random))
+
+    def run(self, session):
+        view, path = session.model.view(self.view), session.directory / f"{session.data_dir}-{self.view}"
+        session.server.client.json("export", self.view, "--as", "delta", "--output", path)
+        files = [pq.read_table(file).drop_columns("__ordinal") for file in DeltaTable(path).file_uris()]
+        rows = comparisons.shown(view, answers.history(view), as_history=True)
+        comparisons.expect_table("Delta table", self.view, pa.concat_tables(files or [pa.table({})]), rows)
+        if rows:
+            yield "exported"
+
+
+@operation(0, "compared")
+class Compare:
+    """Ends each step. It is an operation because it stores training sets, and so that shrinking can leave it out."""
+
+    seed: int
+    routes: list[str]
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(random.randrange(1000), [compare.__name__ for compare in comparisons.COMPARISONS])
+
+    def run(self, session):
+        for route in self.routes:
+            getattr(comparisons, route)(session, Random(self.seed))
+        yield "compared"
+
+
+@operation(0, "verified")
+class Verify:
+    """Ends each run."""
+
+    def run(self, session):
+        expect("verify", "the store", session.store.verify().findings, [])
+        yield "verified"
+
+
+def _any_view(random: Random) -> str:
+    return random.choice(["limits", "pay", "pay"])
+
+
+def _now(session: Session) -> Time:
+    return f"now{session.operation}"
+
+
+def _brief(cells: dict) -> dict:
+    return {name: value for name, value in cells.items() if value is not None}
+
+
+def _draw_rows(session: Session, random: Random, name: str) -> list[dict]:
+    """New rows, and corrections, duplicates, deletions and moves of earlier ones. Few keys and times make many ties."""
+    shape, rows = session.model.view(name).shape, []
+    written = [session.cells(row) for view in session.model.histories(name) for row in view.history.rows]
+    held = list(map(session.cells, session.model.waiting(name)))
+    for _ in range(random.randint(1, 7)):
+        day = random.choice([-6, -4, -3, -2, -2, -1, -1, 0, 0, 1])
+        new = {
+            "card": random.choice(CARDS),
+            "time": day if random.random() < 0.9 else _now(session),
+            "created": random.choice([None, None, day, day, day + 1, day - 1, _now(session)]),
+            "amount": random.randrange(-5, 100) if random.random() < 0.9 else None,
+            "extra": random.choice([None, 0.5, 1.25, -3.0]),
+        }
+        if shape.identity:
+            new |= {"pid": random.choice([None, *"aabbc"]), "shop": random.choice([None, *SHOPS, *SHOPS])}
+        earlier = random.choice([[], written, held or written, [row for row in rows if "deleted" not in row]])
+        if not earlier:
+            rows.append(new)
+            continue
+        old = random.choice(earlier)
+        later = old | {"created": random.choice([old["created"], old["created"], None, new["created"], _now(session)])}
+        corrected, deleted = later | {"amount": new["amount"]}, later | {"amount": None, "extra": None, "deleted": True}
+        choices = [[old], [corrected], [corrected], [new | {"card": old["card"], "time": old["time"]}]]
+        # A deletion that names no event refuses its whole write, so it is rare.
+        if (shape.identity != "row" and (shape.identity != "id" or old["pid"])) or random.random() < 0.1:
+            choices += [[deleted], [deleted, corrected | {"shop": new.get("shop")}]]
+        rows += random.choice(choices)
+    return [_brief(row) for row in rows]
+
+
+def _pushed(session: Session, view: str, table: pa.Table) -> int:
+    """Pushes one batch, and returns its commit time."""
+    batch = _wire.PushBatch(sequence=1, arrow_ipc=next(_push.payloads(table)).content)
+    requests = [_wire.PushRequest(open={"view": view}), _wire.PushRequest(batch=batch)]
+    (answer,) = session.store._client.connection.stream("Store.Push", iter(requests))
+    return answer.commit_time_us
+
+
+def _write(session: Session, kind: str, name: str, cells: list[dict], send):
+    """Writes rows with `send`, which returns their commit time and record. Yields the effects."""
+    model, view = session.model, session.model.view(name)
+    rows = [session.row(name, one) for one in cells]
+    verdicts = [model.verdict(name, row) for row in rows]
+    refusals = [verdict for verdict in verdicts if verdict in REFUSALS]
+    try:
+        commit, record = send(session.table(name, rows))
+    except lineate.InvalidError as error:
+        if not (reasons := [verdict for verdict in refusals if REFUSALS[verdict] in str(error)]):
+            raise
+        yield from reasons
+        return
+    expect("refusals", name, [], refusals)
+    yield from verdicts
+    if set(verdicts) == {"erased"} and not record:
+        return
+    earlier = {answers.event_of(view.shape, row) for row in answers.history(view)}
+    for row, verdict in zip(rows, verdicts, strict=True):
+        if verdict == "written" and answers.event_of(view.shape, row) in earlier:
+            yield "deleted" if row.deleted else "corrected"
+    histories = model.write(name, rows, commit)
+    session.wrote(kind, name, commit, record, histories)
+    session.changed_at(commit)
+    if len(histories) > 1 and "written" in verdicts:
+        yield "fed an earlier history"
+
+
+def _write_of(session: Session, number: int | None, view: str) -> Write | None:
+    return next((write for write in session.model.writes if (write.operation, write.view) == (number, view)), None)
+
+
+def _copy(session: Session, kind: str, sources: list[View], rows_of) -> bool:
+    """Follows a fill or a release, which has a commit for each source with rows. Returns whether there were any."""
+    reports = [report for report in session.report.sources if report.rows or (kind == "fill" and report.record)]
+    has_rows = any(report.rows for report in reports)
+    for source in sources:
+        if rows := rows_of(source):
+            written = sum(session.model.verdict(source.name, row) == "written" for row in rows)
+            expect(kind, f"the rows from {source.reference}", reports[0].rows if reports else None, written)
+            report, name = reports.pop(0), source.name
+            session.model.copy(name, rows, report.commit_time_us, is_filled=kind == "fill")
+            session.wrote(kind, name, report.commit_time_us, report.record, [session.model.view(name).history])
+            session.changed_at(report.commit_time_us)
+    expect(kind, "further rows", sum(report.rows for report in reports), 0)
+    return has_rows
+
+
+def _refreshed(session: Session, reports: list, view: View, at: int, known: int | None):
+    """Takes the report of a refresh out of `reports`, and makes the refresh in the model."""
+    report = next((one for one in reports if (one.view, one.at_us) == (view.reference, at)), None)
+    if report is None:
+        found = f"refreshed only {[one.view for one in reports]}"
+        raise Difference("refresh", f"{view.reference} at {session.time(at)}", found, "refreshed")
+    reports.remove(report)
+    commit = report.commit_time_us
+    refresh = session.model.refresh(view, at, known or commit, commit)
+    expect("refresh", f"the rows of {view.reference} at {session.time(at)}", report.rows, len(refresh.result))
+    session.wrote("refresh", view.name, commit, report.record, [view.history])
+    session.model.moments.append(commit)
+    return refresh

@@ -1,0 +1,143 @@
+"""Draws sequences of operations, replays them, and shrinks one that fails."""
+
+import json
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from random import Random
+
+from . import comparisons
+from .definitions import Shape
+from .operations import OPERATIONS, Compare, Load, Verify
+from .session import Session, Setup
+
+Numbered = tuple[int, object]
+"""An operation, and the number by which later ones refer to it."""
+
+
+@dataclass
+class Run:
+    """The operations that were run. If there is an error, it is that of the last one."""
+
+    setup: Setup
+    operations: list[Numbered]
+    effects: Counter
+    error: Exception | None = None
+
+    @property
+    def steps(self) -> int:
+        return sum(isinstance(operation, Compare) for _, operation in self.operations)
+
+    def symptom(self) -> tuple:
+        return type(self.error), getattr(self.error, "route", None)
+
+    def text(self) -> str:
+        """JSON lines for `replay`."""
+        lines = [[number, type(one).__name__, asdict(one)] for number, one in self.operations]
+        return "".join(f"{json.dumps(line)}\n" for line in [asdict(self.setup), *lines])
+
+
+def explore(seed: int, steps: int) -> Run:
+    """Runs the sequence of a seed."""
+    random = Random(seed)
+    limits, pay = ({"has_created": random.random() < 0.8, "has_extra": random.random() < 0.5} for _ in range(2))
+    limits["ttl_days"] = 3
+    pay["identity"] = random.choice(["id", "id", "id", "id", "time", "row"])
+    pay["shop_name"] = random.choice(["shop", "shop", "seller"])
+    table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
+    setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
+    return _run(setup, lambda session: enumerate(_draw(session, random, steps)))
+
+
+def replay(text: str) -> Run:
+    """Runs what `Run.text` has returned."""
+    setup, *lines = map(json.loads, text.strip().splitlines())
+    return _run(Setup(**setup), lambda _: [(number, OPERATIONS[kind](**fields)) for number, kind, fields in lines])
+
+
+def shrink(failed: Run, seconds: float) -> Run:
+    """Leaves out operations, and then items of their lists, as long as the run fails in the same way."""
+    deadline = time.monotonic() + seconds
+
+    def attempt(operations: list[Numbered]) -> None:
+        nonlocal failed
+        if operations != failed.operations and time.monotonic() < deadline:
+            run = _run(failed.setup, lambda _: operations)
+            if run.symptom() == failed.symptom():
+                failed = run
+
+    def leave_out(unwanted: list[Numbered]) -> None:
+        attempt([one for one in failed.operations[:-1] if one not in unwanted] + failed.operations[-1:])
+
+    def shorten(number: int, field: str, unwanted: list) -> None:
+        operations = dict(failed.operations)
+        if number in operations and (
+            kept := [one for one in getattr(operations[number], field) if one not in unwanted]
+        ):
+            attempt(list((operations | {number: replace(operations[number], **{field: kept})}).items()))
+
+    before = None
+    while failed is not before:
+        before = failed
+        # Whole kinds go first, since most of them have no part in a failure. The slow ones are defined last.
+        for kind in reversed(OPERATIONS.values()):
+            leave_out([one for one in failed.operations if isinstance(one[1], kind)])
+        for part in _parts(failed.operations[:-1]):
+            leave_out(part)
+        for number, operation in reversed(failed.operations):
+            for field, value in asdict(operation).items():
+                for part in _parts(value) if isinstance(value, list) else []:
+                    shorten(number, field, part)
+    return failed
+
+
+def _parts(items: list) -> Iterator[list]:
+    """The halves of a list, then its quarters, and so on down to single items."""
+    size = len(items)
+    while size > 1:
+        size = (size + 1) // 2
+        yield from (items[start : start + size] for start in range(0, len(items), size))
+
+
+def _draw(session: Session, random: Random, steps: int) -> Iterator[object]:
+    """A step can have several operations: its comparison seals all rows, and operations must meet unsealed ones.
+
+    Each seed favours other kinds, so that rare combinations are frequent in some runs.
+    """
+    kinds = list(OPERATIONS.values())
+    weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
+    longest_step = random.choice([1, 3, 6, 6])
+    yield Load.draw(session, random)
+    for _ in range(steps):
+        for _ in range(random.randint(1, longest_step)):
+            while not (drawn := random.choices(kinds, weights)[0].draw(session, random)):
+                pass
+            yield drawn
+        yield Compare.draw(session, random)
+    yield Verify()
+
+
+def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> Run:
+    run = Run(setup, [], Counter())
+    with tempfile.TemporaryDirectory(prefix="lineate-model-") as directory:
+        session = Session(Path(directory), setup)
+        try:
+            try:
+                session.start()
+                shapes = {"limits": Shape(**setup.limits), "pay": Shape(**setup.pay)}
+                session.define(shapes, shapes)
+                session.model.moments.append(session.now())
+                for number, operation in operations(session):
+                    run.operations.append((number, operation))
+                    session.operation = number
+                    run.effects.update((type(operation).__name__, effect) for effect in operation.run(session))
+                    session.model.moments.append(comparisons.present_lookups(session))
+                    session.operation = number + 1
+            finally:
+                session.stop()
+        except Exception as error:
+            run.error = error
+    return run

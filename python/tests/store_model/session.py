@@ -1,0 +1,118 @@
+"""A real server beside its model, and the translation of rows and times between the two."""
+
+import contextlib
+import json
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import lineate
+import pyarrow as pa
+from lineate._times import to_us
+from program import serving
+
+from .definitions import DAY_US, Shape, document
+from .model import History, Model, Row, Write
+
+TIMESTAMP = pa.timestamp("us", "UTC")
+Time = int | str
+"""A time that means the same in a replay. A number counts days from 12 hours before the run, so no window or TTL ends
+during it. A text stands for the moment at which it is first used."""
+
+
+@dataclass
+class Setup:
+    """How a run begins. `limits` and `pay` have the fields of a `Shape`."""
+
+    limits: dict
+    pay: dict
+    profile_table: str
+    cache_bytes: str
+
+
+class Session:
+    """One run."""
+
+    def __init__(self, directory: Path, setup: Setup) -> None:
+        self.directory, self.setup = directory, setup
+        self.model = Model(setup.profile_table)
+        self.backup: Model | None = None
+        self.data_dir = "store"
+        self.operation = 0
+        """The number of the running operation. It stays the same when others are left out."""
+        self.report = None
+        """The server's reply to the last long request. The Python package does not return its commit times."""
+        self._times: dict[Time, int] = {}
+        self._origin = time.time_ns() // 1000 - DAY_US // 2
+        self._running = contextlib.ExitStack()
+
+    def start(self) -> None:
+        """Starts a server for `data_dir`, and connects to it."""
+        server = serving(self.directory, self.data_dir, LINEATE_CACHE_BYTES=self.setup.cache_bytes)
+        self.server = self._running.enter_context(server)
+        self.store = self._running.enter_context(lineate.connect(self.server.address))
+        connection = self.store._client.connection
+        follow = connection.follow
+
+        def follow_and_keep(*arguments):
+            self.report = follow(*arguments)
+            return self.report
+
+        connection.follow = follow_and_keep
+
+    def stop(self) -> None:
+        """Stops the server, which must not have panicked."""
+        self._running.close()
+
+    def define(self, shapes: dict[str, Shape], before: dict[str, Shape]) -> None:
+        """Applies definitions to the server and the model."""
+        path = self.directory / "bank.yaml"
+        path.write_text(json.dumps(document(shapes, before, self.model.rules, self.model.profile_table)))
+        self.store.apply(path, yes=True, quiet=True)
+        references = [name.removeprefix("bank/") for name in self.store.views() + self.store.services()]
+        self.model.define(shapes, {reference.partition("@")[0]: reference for reference in references})
+
+    def now(self) -> int:
+        """A time after all commits so far, and before all later ones."""
+        return to_us(self.store.get("grades", {"card": 0}).as_of)
+
+    def micros(self, time: Time | None) -> int | None:
+        if time is not None and time not in self._times:
+            self._times[time] = self.now() if isinstance(time, str) else self._origin + time * DAY_US
+        return self._times.get(time)
+
+    def name_time(self, name: str, time_us: int) -> None:
+        self._times[name] = time_us
+
+    def time(self, time_us: int | None) -> Time | None:
+        """The inverse of `micros`."""
+        return next((time for time, known in self._times.items() if known == time_us), None)
+
+    def row(self, view: str, cells: dict) -> Row:
+        """The row of the model for the cells in an operation. Those that it lacks are null."""
+        created = self.micros(cells.get("created")) if self.model.view(view).shape.has_created else None
+        values = {feature: cells.get(feature) for feature in ("pid", "shop", "amount", "extra")}
+        return Row(cells["card"], self.micros(cells["time"]), created, values, cells.get("deleted", False))
+
+    def cells(self, row: Row) -> dict:
+        """The inverse of `row`, but never a deletion."""
+        return {"card": row.card, "time": self.time(row.time), "created": self.time(row.created), **row.values}
+
+    def table(self, view: str, rows: list[Row]) -> pa.Table:
+        """Rows with the columns of all versions of a view, since earlier ones can receive them, too."""
+        columns = {"card": [row.card for row in rows], "time": pa.array([row.time for row in rows], TIMESTAMP)}
+        if self.model.view(view).shape.has_created:
+            columns["created"] = pa.array([row.created for row in rows], TIMESTAMP)
+        for version in self.model.versions[view]:
+            for feature, (name, kind) in version.shape.features().items():
+                columns[name] = pa.array([row.values[feature] for row in rows], kind)
+        return pa.table(columns | {"__deleted": [row.deleted for row in rows]})
+
+    def wrote(self, kind: str, view: str, commit: int, record: str, histories: list[History]) -> None:
+        """Notes a write, so that it can be withdrawn."""
+        version = self.model.view(view.removesuffix("_held"))
+        self.model.writes.append(Write(self.operation, kind, view, commit, record, histories, version))
+
+    def changed_at(self, commit: int) -> None:
+        """Has later comparisons look at both sides of a commit."""
+        self.model.moments += [commit - 1, commit]

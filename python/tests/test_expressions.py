@@ -1,0 +1,134 @@
+"""An expression has the right value in a query, an on-demand feature, a window and a rule."""
+
+import re
+import urllib.request
+
+import lineate as ln
+import pyarrow as pa
+import pytest
+from program import ROOT, serving
+
+TABLE = (ROOT / "crates/query/tests/corrections.txt").read_text()
+ROW, *SECTIONS = (re.findall(r"(.+) => (.+)", section) for section in TABLE.split("\n[")[1:])
+CASES = [case for section in SECTIONS for case in section]
+EXPRESSIONS = [case for case in CASES if not case[0].startswith("SELECT")]
+VALUES = [case for case in EXPRESSIONS if not case[1].startswith("!")]
+TYPES = {"signup": "timestamp", "d": "date", "cents": "int32", "u": "uint64", "price": "decimal(12,2)", "ok": "bool"}
+TYPES |= {"x": "float64", "single": "float32", "nan": "float64", "s": "string", "blank": "string"}
+TYPES |= dict.fromkeys(["big", "small", "n", "nothing"], "int64")
+THING = ln.Entity("thing", {"id": "int64"})
+EVENTS = ln.View("v", THING, TYPES, event_time="t", identity=[])
+SELECT_ROW = "SELECT " + ", ".join(f"{sql} AS {name}" for name, sql in ROW)
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with serving(tmp_path_factory.mktemp("expressions")) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def store(server):
+    with ln.connect(server.address) as store:
+        store.apply(EVENTS, quiet=True)
+        store.ingest(EVENTS, store.sql(SELECT_ROW).to_arrow())
+        yield store
+
+
+def as_text(expression):
+    return f"coalesce(CAST(({expression}) AS TEXT), 'NULL')"
+
+
+def of_service(expression):
+    """The expression with the names that the columns have in a service."""
+    named = re.sub(rf"(?<!%)\b({'|'.join(TYPES)})\b", r"v__\1", expression)
+    return re.sub(r"\bid\b", "1", named)
+
+
+def joined(store, service):
+    labels = "SELECT id, t, t + INTERVAL '1 hour' AS event_timestamp FROM v"
+    return store.sql(f"SELECT * FROM training_set(({labels}), '{service}')").to_arrow().to_pylist()[0]
+
+
+@pytest.mark.parametrize(("sql", "right"), CASES)
+def test_query(store, sql, right):
+    query = sql if sql.startswith("SELECT") else f"SELECT {as_text(sql)} FROM v"
+    if right.startswith("!"):
+        with pytest.raises(ln.InvalidError, match=re.escape(right[1:])):
+            store.sql(query).to_arrow()
+    else:
+        assert str(store.sql(query).to_arrow()[0][0].as_py()).lower() == right.lower()
+
+
+def test_on_demand_features(store):
+    features = {f"f{n}": as_text(of_service(sql)) for n, (sql, _) in enumerate(VALUES)}
+    store.apply(ln.Service("computed", ["v.*"], request={"t": "timestamp"}, on_demand=features), quiet=True)
+    found = joined(store, "computed")
+    assert [(sql, found[f"f{n}"]) for n, (sql, _) in enumerate(VALUES)] == VALUES
+
+
+def test_filters_of_windows(store):
+    counts = {
+        f"f{n}": ln.Count(over="1d", where=f"{as_text(sql)} = '{right}'") for n, (sql, right) in enumerate(VALUES)
+    }
+    store.apply(ln.Aggregates("w", THING, EVENTS, counts), ln.Service("counted", ["w.*"]), quiet=True)
+    found = joined(store, "counted")
+    assert [sql for n, (sql, _) in enumerate(VALUES) if found[f"w__f{n}_1d"] != 1] == []
+
+
+@pytest.mark.parametrize("start", range(0, len(VALUES), 30))
+def test_rules(store, start):
+    rules = [
+        ln.Rule(f"r{n}", f"{as_text(sql)} = '{right}'", otherwise="reject") for n, (sql, right) in enumerate(VALUES)
+    ]
+    view = ln.View(f"judged{start}", THING, TYPES, event_time="t", rules=rules[start : start + 30])
+    store.apply(view, quiet=True)
+    assert store.ingest(view, store.sql(SELECT_ROW).to_arrow()) == 1
+
+
+def test_overflow_in_a_feature_is_null_and_counted(server, store):
+    def failures():
+        with urllib.request.urlopen(f"http://{server.address}/metrics") as reply:
+            return int(re.search(r"^lineate_expression_failures_total (\d+)", reply.read().decode(), re.M)[1])
+
+    sums = ln.Aggregates("sums", THING, EVENTS, {"most": ln.Max("big + 1", over="1d")})
+    store.apply(sums, ln.Service("failing", ["v.big", "sums.*"], on_demand={"twice": "v__big * 2"}), quiet=True)
+    before = failures()
+    assert store.get("failing", {"id": 1})[0]["twice"] is None
+    assert failures() > before
+    server.client.write("labels.csv", "id,event_timestamp\n" + "1,2024-06-02T00:00:00Z\n" * 3)
+    run = server.client.run("dataset", "create", "d", "--service", "failing", "--spine", "labels.csv")
+    said = " ".join((run.stdout + run.stderr).split())
+    assert "`twice`, an on-demand feature, failed 3 times" in said
+    assert "`big + 1`, an expression in the aggregates of view `sums`, failed once" in said
+
+
+def test_columns_keep_their_names(store):
+    rows = store.sql("SELECT cents * cents, price / 3, ifnull(d, d), length([n]), x > 1 FROM v").to_arrow()
+    assert rows.schema.names == [
+        "v.cents * v.cents",
+        "v.price / Int64(3)",
+        "ifnull(v.d,v.d)",
+        "length(make_array(v.n))",
+        "v.x > Int64(1)",
+    ]
+    assert rows.schema.types == [pa.int64(), pa.decimal128(38, 17), pa.date32(), pa.int32(), pa.bool_()]
+
+
+def test_filters_and_orders_of_calls_keep_their_names(store):
+    calls = "count(*) FILTER (WHERE (cents + cents) * cents > 4), array_agg(n ORDER BY price / 3)"
+    assert store.sql(f"SELECT {calls} FROM v").to_arrow().to_pydict() == {
+        "count(*) FILTER (WHERE (v.cents + v.cents) * v.cents > Int64(4))": [1],
+        "array_agg(v.n) ORDER BY [v.price / Int64(3) ASC NULLS LAST]": [[0]],
+    }
+
+
+def test_computed_keys_and_times_reach_the_scan(store):
+    def scan(condition):
+        plan = store.sql(f"EXPLAIN SELECT x FROM v__history WHERE {condition}").to_arrow()["plan"][-1].as_py()
+        return plan.strip().splitlines()[-1].strip()
+
+    plain = scan("id IN (1, 2) AND t >= '2024-06-01T12:00:00Z'")
+    assert plain not in (scan("id IN (1, 2) AND t <> '2024-06-01'"), scan("id <> 1 AND t >= '2024-06-01T12:00:00Z'"))
+    assert scan("id IN (1, 1 + 1) AND t >= DATE '2024-06-01' + INTERVAL '12 hours' AND x > 1") == plain
+    assert scan("id IN (1, 2) AND id IN (1, 2, 3, 4) AND t >= to_timestamp(1717243200)") == plain

@@ -1,0 +1,253 @@
+"""A derived view answers with one refresh, whatever happens to its inputs and to its other refreshes."""
+
+import random
+import re
+import subprocess
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+import lineate
+import pytest
+import refreshed_before
+from program import Lineate, serving
+from test_derived_views import CARD, SPENT, day, derived, eventually, on_command_line, paid, payments
+
+CARDS = list(range(12))
+
+
+@dataclass(order=True)
+class Refresh:
+    at: datetime
+    known: datetime
+    record: str
+    result: list[int | None]
+
+
+def now() -> datetime:
+    return datetime.now(UTC)
+
+
+def values(store, service: str, cards=(1,), **when) -> list:
+    """The last feature of a service."""
+    return store.get(service, {"card_id": list(cards)}, **when).to_arrow().columns[-1].to_pylist()
+
+
+def last_load(store) -> str:
+    [row] = store.sql("SELECT record FROM system.loads ORDER BY committed DESC LIMIT 1").to_arrow().to_pylist()
+    return row["record"]
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_each_answer_is_the_result_of_the_refresh_that_counts(shared, tmp_path, seed):
+    seeded, program, name = random.Random(seed), on_command_line(shared, tmp_path), f"any{seed}"
+    view = derived(name, f"SELECT card_id, amount FROM of_{name} WHERE amount > 0")
+    shared.apply(payments(f"of_{name}"), view, lineate.Service(name, [view]), quiet=True)
+    refreshes: list[Refresh] = []
+    served: dict[datetime, list] = {}
+
+    def expected(at: datetime, mode: str) -> list:
+        visible = [one for one in refreshes if (one.at if mode == "event" else one.known) <= at]
+        return max(visible).result if visible else [None] * len(CARDS)
+
+    for step in range(1, 17):
+        if len(refreshes) > 2 and seeded.random() < 0.4:
+            shared.withdraw(refreshes.pop(seeded.randrange(len(refreshes))).record, yes=True)
+        else:
+            result = [seeded.choice([step, None, None]) for _ in CARDS]
+            shared.push(f"of_{name}", [paid(card, 0, result[card] or 0) for card in CARDS])
+            at = seeded.choice([None, *map(day, range(1, 5)), *list(served)[-1:], *(one.at for one in refreshes[-2:])])
+            [done] = program.json("refresh", name, *(["--at", at.isoformat(), "--again"] if at else []))["refreshes"]
+            known = at if at and all(one.at != at for one in refreshes) else now()
+            refreshes.append(Refresh(datetime.fromisoformat(done["at"]), known, done["record"], result))
+        served[now()] = expected(now(), "known")
+        assert values(shared, name, CARDS) == expected(now(), "known"), step
+        for at in [*map(day, range(1, 5)), *served]:
+            for mode in ("event", "known"):
+                assert values(shared, name, CARDS, at=at, mode=mode) == expected(at, mode), (step, at, mode)
+    assert {at: values(shared, name, CARDS, at=at, mode="served") for at in served} == served
+    program.verified()
+
+
+def test_tombstones_for_a_later_refresh_are_withdrawn_with_it_also_after_a_restart(opened, tmp_path):
+    view = derived("active", "SELECT card_id, amount FROM pay WHERE amount > 0")
+    opened.apply(payments("pay"), view, lineate.Service("s", [view]), quiet=True)
+    opened.push("pay", [paid(1, 1, 10), paid(1, 3, 0)])
+    opened.refresh("active", at=day(4))
+    opened.refresh("active", at=day(2))
+    assert values(opened, "s") == [None]
+    opened.close()
+    with lineate.open(tmp_path / "store") as store:
+        with pytest.raises(lineate.InvalidError, match="refresh load:l1 did not return"):
+            store.withdraw("load:l2", yes=True)
+        assert store.withdraw("load:l1", yes=True).computed == {}
+        assert values(store, "s") == [10]
+        assert store.refresh_outdated() == []
+
+
+def test_refreshes_of_level_6_lose_their_tombstones_for_a_withdrawn_one(tmp_path):
+    subprocess.run(["tar", "-xf", refreshed_before.ARCHIVE], cwd=tmp_path, check=True)
+    with lineate.open(tmp_path / "store") as store:
+
+        def amount(view: str, **when) -> int | None:
+            return store.get("s", {"card_id": 1}, **when)[0][f"{view}__amount"]
+
+        # The file has a rule that is refused today.
+        assert "can judge rows wrongly" in str(store.apply(refreshed_before.DEFINITIONS, quiet=True))
+        with pytest.raises(lineate.InvalidError, match="power"):
+            store.plan(refreshed_before.DEFINITIONS.replace("< 9", "< 4"))
+
+        assert amount("orphaned") is None
+        with pytest.warns(UserWarning, match="no longer hide keys"):
+            assert store.refresh_outdated() == []
+        assert amount("orphaned") == 10
+
+        store.refresh("between", at=day(3))
+        store.withdraw("load:l8", yes=True)
+        assert [amount("between", at=day(number), mode="known") for number in (2, 3, 4)] == [None, 10, None]
+
+        # The copy of day 2 is not computed again, and stands for its original.
+        store.push("pay", [paid(1, 1.5, 20), paid(1, 3.75, 30)])
+        before = now()
+        store.withdraw("load:l1", yes=True)
+        assert (amount("undone"), amount("undone", at=before, mode="served")) == (10, None)
+        store.withdraw("load:l2", yes=True)
+        assert amount("undone") is None
+
+        store.withdraw("load:l3", yes=True)
+        store.refresh("anew", at=day(4))
+        assert amount("anew") == 30
+        assert [one.at for one in store.refresh_outdated("anew")] == [day(2)]
+    program = Lineate(tmp_path)
+    assert program.json("dataset", "verify", "s")["verified"]
+    program.verified()
+
+
+def chain(store, name: str, sql: str = "2 * spent") -> None:
+    """Payments, their sums, twice these, and a service with the name of the payments."""
+    twice = derived(f"{name}_twice", f"SELECT card_id, {sql} AS twice FROM {name}_sums")
+    sums = derived(f"{name}_sums", SPENT.format(name))
+    store.apply(payments(name), sums, twice, lineate.Service(name, [twice]), quiet=True)
+
+
+def test_the_printed_command_replaces_what_withdrawn_rows_have_reached(shared, tmp_path):
+    program = on_command_line(shared, tmp_path)
+    chain(shared, "undone")
+    shared.ingest("undone", [paid(1, 1, 10), paid(1, 3, 5)])
+    shared.ingest("undone", [paid(1, 1.5, 9000), paid(2, 1, 7)])
+    wrong = last_load(shared)
+    shared.refresh("undone_twice", at=day(2))
+    present, _ = shared.refresh("undone_twice")
+    shared.training_set([{"card_id": 1, "event_timestamp": day(2)}], "undone")
+    before = now()
+    [command] = re.findall(
+        "`lineate (refresh --outdated.*?)`", program.run("withdraw", wrong, "--yes").stdout, re.DOTALL
+    )
+    done = program.json(*command.split())["refreshes"]
+    assert [one["view"] for one in done if "undone" in one["view"]] == ["undone_sums@v1"] * 2 + ["undone_twice@v1"] * 2
+    assert values(shared, "undone", [1, 2]) == [30, None]
+    # A replacement is known from the same time as its original: the second one from its commit.
+    found = [values(shared, "undone", [1, 2], at=at, mode="known") for at in (day(2), present.at, before)]
+    assert found == [[20, None], [20, None], [30, None]]
+    assert values(shared, "undone", [1, 2], at=before, mode="served") == [18030, 14]
+    assert shared.refresh_outdated() == []
+    assert shared.withdraw(wrong, plan=True).computed == {}
+    assert not program.json("dataset", "verify", "undone")["findings"]
+    made = shared.training_set([{"card_id": 1, "event_timestamp": day(2)}], "undone")
+    assert "withdrawn" not in program.run("trace", made.node).stdout
+    program.verified()
+
+
+def test_late_rows_outdate_only_the_refreshes_that_would_see_them(shared):
+    chain(shared, "late")
+    shared.push("late", [paid(1, 1, 10)])
+    for number in (2, 4):
+        shared.refresh("late_twice", at=day(number))
+    shared.push("late", [paid(1, 5, 1000), paid(1, 1.5, 1000, known=5)])
+    assert shared.refresh_outdated("late") == []
+    shared.push("late", [paid(1, 4, 5)])
+    done = [(one.view, one.at) for one in shared.refresh_outdated("late")]
+    assert done == [("late_sums@v1", day(4)), ("late_twice@v1", day(4))]
+    assert values(shared, "late") == [30]
+    assert [values(shared, "late", at=day(4), mode=mode) for mode in ("known", "event")] == [[20], [30]]
+    assert shared.refresh_outdated("late") == []
+
+
+def test_a_run_that_failed_is_continued_by_the_next_one(shared):
+    chain(shared, "halted", "100 / spent")
+    shared.push("halted", [paid(1, 1, 10)])
+    for number in (2, 4):
+        shared.refresh("halted_twice", at=day(number))
+    shared.push("halted", [paid(1, 1.5, 10), paid(1, 3, -20)])
+    with pytest.raises(lineate.InvalidError, match="halted_twice@v1 was not refreshed for 2024-01-05"):
+        shared.refresh_outdated("halted")
+    shared.push("halted", [paid(1, 3.5, 50)])
+    assert [one.at for one in shared.refresh_outdated("halted")] == [day(4), day(4)]
+    assert [values(shared, "halted", at=day(number), mode="event") for number in (2, 4)] == [[5], [2]]
+
+
+def test_a_failing_query_of_an_earlier_version_keeps_no_other_view_outdated(shared):
+    chain(shared, "mended", "100 / spent")
+    shared.push("mended", [paid(1, 1, 10)])
+    shared.refresh("mended_twice", at=day(2))
+    failing = last_load(shared)
+    twice = derived("mended_twice", "SELECT card_id, 2 * spent AS twice FROM mended_sums")
+    shared.apply(twice, lineate.Service("mended", [twice]), yes=True, quiet=True)
+    shared.refresh("mended_twice", at=day(2))
+    shared.push("mended", [paid(1, 1.5, -10)])
+    with pytest.raises(lineate.InvalidError, match="mended_twice@v1 was not refreshed"):
+        shared.refresh_outdated("mended")
+    assert values(shared, "mended") == [0]
+    shared.withdraw(failing, yes=True)
+    assert shared.refresh_outdated("mended") == []
+
+
+def test_the_command_for_one_load_repeats_a_repetition(shared, tmp_path):
+    program = on_command_line(shared, tmp_path)
+    chain(shared, "single")
+    shared.push("single", [paid(1, 1, 10)])
+    shared.refresh("single_twice", at=day(5))
+    shared.push("single", [paid(1, 2, 5)])
+    shared.ingest("single", [paid(1, 3, 9000)])
+    wrong = last_load(shared)
+    shared.refresh("single_twice", at=day(5), again=True)
+    withdrawal = shared.withdraw(wrong, yes=True)
+    assert "refresh_outdated" in str(withdrawal)
+    for command in withdrawal.computed.values():
+        withdraw, refresh = command.split(" && ")
+        program.json(*withdraw.split()[1:], "--yes")
+        program.json(*refresh.split()[1:])
+    assert values(shared, "single") == [30]
+
+
+def test_rows_follow_a_service_through_derived_views_until_it_is_retired(shared):
+    chain(shared, "moved")
+    shared.push("moved", [paid(1, 1, 10)])
+    features = {"amount": "float64", "channel": "string"}
+    changed = lineate.View("moved", CARD, features, event_time="paid_at", created_time="known_at")
+    plan = str(shared.apply(changed, quiet=True))
+    assert "moved_twice@v1 is computed from moved@v1, which keeps getting rows" in plan
+    shared.push("moved", [paid(1, 2, 40)])
+    shared.ingest("moved", [paid(1, 3, 50)])
+    shared.refresh("moved_twice")
+    assert values(shared, "moved") == [200]
+    shared.retire("view:moved@v1", yes=True)
+    shared.push("moved", [paid(1, 4, 1)])
+    assert shared.history("moved@v1").to_arrow().num_rows == 3
+
+
+def test_the_plan_names_a_derived_view_that_gets_no_more_rows(shared):
+    shared.apply(payments("left"), derived("behind", SPENT.format("left")), quiet=True)
+    shared.push("left", [paid(1, 1, 10)])
+    changed = lineate.View("left", CARD, {"amount": "float64"}, event_time="paid_at", created_time="known_at")
+    assert "behind@v1 is computed from left@v1, which gets no more rows" in str(shared.apply(changed, quiet=True))
+
+
+def test_the_schedule_of_an_earlier_version_goes_on_behind_a_served_view(place):
+    entities = "project: p\nentities: [{name: card, keys: [{name: card_id, type: int64}]}]\n"
+    inner = "{name: low, entity: card, sql: 'SELECT 1 AS card_id, %d AS x', refresh: {every: 1000d}}"
+    outer = "{name: high, entity: card, sql: 'SELECT card_id, x FROM low'}"
+    services = "services: [{name: s, features: [high.x]}]"
+    place.json("apply", "-", stdin=f"{entities}views: [{inner % 1}, {outer}]\n{services}")
+    place.json("apply", "-", stdin=f"{entities}views: [{inner % 2}]")
+    with serving(place.directory) as server:
+        eventually(lambda: server.client.json("show", "view:low@v1")["refreshed_at"], bool)

@@ -1,0 +1,151 @@
+"""A small request that would expand to gigabytes is refused first, by a server whose memory is capped."""
+
+import json
+import re
+import resource
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import grpc
+import lineate
+import pyarrow as pa
+import pytest
+from lineate import _pieces, _wire
+from program import DEADLINE_S, serving
+
+CAP_BYTES = 3 << 30
+MOST_GROWTH_MIB = 700
+BASE = """
+project: p
+entities: [{name: e, keys: [{name: id, type: int64}]}]
+views:
+  - {name: v, entity: e, event_time: t, identity: [], features: [{name: x, type: int64}]}
+  - {name: vectors, entity: e, event_time: t, features: [{name: x, type: "vector<float32,65536>"}]}
+  - {name: lists, entity: e, event_time: t, features: [{name: x, type: "list<vector<float32,65536>>"}]}
+  - {name: texts, entity: e, event_time: t, features: [{name: x, type: string}]}
+services: [{name: s, features: [v.x]}, {name: vectors, features: [vectors.x]}, {name: texts, features: [texts.x]}]
+"""
+ROW = {"id": 1, "t": "2024-01-01T00:00:00Z", "x": None}
+
+
+def peak_mib(server):
+    return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) >> 10
+
+
+@pytest.fixture(scope="module")
+def limited(tmp_path_factory):
+    with serving(tmp_path_factory.mktemp("capped")) as server:
+        resource.prlimit(server.process.pid, resource.RLIMIT_DATA, (CAP_BYTES, CAP_BYTES))
+        server.client.json("apply", "-", stdin=BASE)
+        yield server
+
+
+@pytest.fixture
+def capped(limited):
+    Path(f"/proc/{limited.process.pid}/clear_refs").write_text("5")  # Resets the peak.
+    before = peak_mib(limited)
+    yield limited
+    assert peak_mib(limited) - before < MOST_GROWTH_MIB
+    assert post(limited, "/v1/lookup/s", {"entities": [{"id": 1}]})[0] == 200
+
+
+def post(server, path, body):
+    text = body if isinstance(body, str) else json.dumps(body)
+    headers = {"content-type": "application/json"}
+    request = urllib.request.Request(f"http://{server.address}{path}", text.encode(), headers)
+    try:
+        answer = urllib.request.urlopen(request, timeout=DEADLINE_S)
+    except urllib.error.HTTPError as refusal:
+        answer = refusal
+    with answer:
+        return answer.status, answer.read().decode()
+
+
+def field(number, content):
+    """A field of protobuf with a length."""
+    return bytes([number << 3 | 2]) + _wire.Piece(data=content).SerializeToString()[1:]
+
+
+def aggregates(views, windows, **more):
+    over = [f"{hours + 1}h" for hours in range(windows)]
+    one = {"name": "f", "sum": "x", "over": over, "for_each": {"x": list(range(64))}} | more
+    return [{"name": f"a{number}", "entity": "e", "events": "v", "aggregates": [one]} for number in range(views)]
+
+
+@pytest.mark.parametrize(
+    ("definitions", "why"),
+    [
+        (lambda: {"views": aggregates(1, 20_000)}, "1280000 features"),
+        (lambda: {"views": aggregates(300, 64)}, "several steps"),
+        (lambda: {"views": aggregates(1, 64, description="d" * 500_000)}, "several steps"),
+        (lambda: {"views": aggregates(1, 64), "services": [{"name": "w", "features": ["a0.*"] * 5_000}]}, "16384"),
+        (lambda: {"checks": [{"name": f"c{n}", "fails": "SELECT 1"} for n in range(5_000)]}, "5000 checks"),
+    ],
+)
+def test_definitions_are_counted_before_they_are_expanded(capped, definitions, why):
+    assert why in capped.client.refused("apply", "-", stdin=json.dumps({"project": "p"} | definitions()))
+
+
+@pytest.mark.parametrize(
+    ("path", "around", "item", "count", "why"),
+    [
+        ("/v1/sql", '{"statement": "SELECT ?", "parameters": [%s]}', "1", 7_000_000, "too many values"),
+        ("/v1/sql", '{"statement": "SELECT ?", "parameters": [%s]}', "1", 500_000, "500000 parameters"),
+        ("/v1/lookup/s", '{"entities": [%s]}', '{"id":1}', 1_700_000, "too many values"),
+        ("/lineate.v1.Catalog/Apply", '{"files": [%s]}', "{}", 5_000_000, "too many values"),
+        ("/get-online-features", '{"feature_service": "s", "entities": {"id": [%s]}}', "1", 7_000_000, "too many"),
+        ("/push", '{"feature_view_name": "v", "df": {"NAME": [%s]}}', "1", 60_000, "too many"),
+        ("/api/v1/lineage/batch", "[%s]", "1", 1_000_000, "1000000 events"),
+    ],
+)
+def test_json_is_counted_before_it_is_expanded(capped, path, around, item, count, why):
+    body = around.replace("NAME", "n" * 100_000) % ",".join([item] * count)
+    status, answer = post(capped, path, body)
+    assert why in answer and status == 400
+
+
+def test_protobuf_is_counted_before_it_is_decoded(capped):
+    empty_files = b"\x0a\x00" * 8_000_000
+    with grpc.insecure_channel(capped.address) as channel, pytest.raises(grpc.RpcError, match="too many values"):
+        channel.unary_unary("/lineate.v1.Catalog/Apply")(empty_files, timeout=DEADLINE_S)
+
+
+def test_messages_inside_messages_are_counted_too(capped):
+    lookup = field(3, b"\x0a\x00" * 8_000_000)
+    dataset = field(1, b"/lineate.v1.CreateDatasetRequest") + field(2, b"\x5a\x00" * 8_000_000)
+    with grpc.insecure_channel(capped.address) as channel:
+        pieces = (piece.SerializeToString() for piece in _pieces.cut(lookup))
+        with pytest.raises(grpc.RpcError, match="too many values"):
+            list(channel.stream_stream("/lineate.v1.Online/GetFeaturesInPieces")(pieces, timeout=DEADLINE_S))
+        act = channel.unary_stream("/arrow.flight.protocol.FlightService/DoAction")
+        with pytest.raises(grpc.RpcError, match="too many values"):
+            list(act(field(1, b"create_dataset") + field(2, dataset), timeout=DEADLINE_S))
+
+
+def test_aliases_are_counted_across_files(capped):
+    checks = ", ".join(["{name: c, fails: &long %s}" % ("x" * 300_000), *["{name: c, fails: *long}"] * 90])
+    files = [{"name": "f", "yaml": f"project: p\nchecks: [{checks}]"}] * 40
+    assert "several steps" in post(capped, "/lineate.v1.Catalog/Apply", {"files": files})[1]
+
+
+def test_symlinks_do_not_repeat_a_long_name(capped):
+    facets = {"symlinks": {"identifiers": [{"namespace": "n", "name": "t"}] * 20_000}}
+    event = {"eventTime": ROW["t"], "dataset": {"namespace": "n", "name": "d" * 500_000, "facets": facets}}
+    assert post(capped, "/api/v1/lineage", event)[0] == 201
+
+
+def test_null_vectors_are_counted_before_they_are_built(capped):
+    assert "unpacked batch" in post(capped, "/v1/push/vectors", [ROW] * 20_000)[1]
+    assert "even if they are null" in post(capped, "/v1/push/lists", ROW | {"x": [None] * 20_000})[1]
+    with lineate.connect(capped.address) as store:
+        for view, rows in {"vectors": [ROW] * 20_000, "lists": [ROW | {"x": [None] * 20_000}]}.items():
+            with pytest.raises(lineate.ResourceExhaustedError, match="unpacked"):
+                store.push(view, pa.Table.from_pylist(rows))
+
+
+@pytest.mark.parametrize("service", ["vectors", "texts"])
+def test_a_lookup_does_not_repeat_long_rows(capped, service):
+    assert post(capped, "/v1/push/texts", ROW | {"x": "x" * 400_000})[0] == 200
+    request = {"feature_service": service, "entities": {"id": [1] * 10_000}}
+    assert "too large" in post(capped, "/get-online-features", request)[1]

@@ -1,0 +1,82 @@
+"""The whole store equals its model after any sequence of operations (`store_model`, and `docs/testing.md`).
+
+`LINEATE_MODEL_MINUTES` tries new seeds for that long, `LINEATE_MODEL_SEED` runs one seed, and `LINEATE_MODEL_REPLAY`
+runs the file that a failure has written.
+"""
+
+import os
+import secrets
+import tempfile
+import time
+import traceback
+from collections import Counter
+from pathlib import Path
+
+import pytest
+from store_model import runs
+from store_model.model import Model
+from store_model.operations import OPERATIONS
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+SEEDS = (355, 473, 637)
+STEPS = 12
+SHRINK_S = 300
+COMMAND = "cargo xtask python -- -k equals_its_model"
+
+
+def test_the_store_equals_its_model():
+    if path := os.environ.get("LINEATE_MODEL_REPLAY"):
+        if error := runs.replay(Path(path).read_text()).error:
+            raise error
+    elif seed := os.environ.get("LINEATE_MODEL_SEED"):
+        passed(int(seed))
+    elif minutes := os.environ.get("LINEATE_MODEL_MINUTES"):
+        try_new_seeds(float(minutes))
+    else:
+        done = [passed(seed) for seed in SEEDS]
+        reached = sum((run.effects for run in done), Counter())
+        wanted = [(name, effect) for name, kind in OPERATIONS.items() for effect in kind.effects]
+        assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
+        assert len({run.setup.cache_bytes for run in done}) > 1, "choose `SEEDS` with a large and with a tiny cache"
+
+
+def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):
+    monkeypatch.setattr(Model, "withdraw", lambda *_: None)
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")
+    row = {"card": 1, "time": 0, "amount": 5}
+    push, withdraw = OPERATIONS["Push"], OPERATIONS["Withdraw"]
+    operations = [push("pay", [row]), push("limits", [row, row | {"time": 1}]), withdraw(1, "limits")]
+
+    failed = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert "limits__amount" in str(failed.error)
+    assert runs.shrink(failed, SHRINK_S).operations == [(1, push("limits", [row])), (2, withdraw(1, "limits"))]
+
+
+def try_new_seeds(minutes: float) -> None:
+    began, totals = time.monotonic(), Counter()
+    while (elapsed := (time.monotonic() - began) / 60) < minutes:
+        seed = secrets.randbits(40)
+        print(f"seed {seed}", flush=True)
+        run = passed(seed)
+        totals.update(seeds=1, steps=run.steps, operations=len(run.operations) - run.steps)
+    print(f"passed in {elapsed:.1f} minutes:", ", ".join(f"{count} {name}" for name, count in totals.items()))
+
+
+def passed(seed: int) -> runs.Run:
+    """Runs a seed. If it fails, this fails with the shortest sequence that it finds."""
+    run = runs.explore(seed, STEPS)
+    if run.error:
+        shrunk = runs.shrink(run, SHRINK_S)
+        with tempfile.NamedTemporaryFile("w", prefix=f"lineate-model-{seed}-", suffix=".ndjson", delete=False) as file:
+            file.write(shrunk.text())
+        pytest.fail(
+            f"seed {seed} failed after {len(run.operations)} operations, of which these are enough:\n\n"
+            f"{shrunk.text()}\n{''.join(traceback.format_exception(shrunk.error))}\n"
+            f"replay them:     LINEATE_MODEL_REPLAY={file.name} {COMMAND}\n"
+            f"repeat the seed: LINEATE_MODEL_SEED={seed} {COMMAND}",
+            pytrace=False,
+        )
+    return run
