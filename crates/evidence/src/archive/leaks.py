@@ -402,7 +402,7 @@ def check(evidence: Evidence) -> int:
             wrong += 1
     listed = HERE / "corrected.txt"
     corrected = listed.read_text().split() if listed.exists() else []
-    # Nobody has signed that list, and a leak differs just as a correction does. So it explains a difference, but excuses none.
+    # That list is not signed, and a leak differs just as a correction does. So it explains a difference, but excuses none.
     undecided = []
 
     def is_wrong(name: str, compute, certain: str, what: str, has_corrections: bool) -> bool:
