@@ -1,7 +1,14 @@
 # Alerts for Prometheus. Load them with `rule_files` in prometheus.yml, and give the scrape job of all nodes the name `lineate`:
 #
 #   scrape_configs:
-#     - {job_name: lineate, static_configs: [{targets: ["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"]}]}
+#     - job_name: lineate
+#       static_configs: [{targets: ["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"]}]
+#       authorization: {credentials_file: lineate.token}
+#       scheme: https
+#       tls_config: {ca_file: authority.pem}
+#
+# `lineate access grant prometheus --role read` prints the token. Without it, scrapes fail once a store has a grant, and LineateStopped fires.
+# Leave out `authorization` for a store without grants, and the last two lines for one without TLS.
 #
 # docs/runbook.md has a section for each alert. The limits suit most stores; those about views and values depend on your data.
 groups:
@@ -107,16 +114,17 @@ groups:
           summary: "The {{ $labels.of }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook_url: docs/runbook.md#lineatecertificateexpires
       - alert: LineateRequestsFail
-        expr: sum by (instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown"}[5m])) > 0
+        expr: sum by (instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown|500"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} fails requests that it should answer"
           runbook_url: docs/runbook.md#lineaterequestsfail
       - alert: LineateLookupsSlow
+        # The slowest protocol counts, so that a busy and fast one cannot hide it.
         expr: >-
-          histogram_quantile(0.99, sum by (le) (
-          rate(lineate_request_duration_seconds_bucket{method="/lineate.v1.Online/GetFeatures"}[5m]))) > 0.1
+          max(histogram_quantile(0.99, sum by (le, method) (rate(lineate_request_duration_seconds_bucket{
+          method=~"/lineate.v1.Online/GetFeatures|/v1/lookup/|/get-online-features|resp"}[5m]))) > 0.1)
         for: 10m
         labels: {severity: warning}
         annotations:

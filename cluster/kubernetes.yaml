@@ -7,8 +7,8 @@
 #   kubectl exec lineate-1 -- lineate access grant admin --role operate
 #
 # Clients in the same namespace use --addr lineate-1.lineate:7401,lineate-2.lineate:7401,lineate-3.lineate:7401 and --tls-ca certs/authority.pem.
-# A change of the image or of the settings restarts one node after the other. To replace the disk of a node, delete its claim and its pod, then
-# run `lineate cluster replace`.
+# A change of the image restarts one node after the other. A change of the settings takes effect only after
+# `kubectl rollout restart statefulset/lineate`. To replace the disk of a node, delete its claim and its pod, then run `lineate cluster replace`.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -24,12 +24,6 @@ jobs:
       # The program includes text files, which must be the same on all systems.
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
-      # raft-proto needs version 3 of protoc, and brings none for Apple Silicon.
-      - if: runner.os == 'macOS' && runner.arch == 'ARM64'
-        run: |
-          curl -fsSLO https://github.com/protocolbuffers/protobuf/releases/download/v21.12/protoc-21.12-osx-aarch_64.zip
-          unzip -q protoc-21.12-osx-aarch_64.zip -d "$RUNNER_TEMP/protoc"
-          echo "PROTOC=$RUNNER_TEMP/protoc/bin/protoc" >> "$GITHUB_ENV"
       - uses: PyO3/maturin-action@v1
         with:
           working-directory: python

@@ -1,7 +1,60 @@
-//! Tells the program how it is compiled, so that it can say when it is not optimised.
+//! Tells the program how it is compiled, and from which commit.
+//!
+//! Only this crate knows the commit, so a new one recompiles no other. Cargo runs the script again in every build if it watches a missing
+//! file, so it only watches files that exist.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// The root of the repository, seen from this crate, in which Cargo runs the script.
+const ROOT: &str = "../..";
+const COMMIT_DIGITS: usize = 8;
 
 fn main() {
-    let level = std::env::var("OPT_LEVEL").unwrap_or_default();
+    let level = env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=PROGRAM_OPT_LEVEL={level}");
     println!("cargo::rerun-if-changed=build.rs");
+    // Unoptimised, the program has a million addresses that the loader would adjust at each start, and tests start it thousands of times.
+    if level == "0" && env::var("TARGET").is_ok_and(|target| target == "x86_64-unknown-linux-gnu") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+
+    let (parts, label) = match env::var_os("CARGO_FEATURE_SQL") {
+        Some(_) => ("with SQL", "sql"),
+        None => ("without SQL", "no-sql"),
+    };
+    let (description, metadata) = match commit() {
+        Some(commit) => (format!("{commit}, {parts}"), format!("{commit}.{label}")),
+        None => (parts.to_owned(), label.to_owned()),
+    };
+    println!("cargo::rustc-env=PROGRAM_BUILD_DESCRIPTION={description}");
+    println!("cargo::rustc-env=PROGRAM_BUILD_METADATA={metadata}");
+}
+
+/// Returns the commit that is checked out, and watches the files that change with it.
+fn commit() -> Option<String> {
+    let commit = git(&["rev-parse", "--verify", "HEAD"])?;
+    // A packed branch has no file until its next commit, which also changes its log and its directory.
+    let branch = git(&["symbolic-ref", "HEAD"]).and_then(|branch| {
+        git_file(&branch).or_else(|| git_file(&format!("logs/{branch}"))).or_else(|| git_file("refs/heads"))
+    });
+    for file in [git_file("HEAD"), git_file("reftable"), branch].into_iter().flatten() {
+        println!("cargo::rerun-if-changed={}", file.display());
+    }
+    commit.get(..COMMIT_DIGITS).map(str::to_owned)
+}
+
+/// The path of a file of Git, if it exists. A worktree shares some of them with its repository.
+fn git_file(name: &str) -> Option<PathBuf> {
+    let path = Path::new(ROOT).join(git(&["rev-parse", "--git-path", name])?);
+    path.exists().then_some(path)
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    // Without `--git-dir`, a copy of the sources inside another repository would get the commit of that one.
+    let output = Command::new("git").current_dir(ROOT).arg("--git-dir=.git").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -24,6 +24,5 @@ pub fn program() -> Result<PathBuf> {
     if let Some(program) = &*built {
         return Ok(program.clone());
     }
-    let build = if cfg!(debug_assertions) { programs::build } else { programs::build_optimised };
-    Ok(built.insert(build(&tree::root())?.join("lineate")).clone())
+    Ok(built.insert(programs::build_in_own_profile(&tree::root())?.join("lineate")).clone())
 }

@@ -24,7 +24,8 @@ const ATTEMPTS: u32 = 100;
 #[derive(Debug)]
 pub struct ReservedPorts {
     first: u16,
-    sockets: Vec<TcpSocket>,
+    count: u16,
+    _sockets: Vec<TcpSocket>,
 }
 
 impl ReservedPorts {
@@ -45,8 +46,12 @@ impl ReservedPorts {
     }
 
     fn at(first: u16, count: u16) -> io::Result<Self> {
-        let sockets = (first..).take(count.into()).map(reserve).collect::<io::Result<_>>()?;
-        Ok(Self { first, sockets })
+        let mut sockets: Vec<_> = (first..).take(count.into()).map(reserve).collect::<io::Result<_>>()?;
+        // Only Linux lets a server bind an address that another socket has.
+        if !cfg!(target_os = "linux") {
+            sockets.clear();
+        }
+        Ok(Self { first, count, _sockets: sockets })
     }
 
     /// The lowest port.
@@ -56,7 +61,7 @@ impl ReservedPorts {
 
     /// All ports, in ascending order.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        (self.first..).take(self.sockets.len()).map(loopback)
+        (self.first..).take(self.count.into()).map(loopback)
     }
 }
 

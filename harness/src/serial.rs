@@ -30,7 +30,11 @@ impl Serial {
     pub fn acquire() -> Self {
         let locked = HELD.with_borrow(Weak::upgrade).unwrap_or_else(|| {
             let program = env::current_exe().expect("the test program has a path");
-            let file = File::create(program.with_file_name("serial-tests.lock")).expect("creates the lock");
+            // The Python tests lock the program under test, and may run at the same time.
+            let shared = env::var_os("LINEATE_BIN").and_then(|lineate| File::open(lineate).ok());
+            let file = shared.unwrap_or_else(|| {
+                File::create(program.with_file_name("serial-tests.lock")).expect("creates the lock")
+            });
             file.lock().expect("takes the lock");
             Arc::new(file)
         });

@@ -14,6 +14,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 TOOLS = ROOT / "target/site-tools"
+# The environment of the tests may have it. It is faster than pip.
+UV = ROOT / ".venv/bin/uv"
 PAGES = ROOT / "target/site-pages"
 REQUIREMENTS = ROOT / "python/requirements-site.txt"
 # A link to source code elsewhere becomes plain text.
@@ -26,8 +28,11 @@ def install() -> Path:
     """Returns a Python that has the pinned packages."""
     python, stamp = TOOLS / "bin/python", TOOLS / "requirements.txt"
     if not stamp.exists() or stamp.read_text() != REQUIREMENTS.read_text():
-        venv.create(TOOLS, clear=True, with_pip=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", "--no-compile", "-r", REQUIREMENTS], check=True)
+        has_uv = UV.exists()
+        venv.create(TOOLS, clear=True, with_pip=not has_uv)
+        with_uv = [str(UV), "--system-certs", "pip", "install", "--python", str(python)]
+        with_pip = [str(python), "-m", "pip", "install", "--no-compile"]
+        subprocess.run([*(with_uv if has_uv else with_pip), "--quiet", "-r", REQUIREMENTS], check=True)
         shutil.copy(REQUIREMENTS, stamp)
     return python
 

@@ -30,7 +30,8 @@ def helps(program: str, words: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str
     """The help of a command, and of all below it."""
     text = subprocess.run([program, *words, "--help"], env={}, input="", capture_output=True, text=True, check=True)
     yield words, re.sub(r" +$", "", text.stdout, flags=re.M)
-    listed = text.stdout.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    # Commands stand under one heading or several, between the usage and the options.
+    listed = re.split(r"\n {2,6}[-<\[]", text.stdout.partition("Usage:")[2])[0]
     for name in re.findall(r"^  (\S+)", listed, re.M):
         if name != "help":
             yield from helps(program, (*words, name))

@@ -45,6 +45,8 @@ _OPTIONS = [
     # Despite its name, this is no pause, but the time that connecting and the handshakes may take.
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.enable_http_proxy", 0),
+    # Otherwise older releases of gRPC let a new channel in a fork share the connection of the parent.
+    ("grpc.use_local_subchannel_pool", 1),
 ]
 _LOOKUP_TIMEOUT_S = 30.0
 """How long a lookup may take, with all its attempts."""

@@ -1,11 +1,12 @@
 """Reads Parquet files, also with vectors of which some are null.
 
 PyArrow before version 26 neither reads nor writes those (https://github.com/apache/arrow/issues/35692). There, they
-are read and written as lists of any length.
+are read and written as lists of any length. Before version 18, it reads JSON as bytes, which are cast to text.
 """
 
 from __future__ import annotations
 
+import base64
 import math
 import os
 from collections.abc import Iterator, Sequence
@@ -16,11 +17,22 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-_KNOWS_NULL_VECTORS = int(pa.__version__.partition(".")[0]) >= 26
+_PYARROW = int(pa.__version__.partition(".")[0])
+_KNOWS_JSON = _PYARROW >= 18
+_KNOWS_NULL_VECTORS = _PYARROW >= 26
 _PIECE_ROWS = 262_144
 _MAGIC = b"PAR1"
 _SCHEMA = b"ARROW:schema"
 """The name of the metadata that says which lists are vectors."""
+
+
+def read_schema(path: Path) -> pa.Schema:
+    """The columns of a file, with the types that `read` returns."""
+    if not _KNOWS_JSON:
+        footer = pq.read_metadata(path)
+        if any(column.logical_type.type == "JSON" for column in footer.schema):
+            return pa.ipc.read_schema(pa.py_buffer(base64.b64decode(footer.metadata[_SCHEMA])))
+    return pq.read_schema(path)
 
 
 def read(path: Path, columns: Sequence[str]) -> pa.Table:
@@ -92,9 +104,9 @@ def _list(data_type: pa.DataType) -> pa.DataType:
 
 def _opened(path: Path, *, memory_map: bool) -> tuple[pq.ParquetFile, pa.Schema | None]:
     """A file, and the types that its columns are to get if they have others."""
-    schema = pq.read_schema(path)
+    schema = read_schema(path)
     if _KNOWS_NULL_VECTORS or not any("fixed_size_list" in str(data_type) for data_type in schema.types):
-        return pq.ParquetFile(path, memory_map=memory_map), None
+        return pq.ParquetFile(path, memory_map=memory_map), None if _KNOWS_JSON else schema
     with path.open("rb") as file:
         file.seek(-8, os.SEEK_END)
         length = int.from_bytes(file.read(4), "little")

@@ -299,7 +299,9 @@ def _from_polars(frame: Any, is_converted: IsConverted) -> pa.Table:
     polars = sys.modules["polars"]
     objects = [name for name, data_type in frame.schema.items() if data_type == polars.Object]
     typed = frame.with_columns([polars.lit(None).alias(name) for name in objects]) if objects else frame
-    table = typed.to_arrow(compat_level=polars.CompatLevel.oldest())
+    # A Polars without these levels exports the oldest types by default.
+    level = {"compat_level": polars.CompatLevel.oldest()} if hasattr(polars, "CompatLevel") else {}
+    table = typed.to_arrow(**level)
     for name in objects:
         column = _of_objects(name, frame, frame[name].to_list(), is_converted, nan_is_null=False)
         table = table.set_column(table.column_names.index(name), name, column)

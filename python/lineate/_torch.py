@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import pyarrow as pa
@@ -16,6 +16,9 @@ from torch.utils.data import DataLoader, IterableDataset, get_worker_info
 from ._parquet import read_batches
 from .errors import InvalidError
 from .rows import BATCH_ROWS
+
+if TYPE_CHECKING:
+    from .training_set import TrainingSet
 
 _SHUFFLED_ROWS = 131_072
 
@@ -31,7 +34,7 @@ class Reading:
     shuffle: bool
 
 
-def loader(reading: Reading, workers: int, owner: object) -> Any:
+def loader(reading: Reading, workers: int, owner: TrainingSet) -> Any:
     """Yields dictionaries of tensors; with a label, pairs of a matrix of float32 and the labels.
 
     The file exists as long as its owner, so the data loader and its iterators keep that.
@@ -40,7 +43,7 @@ def loader(reading: Reading, workers: int, owner: object) -> Any:
     for name in [*reading.columns, *([reading.label] if reading.label else [])]:
         if not is_numeric(schema.field(name).type):
             raise InvalidError(f"column `{name}` is {schema.field(name).type}, which has no tensor; leave it out")
-    return DataLoader(_Batches(reading, owner), batch_size=None, num_workers=workers)
+    return _Loader(_Batches(reading, owner), batch_size=None, num_workers=workers)
 
 
 def is_numeric(data_type: pa.DataType) -> bool:
@@ -49,6 +52,15 @@ def is_numeric(data_type: pa.DataType) -> bool:
         return is_numeric(data_type.value_type)
     checks = (pa.types.is_integer, pa.types.is_floating, pa.types.is_boolean)
     return any(check(data_type) for check in checks)
+
+
+class _Loader(DataLoader):  # type: ignore
+    """Records its training set in the run that iterates over it. Workers in other processes cannot."""
+
+    def __iter__(self) -> Any:
+        if (owner := getattr(self.dataset, "owner", None)) is not None:
+            owner._record_read()
+        return super().__iter__()
 
 
 class _Batches(IterableDataset):  # type: ignore

@@ -185,7 +185,7 @@ class AsyncRun(_Async[Run]):
     async def __aenter__(self) -> AsyncRun:
         self.sync = await asyncio.to_thread(self._start)
         # Not in a thread, which has a context of its own.
-        self.sync.__enter__()
+        self.sync._enter(is_async=True)
         return self
 
     async def __aexit__(

@@ -9,7 +9,7 @@ from html import escape
 from typing import Any
 
 from . import _html, _text, _wire
-from ._client import Client
+from ._client import Client, warn
 from ._progress import Progress
 from ._times import Time, from_us
 from .errors import GateError, LineateError, in_python
@@ -133,6 +133,19 @@ def reporting_gate(client: Client, model: str, alias: str) -> Iterator[None]:
             own = [result for result in results if result.check.endswith(f"@{alias}")]
             refusal.report = CheckReport(own) if own else None
         raise
+
+
+def promote(client: Client, model: str, alias: str, despite: str | None) -> None:
+    """Promotes a version, and warns if it was made from withdrawn rows."""
+    with reporting_gate(client, model, alias):
+        moved = client.change("Models.Promote", _wire.PromoteModelRequest(model=model, alias=alias, despite=despite))
+    try:
+        mark = client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=moved.model_record)).withdrawal
+    except LineateError as error:
+        # The alias has moved, so the promotion must not seem to have failed.
+        warn((), [f"cannot tell whether {moved.model} was made from withdrawn rows: {error}"])
+    else:
+        warn((), [f"{moved.model} was {mark}"] if mark else [])
 
 
 def result_of(message: Any) -> CheckResult:

@@ -73,7 +73,7 @@ class Evaluation:
     @cached_property
     def _rows(self) -> TrainingSet:
         request = _wire.ShowDatasetRequest(dataset=self.outputs)
-        return TrainingSet(self._client, self._client.connection.read("Datasets.Show", request))
+        return _Outputs(self._client, self._client.connection.read("Datasets.Show", request))
 
     def _column(self, name: str) -> str:
         """The column with a name, or the only feature that has it in its view."""
@@ -92,6 +92,13 @@ class Evaluation:
     def _repr_html_(self) -> str:
         table = _html.table(["Metric", "Value"], [[name, _text.cell(value)] for name, value in self.metrics.items()])
         return _html.section(f"Evaluation of {self.model}", [("test set", self.test), ("label", self.label)], table)
+
+
+class _Outputs(TrainingSet):
+    """A test set with the outputs of a model."""
+
+    def _record_read(self) -> None:
+        """A run that looks at an evaluation does not train on it."""
 
 
 def evaluate(

@@ -42,6 +42,11 @@ class Features(Sequence[dict[str, Any]]):
         self._entities = entities
         self._project = project
         self._reader = reader if reply.entities == 1 else None
+        self._at_us: int | None = None
+
+    def _asked_at(self, at_us: int | None) -> Features:
+        self._at_us = at_us
+        return self
 
     @property
     def service(self) -> str:
@@ -50,8 +55,13 @@ class Features(Sequence[dict[str, Any]]):
 
     @property
     def as_of(self) -> Time:
-        """The time for which this is valid. A training set has the same values for it."""
+        """When the store was read. Rows that were written later do not count."""
         return from_us(self._reply.as_of_us)
+
+    @property
+    def at(self) -> Time:
+        """The time for which the values were looked up: the `at` of the lookup, or else `as_of`."""
+        return self.as_of if self._at_us is None else from_us(self._at_us)
 
     @property
     def mode(self) -> str:

@@ -15,7 +15,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from . import _wire
+from . import _active_runs, _wire
 from ._client import Client, warn
 from .errors import LineateError
 from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas
@@ -90,6 +90,7 @@ class Query(Stream):
         return _wire.FlightDescriptor(type=_COMMAND, cmd=command.SerializeToString())
 
     def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
+        _active_runs.record_read(self._client, self._training_sets())
         is_empty = True
         for batch in super().batches(columns=columns, rows=rows):
             is_empty = is_empty and not batch.num_rows
@@ -100,6 +101,11 @@ class Query(Stream):
             with contextlib.suppress(LineateError):
                 why = list(self._expired())
             warn([], why)
+
+    def _training_sets(self) -> Iterator[str]:
+        """The nodes of the training sets whose rows it reads."""
+        inputs = _wire.QueryInputs.FromString(self._info.app_metadata).inputs
+        yield from (one.node for one in inputs if one.node.startswith("dataset:"))
 
     def _expired(self) -> Iterator[str]:
         """Says which views of the query have rows, but none within their time to live."""
@@ -118,6 +124,13 @@ class Query(Stream):
 
     def __repr__(self) -> str:
         return f"<Query {self._statement!r}: `to_pandas()` runs it>"
+
+
+class _Summary(Query):
+    """Statistics of rows. A run that looks at them does not train on the rows."""
+
+    def _training_sets(self) -> Iterator[str]:
+        return iter(())
 
 
 class _Messages(io.RawIOBase):

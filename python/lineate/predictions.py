@@ -277,7 +277,7 @@ class _Table:
     def _rows(self, logged: _Logged, columns: Mapping[str, tuple[str, str]]) -> pa.Table:
         """The columns of the view that a lookup has."""
         features, rows = logged.features, pa.array(logged.rows, pa.int64())
-        as_of = pa.array([features.as_of] * len(logged), _UTC_US)
+        as_of = pa.array([features.at] * len(logged), _UTC_US)
         found: dict[str, Any] = {
             _KEY: pa.array(logged.ids, pa.string()).take(rows),
             _TIME: as_of,

@@ -7,7 +7,6 @@ that are read are its inputs.
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import logging
 import os
 import platform
@@ -20,7 +19,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from . import _base_models, _queries, _wire
+from . import _active_runs, _base_models, _queries, _wire
 from ._connection import Retry
 from ._local import local_path
 from ._upload import BytesSource, Source, Uploaded, file_source
@@ -36,12 +35,11 @@ Files = str | os.PathLike[str] | Mapping[str, bytes | str | os.PathLike[str]]
 """A file, a directory, or files and bytes by their paths inside the model."""
 
 _log = logging.getLogger("lineate")
-_active: contextvars.ContextVar[Run | None] = contextvars.ContextVar("lineate_run", default=None)
 
 
 def active(store: Store) -> Run | None:
     """The run in whose `with` block the caller is, if it belongs to this store."""
-    run = _active.get()
+    run = _active_runs.innermost()
     return run if run and run._store is store else None
 
 
@@ -58,6 +56,8 @@ class Run:
         )
         self._message = store._client.change("Runs.Start", request)
         self._inputs: dict[str, str] = {}
+        self._read_by_queries: set[str] = set()
+        self._has_ended = False
 
     @property
     def id(self) -> str:
@@ -88,6 +88,7 @@ class Run:
                 raise unexpected(rows, "text such as `view:weather`, or the result of `store.sql`")
             recorded = _queries.record(client, query, f"{self._message.project}/", self.id)
             named += [recorded.record] if recorded else []
+            self._read_by_queries.update(query._training_sets() if recorded else [])
         self._add_inputs(dict.fromkeys(named, role))
 
     def base_model(
@@ -136,10 +137,12 @@ class Run:
     def finish(self, state: str = "completed") -> None:
         """Ends the run: `completed`, `failed` or `aborted`."""
         self._record(state=state)
+        self._has_ended = True
 
     def _uses(self, node: str, role: str) -> None:
         """Records an input, unless it was named before, perhaps with another role."""
-        if node not in self._inputs:
+        named = {*self._inputs, *self._read_by_queries, *(one.node for one in self._message.inputs)}
+        if node not in named:
             self._add_inputs({node: role})
 
     def _add_inputs(self, inputs: Mapping[str, str]) -> None:
@@ -154,7 +157,7 @@ class Run:
         self._message = self._store._client.change("Runs.RecordEvent", request, attempts=attempts)
 
     def __enter__(self) -> Run:
-        self._token = _active.set(self)
+        self._enter(is_async=False)
         return self
 
     def __exit__(
@@ -163,9 +166,12 @@ class Run:
         self._leave()
         self._end(kind)
 
+    def _enter(self, *, is_async: bool) -> None:
+        self._token = _active_runs.enter(self, is_async=is_async)
+
     def _leave(self) -> None:
         """What comes next is not of this run."""
-        _active.reset(self._token)
+        _active_runs.leave(self, self._token)
 
     def _end(self, kind: type[BaseException] | None) -> None:
         """Records how the block ended."""

@@ -15,7 +15,7 @@ from ._client import Client
 from ._rows import stored_rows
 from .definitions import Aggregates, View
 from .errors import NotFoundError, unexpected
-from .flight import History, Query
+from .flight import History, Query, _Summary
 from .rows import BATCH_ROWS, Rows, checked_columns
 from .training_set import TrainingSetFacts, _Part
 
@@ -76,13 +76,13 @@ class Statistics(Rows):
 
 def profile(client: Client, rows: Source) -> Statistics:
     """Describes each column."""
-    return Statistics(Query(client, f"SELECT * FROM profile({_subquery(client, rows)})").to_arrow())
+    return Statistics(_Summary(client, f"SELECT * FROM profile({_subquery(client, rows)})").to_arrow())
 
 
 def drift(client: Client, reference: Source, current: Source) -> Statistics:
     """Compares the columns that have the same names."""
     statement = f"SELECT * FROM drift({_subquery(client, reference)}, {_subquery(client, current)})"
-    return Statistics(Query(client, statement).to_arrow())
+    return Statistics(_Summary(client, statement).to_arrow())
 
 
 def _subquery(client: Client, source: Source) -> str:

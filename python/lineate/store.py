@@ -476,7 +476,7 @@ class Store:
             try:
                 reply = self._client.connection.look_up(request, max_staleness_us)
             except ResourceExhaustedError as refusal:
-                return _large_lookup.look_up(self._client, request, looked_up, refusal)
+                return _large_lookup.look_up(self._client, request, looked_up, refusal)._asked_at(at_us)
         except WrongTypeError:
             raise
         except InvalidError as error:
@@ -487,7 +487,7 @@ class Store:
             self._schemas[name] = (reply.schema_id, schema, reader)
         self._typed.update(typed_columns(request, looked_up))
         warn(reply.notices)
-        return Features(reply, schema, looked_up, name.rpartition("/")[0], reader)
+        return Features(reply, schema, looked_up, name.rpartition("/")[0], reader)._asked_at(at_us)
 
     def get_batch(
         self,
@@ -582,9 +582,7 @@ class Store:
         return self._used(TrainingSet(self._client, self._client.connection.read("Datasets.Show", request)))
 
     def _used(self, training_set: TrainingSet) -> TrainingSet:
-        run = runs.active(self)
-        if run:
-            run._uses(training_set.node, "training")
+        training_set._record_read()
         return training_set
 
     def history(self, view: str | View) -> flight.History:
@@ -705,14 +703,14 @@ class Store:
         """Points an alias of a model, such as `production`, to a version.
 
         `despite` is why it is to get the alias even if it does not pass the gate. That needs the role `operate`.
+        A `DataWarning` says if the version was made from withdrawn rows, or may have been.
 
         Raises:
             GateError: It does not pass the gate of the alias. `report` says where.
         """
         check_texts(alias=alias, despite=despite)
         name = model.name if isinstance(model, Model) else self._client.reference(model)
-        with checks.reporting_gate(self._client, name, alias):
-            self._client.change("Models.Promote", _wire.PromoteModelRequest(model=name, alias=alias, despite=despite))
+        checks.promote(self._client, name, alias, despite)
 
     def document(self, model: str | Recorded, kind: str) -> documents.Document:
         """A document about a version of a model, from its records and results: `ml-test-score`, or `annex-iv` for a

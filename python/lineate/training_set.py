@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from . import _html, _parquet, _wire
+from . import _active_runs, _html, _parquet, _wire
 from ._client import Client
 from ._connection import Retry
 from ._progress import shown
@@ -156,11 +156,18 @@ class TrainingSet(TrainingSetFacts, Rows):
 
     @property
     def schema(self) -> pa.Schema:
-        return pq.read_schema(self.path)
+        return _parquet.read_schema(self._downloaded())
 
     @property
     def path(self) -> Path:
         """The downloaded Parquet file. It is removed with this object; `save` makes a copy."""
+        self._record_read()
+        return self._downloaded()
+
+    def _record_read(self) -> None:
+        _active_runs.record_read(self._client, [self.node])
+
+    def _downloaded(self) -> Path:
         if self._file is None or not self._file.exists():
             directory = tempfile.mkdtemp(prefix="lineate-")
             weakref.finalize(self, shutil.rmtree, directory, ignore_errors=True)
@@ -271,7 +278,7 @@ class _Part(TrainingSet):
 
         schema = _parquet.writable(self._whole.schema.empty_table()).schema
         with writing(path), pq.ParquetWriter(path, schema) as writer:
-            for batch in self._whole.batches():
+            for batch in _parquet.read_batches(self._whole._downloaded(), self._whole.schema.names, BATCH_ROWS):
                 rows = batch.filter(pc.equal(batch.column("split"), self._part))
                 if rows.num_rows:
                     writer.write_table(_parquet.writable(pa.Table.from_batches([rows])))
@@ -279,7 +286,7 @@ class _Part(TrainingSet):
     def __len__(self) -> int:
         # Rows can have been erased since they were counted.
         is_counted = sum(self._message.split_rows) == self._message.rows and self._file is None
-        return self.split_rows[self._part] if is_counted else int(pq.read_metadata(self.path).num_rows)
+        return self.split_rows[self._part] if is_counted else int(pq.read_metadata(self._downloaded()).num_rows)
 
     def __repr__(self) -> str:
         return f"<TrainingSet {self.name}, {self._part}: {len(self):,} rows, {len(self.features)} features>"

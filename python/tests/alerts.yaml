@@ -89,6 +89,31 @@ tests:
           - {labels: '{alertname="LineateValuesMissing"}', value: 1}
           - {labels: '{alertname="LineateViewStale"}', value: 1}
 
+  - name: the JSON API fails and is slow, beside many fast lookups over gRPC
+    interval: 1m
+    input_series:
+      - {series: 'lineate_leads{job="lineate", instance="a"}', values: 1x30}
+      - {series: 'lineate_requests_total{instance="a", method="/v1/lookup/", code="500"}', values: 0+1x30}
+      - {series: 'lineate_requests_total{instance="b", method="/v1/lookup/", code="503"}', values: 0+1x30}
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/v1/lookup/", le="0.1"}'
+        values: 0+0x30
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/v1/lookup/", le="0.2"}'
+        values: 0+9x30
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/v1/lookup/", le="+Inf"}'
+        values: 0+9x30
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/lineate.v1.Online/GetFeatures", le="0.1"}'
+        values: 0+9000x30
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/lineate.v1.Online/GetFeatures", le="0.2"}'
+        values: 0+9000x30
+      - series: 'lineate_request_duration_seconds_bucket{instance="a", method="/lineate.v1.Online/GetFeatures", le="+Inf"}'
+        values: 0+9000x30
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LineateLookupsSlow"}', value: 1}
+          - {labels: '{alertname="LineateRequestsFail"}', value: 1}
+
   - name: no node answers at all
     interval: 1m
     input_series: []

@@ -1,5 +1,6 @@
 """Fixtures: a place to work in, a store with rows of every type, a server over it, and a store of the Python package."""
 
+import gc
 import os
 
 import pytest
@@ -9,6 +10,25 @@ from wire import Messages, Wire
 
 # Some libraries of others report that they are used.
 os.environ["DO_NOT_TRACK"] = "true"
+# The idle threads of these libraries spin, while other tests need the cores.
+os.environ["OMP_WAIT_POLICY"] = "passive"
+os.environ["OPENBLAS_NUM_THREADS"] = "1"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Imported modules are never freed, so the garbage collector need not visit them again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def pytest_unconfigure():
+    """DuckDB reports frozen objects as leaks at exit."""
+    gc.unfreeze()
 
 
 @pytest.fixture

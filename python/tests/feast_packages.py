@@ -15,7 +15,7 @@ def run(*words: str | Path) -> subprocess.CompletedProcess[bytes]:
     """Runs Python with Feast."""
     if not PACKAGES.exists():
         pytest.skip("skip[no-feast]: its packages are not in the environment of the tests")
-    paths = [PACKAGES, ROOT / "python", ROOT / "python/tests"]
+    paths = [PACKAGES, ROOT / "python", ROOT / "python/tests", ROOT / "python/tests/absent"]
     variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=os.pathsep.join(map(str, paths)))
     command = [sys.executable, *words]
     return subprocess.run(command, cwd=ROOT / "python", env=variables, capture_output=True, check=False)

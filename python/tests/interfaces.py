@@ -44,8 +44,9 @@ def commands(program: Lineate, words: tuple[str, ...] = (), inherited: frozenset
         refusal = program.run("--format", UNKNOWN).stderr.partition("expected ")[2].splitlines()[0]
         yield from (f"{command} --format {name}" for name in re.split(r", or for trace: |, | or ", refusal))
     yield from (f"{command} {flag}" for flag in flags - inherited)
-    listed = re.search(r"^Commands:\n((?: .*\n)*)", text, re.MULTILINE)
-    for name in re.findall(r"^  (\S+)", listed[1] if listed else "", re.MULTILINE):
+    # Commands stand under one heading or several, between the usage and the options.
+    listed = re.split(r"\n {2,6}[-<\[]", text.partition("Usage:")[2])[0]
+    for name in re.findall(r"^  (\S+)", listed, re.MULTILINE):
         if name != "help":
             yield from commands(program, (*words, name), inherited if words else frozenset(flags))
 

@@ -148,7 +148,7 @@ class Terminal(contextlib.ExitStack):
         self.variables = environment(
             LINEATE_ADDR=f"127.0.0.1:{port}",
             LINEATE_LISTEN=f"127.0.0.1:{port}",
-            LINEATE_BIN=str(binary()),
+            LINEATE_BIN=str((programs / "lineate").resolve()),
             PYTHONPATH=str(ROOT / "python"),
             COLUMNS="120",
             MLFLOW_DISABLE_TELEMETRY="true",
@@ -217,11 +217,11 @@ class Terminal(contextlib.ExitStack):
 class Reader:
     """Follows pages, each in a directory of its own."""
 
-    def __init__(self, directory: Path):
+    def __init__(self, directory: Path, program: Path | None = None):
         self.directory, self.followed = directory.resolve(), {}
         self.programs = self.directory / "bin"
         self.programs.mkdir()
-        (self.programs / "lineate").symlink_to(binary())
+        (self.programs / "lineate").symlink_to(program or binary())
 
     def follow(self, page: Path) -> str:
         """Returns the page with the real output in the place of any that differs."""

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).resolve().parents[2]
 KINDS = {"invalid", "not_found", "already_exists", "conflict", "not_leader", "unavailable", "resource_exhausted"}
 KINDS |= {"unauthenticated", "permission_denied", "corrupt", "internal"}
 FOREIGN = ("LINEATE_", "OTEL_", "RUST_")
@@ -26,9 +26,9 @@ PANIC = re.compile(r"panicked at")
 
 def binary() -> Path:
     """The program: `LINEATE_BIN`, or what `cargo build` left."""
-    default = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug/lineate"
+    default = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "quick/lineate"
     program = Path(os.environ.get("LINEATE_BIN", default))
-    assert program.exists(), f"there is no {program}; run `cargo build -p lineate`, or name one in LINEATE_BIN"
+    assert program.exists(), f"there is no {program}; run `cargo build --profile quick -p lineate`, or name one in LINEATE_BIN"
     return program.resolve()
 
 
@@ -237,7 +237,8 @@ def _cluster(directory: Path) -> Iterator[list[str]]:
 def free_port(*others: int) -> int:
     """A port that is free, as are those higher by `others`. Systems give none of these to programs that ask for any."""
     while True:
-        port = 10_000 + secrets.randbelow(20_000)
+        # Above the ports that the Rust tests reserve.
+        port = 30_000 + secrets.randbelow(2_700)
         with contextlib.suppress(OSError), contextlib.ExitStack() as taken:
             for more in (0, *others):
                 taken.enter_context(socket.create_server(("127.0.0.1", port + more)))

@@ -48,7 +48,7 @@ SHAPES = [
     ("show service:shelf", SERVICE | {"retired", "revision", "revision_warning"}),
     ("verify", VERDICT),
     ("verify model:late", VERDICT),
-    ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings"}),
+    ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings", "build"}),
 ]
 
 

@@ -37,7 +37,8 @@ PAGES = [
 @pytest.fixture(scope="module")
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
     """The watched shop on a server: `admin` may do everything, and `ann` may read the project `shop`."""
-    with serving(tmp_path_factory.mktemp("checks")) as server, warnings.catch_warnings():
+    directory = tmp_path_factory.mktemp("checks")
+    with serving(directory, LINEATE_PROTECT_RECORDS="false") as server, warnings.catch_warnings():
         warnings.simplefilter("ignore", lineate.DataWarning)
         with lineate.connect(server.address) as store:
             watched_shop.fill(server.client, store)

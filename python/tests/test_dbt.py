@@ -28,7 +28,7 @@ def test_dbt_reports_its_models_and_what_they_read(served, tmp_path):
         OPENLINEAGE_URL=f"http://{served.address}",
         OPENLINEAGE_NAMESPACE="shop",
         PATH=os.pathsep.join([str(programs), os.environ["PATH"]]),
-        PYTHONPATH=str(PACKAGES),
+        PYTHONPATH=os.pathsep.join([str(PACKAGES), str(Path(__file__).parent / "absent")]),
     )
     for number in (1, 2):
         command = [programs / "dbt-ol", "run", "--profiles-dir", "."]

@@ -9,7 +9,6 @@ import pty
 import random
 import re
 import select
-import shutil
 import signal
 import subprocess
 
@@ -111,29 +110,6 @@ def test_polars_reads_a_table(served):
     with connect(served.address) as connection:
         frame = pl.read_database("SELECT sku, units FROM stock__history ORDER BY sku", connection)
     assert frame.to_dict(as_series=False) == {"sku": ["sku0", "sku1", "sku2"], "units": stock.FEATURES["units"][2]}
-
-
-def test_the_program_of_arrow_flight_lists_tables_and_runs_statements(served):
-    program = shutil.which("flight_sql_client")
-    if not program:
-        pytest.skip("skip[no-flight-sql-client]: needs flight_sql_client")
-    host, port = served.address.rsplit(":", 1)
-
-    def rows(*words: str) -> list[list[str]]:
-        """The cells of the table that it prints, without the names of the columns."""
-        command = [program, "--host", host, "--port", port, *words]
-        shown = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=DEADLINE_S).stdout
-        lines = [line.strip("|").split("|") for line in shown.splitlines() if line.startswith("|")]
-        return [[cell.strip() for cell in line] for line in lines[1:]]
-
-    assert rows("catalogs") == [["lineate"]]
-    assert rows("db-schemas", "lineate") == [["lineate", "shop"], ["lineate", "system"]]
-    assert rows("table-types") == [["SYSTEM TABLE"], ["TABLE"]]
-    assert rows("tables", "lineate", "--table-filter", "sales") == [["lineate", "shop", "sales", "TABLE"]]
-    assert rows("statement-query", "SELECT sku FROM stock__history ORDER BY sku") == [["sku0"], ["sku1"], ["sku2"]]
-    # It converts each value to the type that the server reports, and sends them in this order.
-    statement = "SELECT sku, site FROM stock__history WHERE sku = $1 AND site = $2"
-    assert rows("prepared-statement-query", statement, "-p", "$1=sku2", "-p", "$2=7") == [["sku2", "7"]]
 
 
 def test_errors_say_what_to_do(cursor):

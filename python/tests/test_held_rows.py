@@ -210,6 +210,42 @@ def test_a_release_follows_a_changed_delay(shared, days):
     assert rows.to_pydict() == {"n": [500, 5], "wait": [datetime.timedelta(days=days)] * 2}
 
 
+def test_a_stated_created_time_is_not_taken_for_an_earlier_delay(shared):
+    view = """views:
+- {name: stated, entity: card, event_time: ts, created_time: ts + %dd, features: [{name: n, type: int64}],
+   rules: [{name: small, check: n < %d, else: hold}]}"""
+    for days in (1, 2):
+        shared.apply(ENTITIES + view % (days, 100), yes=True, quiet=True)
+    # The written row of card 1 was known earlier, so it replaces nothing. That of card 2 could be from version 1.
+    for card, n, known in [(1, 500, D3), (1, 5, D2), (2, 600, D2)]:
+        shared.push("stated", {"id": card, "ts": D1, "n": n, "known_at": known})
+    shared.apply(ENTITIES + view % (2, 1000), yes=True, quiet=True)
+    with pytest.warns(lineate.DataWarning, match="delay of another version"):
+        assert [shared.fill("stated", from_view="stated_held") for _ in range(2)] == [1, 0]
+    assert shared.sql("SELECT id, n FROM stated").to_arrow().to_pylist() == [{"id": 1, "n": 500}]
+
+
+def test_an_undated_event_stays_held_while_it_could_hide_a_correction(place):
+    with tarfile.open(held_before.ARCHIVE) as archive:
+        archive.extractall(place.directory, filter="data")
+    with lineate.open(place.directory / "store") as store:
+
+        def release_and_correct(card):
+            correction = held_before.table((card, "a", card, store.get("s", {"id": card}).as_of))
+            store.fill("served", from_view="served_held")
+            store.push("served", correction)
+            return store.sql("SELECT n FROM served__events WHERE id >= 7 ORDER BY id").to_arrow()["n"].to_pylist()
+
+        store.push("served", held_before.table((9, "a", 899, D1)))
+        store.push("served", held_before.table((8, "a", 800, None), (9, "a", 900, None), (10, None, 1000, None)))
+        store.apply(held_before.definitions(10_000), yes=True, quiet=True)
+        with pytest.warns(lineate.DataWarning, match="could hide later corrections"):
+            assert release_and_correct(7) == [7, 1000]
+        store.apply(held_before.definitions(10_000), upgrade=True, yes=True, quiet=True)
+        store.retire("service:s@v1", yes=True)
+        assert release_and_correct(8) == [7, 8, 900, 1000]
+
+
 def test_rows_that_an_earlier_release_held_are_released_once(place):
     with tarfile.open(held_before.ARCHIVE) as archive:
         archive.extractall(place.directory, filter="data")

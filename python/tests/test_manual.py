@@ -2,8 +2,11 @@
 
 import difflib
 import json
+import os
 import runpy
 import shutil
+import subprocess
+from pathlib import Path
 
 import manual
 import pytest
@@ -18,7 +21,10 @@ def reader(tmp_path_factory):
 
 
 @pytest.mark.parametrize("page", manual.pages(), ids=lambda page: page.stem)
-def test_examples_print_what_their_page_shows(reader, page):
+def test_examples_print_what_their_page_shows(reader, page, tmp_path):
+    if page == ROOT / "README.md" and (first_build := os.environ.get("LINEATE_FIRST_BUILD")):
+        assert "without SQL" in subprocess.check_output([first_build, "--version"], text=True)
+        reader = manual.Reader(tmp_path, Path(first_build).resolve())
     if "$ curl" in page.read_text() and not shutil.which("curl"):
         pytest.skip("skip[no-curl]: the commands of the guide were not run")
     shown, printed = page.read_text().splitlines(), reader.follow(page).splitlines()

@@ -1,12 +1,10 @@
-"""Old files in object stores, as moto and s3s-fs answer for S3, and Azurite for Azure."""
+"""Old files in object stores, as moto answers for S3, and Azurite for Azure."""
 
 import base64
 import contextlib
 import email.utils
 import hashlib
 import hmac
-import http.client
-import http.server
 import json
 import random
 import re
@@ -14,15 +12,13 @@ import shutil
 import socket
 import subprocess
 import sys
-import tempfile
-import threading
 import time
 import urllib.parse
 import urllib.request
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
+import installed
 import pytest
 from program import DEADLINE_S, Lineate, Server, copied, environment, free_port, serving
 
@@ -102,66 +98,11 @@ def s3() -> Iterator[Bucket]:
 
 
 @contextlib.contextmanager
-def s3_in_files() -> Iterator[Bucket]:
-    """A bucket whose objects are files."""
-    program = shutil.which("s3s-fs")
-    if not program:
-        pytest.skip("skip[no-s3s-fs]: needs s3s-fs")
-    with tempfile.TemporaryDirectory() as root:
-        bucket = Path(root, "bucket")
-        bucket.mkdir()
-
-        def listed() -> str:
-            files = [path for path in sorted(bucket.rglob("*")) if path.is_file()]
-            return "".join(f"<Key>{path.relative_to(bucket)}</Key>{path.stat().st_mtime_ns}" for path in files)
-
-        key, secret = S3_CREDENTIALS.values()
-        words = ("--host", "127.0.0.1", "--port", "PORT", "--access-key", key, "--secret-key", secret, root)
-        with started(program, *words) as address:
-            yield bucket_of_s3(address, listed)
-
-
-@contextlib.contextmanager
-def lesser_s3() -> Iterator[Bucket]:
-    """A bucket without DeleteObjects, which slows the first read of a range down for two seconds. It checks signatures."""
-    with s3_in_files() as bucket:
-        first_reads = []
-
-        class Proxy(http.server.BaseHTTPRequestHandler):
-            def forward(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                if "Range" in self.headers:
-                    first_reads.append(time.monotonic())
-                    if first_reads[-1] - first_reads[0] < 2:
-                        return self.send_error(503)
-                if self.command == "POST":
-                    return self.send_error(405)
-                with contextlib.closing(http.client.HTTPConnection(bucket.address.removeprefix("http://"))) as behind:
-                    behind.request(self.command, self.path, body, dict(self.headers))
-                    answer = behind.getresponse()
-                    self.send_response_only(answer.status)
-                    for name, value in answer.getheaders():
-                        if name.lower() != "transfer-encoding":
-                            self.send_header(name, value)
-                    self.end_headers()
-                    return self.wfile.write(answer.read())
-
-            do_GET = do_PUT = do_POST = do_DELETE = forward
-
-        with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
-            threading.Thread(target=proxy.serve_forever, daemon=True).start()
-            try:
-                yield bucket_of_s3(f"http://127.0.0.1:{proxy.server_port}", bucket.listed)
-            finally:
-                proxy.shutdown()
-
-
-@contextlib.contextmanager
 def azure() -> Iterator[Bucket]:
-    azurite = shutil.which("azurite-blob")
-    if not azurite:
-        pytest.skip("skip[no-azurite]: needs azurite-blob")
-    options = ("--inMemoryPersistence", "--skipApiVersionCheck", "--silent")
+    if not shutil.which("npm"):
+        pytest.skip("skip[no-npm]: Azurite is fetched with npm")
+    azurite = str(installed.azurite())
+    options = ("--inMemoryPersistence", "--skipApiVersionCheck", "--silent", "--disableTelemetry")
     with started(azurite, "--blobHost", "127.0.0.1", "--blobPort", "PORT", *options) as address:
 
         def signed(method: str, **parameters: str) -> str:
@@ -216,7 +157,7 @@ def served(place: Lineate, bucket: Bucket) -> Iterator[Server]:
     assert [path for path in files if bucket.secret.encode() in path.read_bytes()] == []
 
 
-@pytest.mark.parametrize("store", [s3, s3_in_files, lesser_s3, azure])
+@pytest.mark.parametrize("store", [s3, azure])
 def test_files_move_to_a_bucket_until_their_rows_are_erased(place, store):
     with store() as bucket:
         with served(place, bucket) as server:

@@ -14,6 +14,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 from program import ROOT, Lineate, binary, environment
+from trained import check_example
 
 import lineate
 from lineate.inference import Transformer
@@ -264,9 +265,7 @@ def test_predictions_of_every_type_are_logged(store, monkeypatch):
 
 def test_the_example_with_fastapi_serves_the_example_model(tmp_path, monkeypatch):
     examples = ROOT / "examples/python"
-    variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=str(ROOT / "python"))
-    script = examples / "train_scikit_learn.py"
-    subprocess.run([sys.executable, script], cwd=tmp_path, env=variables, capture_output=True, check=True)
+    check_example(sys.executable, "scikit_learn", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("LINEATE_BIN", str(binary()))
     monkeypatch.syspath_prepend(examples)

@@ -1,16 +1,13 @@
-"""Training sets in the libraries that learn from them, and the examples. What is not installed is skipped."""
+"""Training sets as they are read, and the runs that use them. The heavy tests have the libraries that learn."""
 
 import hashlib
-import importlib.util
-import pickle
-import subprocess
 import sys
 
 import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pytest
-from program import ROOT, Lineate, binary, environment
+from program import Lineate
 
 import lineate
 from lineate import _wire
@@ -19,12 +16,6 @@ from lineate.training_set import _size_and_data
 START = pd.Timestamp("2024-01-01", tz="UTC")
 ROWS = 300_000
 TYPES = {"number": "int64", "maybe": "int64", "share": "float32", "flag": "bool", "place": "vector<float32,2>"}
-
-
-def needs(*libraries: str) -> None:
-    missing = [library for library in libraries if not importlib.util.find_spec(library)]
-    if missing:
-        pytest.skip(f"skip[no-training-library]: {', '.join(missing)} is not installed")
 
 
 @pytest.fixture(scope="module")
@@ -49,44 +40,6 @@ def test_a_missing_library_is_named_with_how_to_install_it(made, monkeypatch, me
     with pytest.raises(lineate.MissingLibraryError, match=f"`{method}` needs .*: pip install {library}$") as raised:
         getattr(made, method)()
     assert isinstance(raised.value, ImportError) and raised.value.name == library
-
-
-@pytest.mark.parametrize("workers", [0, 2])
-def test_a_data_loader_yields_every_row_once(made, workers):
-    needs("torch")
-    import torch
-
-    for shuffle in (False, True):
-        loader = made.to_torch(
-            columns=["row", "v__number", "v__maybe"], batch_size=50_000, shuffle=shuffle, num_workers=workers
-        )
-        batches = list(loader)
-        found = torch.cat([batch["row"] for batch in batches])
-        assert torch.equal(found.sort().values, torch.arange(ROWS))
-        assert shuffle != torch.equal(found, torch.arange(ROWS)) or workers
-        assert batches[0]["v__number"].dtype == torch.int64 and batches[0]["v__maybe"].dtype == torch.float64
-        odd = batches[0]["row"] % 2 == 1
-        assert batches[0]["v__maybe"][odd].eq(9).all() and batches[0]["v__maybe"][~odd].isnan().all()
-
-
-def test_a_data_loader_with_a_label_yields_matrices(made):
-    needs("torch")
-    import torch
-
-    features, label = next(iter(made.to_torch("row", batch_size=2)))
-    assert label.tolist() == [0, 1]
-    expected = torch.tensor([[7, float("nan"), 0.5, 1, 1, 2], [8, 9, 0.5, 1, 1, 2]])
-    assert torch.equal(features.nan_to_num(-1), expected.nan_to_num(-1)) and features.dtype == torch.float32
-    with pytest.raises(lineate.InvalidError, match="event_timestamp"):
-        made.to_torch(columns=["event_timestamp"])
-
-
-def test_a_hugging_face_dataset_is_mapped_into_memory(made):
-    needs("datasets")
-    dataset = made.to_huggingface(columns=["row", "v__maybe"])
-    assert len(dataset) == ROWS and dataset[1] == {"row": 1, "v__maybe": 9}
-    assert dataset[::100_000]["row"] == [0, 100_000, 200_000]
-    assert len(pickle.loads(pickle.dumps(dataset))) == ROWS
 
 
 def test_batches_need_little_memory(made):
@@ -146,19 +99,3 @@ def test_a_run_records_what_was_used_made_and_measured(opened, tmp_path):
     differences = str(opened.diff("model:m@v1", "model:m@v2"))
     assert "trees: 2 -> 3" in differences and "abc -> abd" in differences
     assert failed.node in str(opened.trace("model:m@v2")) and opened.verify()
-
-
-@pytest.mark.parametrize(
-    ("name", "library"),
-    [("scikit_learn", "sklearn"), ("xgboost", "xgboost"), ("lightgbm", "lightgbm"), ("pytorch", "torch")],
-)
-def test_an_example_trains_a_model_that_is_better_than_chance(tmp_path, name, library):
-    needs(library)
-    variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=str(ROOT / "python"))
-    script = ROOT / f"examples/python/train_{name}.py"
-    ended = subprocess.run([sys.executable, script], cwd=tmp_path, env=variables, capture_output=True, check=False)
-    printed = ended.stdout.decode()
-    assert ended.returncode == 0, printed + ended.stderr.decode()
-    words = next(line.split() for line in printed.splitlines() if line.startswith(("auc ", "loss ")))
-    assert float(words[1]) > 0.6 if words[0] == "auc" else float(words[1]) < 0.69
-    assert f"model:main/loyalty_{name}@v1" in printed and "pandas.DataFrame" in printed

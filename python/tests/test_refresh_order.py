@@ -2,14 +2,16 @@
 
 import random
 import re
+import shutil
 import subprocess
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 import lineate
+import mixed_before
 import pytest
 import refreshed_before
-from program import Lineate, serving
+from program import Lineate, binary, environment, serving
 from test_derived_views import CARD, SPENT, day, derived, eventually, on_command_line, paid, payments
 
 CARDS = list(range(12))
@@ -120,6 +122,55 @@ def test_refreshes_of_level_6_lose_their_tombstones_for_a_withdrawn_one(tmp_path
     program = Lineate(tmp_path)
     assert program.json("dataset", "verify", "s")["verified"]
     program.verified()
+
+
+def test_results_that_level_6_has_mixed_are_repaired(place):
+    subprocess.run(["tar", "-xf", mixed_before.ARCHIVE], cwd=place.directory, check=True)
+    # Which of its refreshes counts for a view on days 2, 3 and 4, in modes `known` and `event`.
+    counting = {
+        "withdrawn": ([0, 0, 2], [0, 0, 2]),
+        "then_earlier": ([2, 2, 0], [2, 2, 1]),
+        "then_later": ([0, 0, 2], [1, 1, 2]),
+        "intact": ([0, 2, 1], [0, 2, 1]),
+    }
+    with lineate.open(place.directory / "store") as store:
+
+        def wrong() -> set[str]:
+            return {
+                name
+                for name, of_modes in counting.items()
+                for mode, of_days in zip(("known", "event"), of_modes, strict=True)
+                for number, refresh in enumerate(of_days, 2)
+                if values(store, name, mixed_before.CARDS, at=day(number), mode=mode) != mixed_before.result(refresh)
+            }
+
+        assert wrong() == set(counting) - {"intact"}
+        with pytest.warns(UserWarning, match="corrected deletions") as said:
+            assert [one.view for one in store.refresh_outdated()] == ["reader@v1"]
+        assert wrong() == set()
+        assert not any("intact" in str(one.message) for one in said)
+        assert values(store, "reader", mixed_before.CARDS) == mixed_before.result(2)
+        last = last_load(store)
+        assert (store.refresh_outdated(), last_load(store)) == ([], last)
+    assert place.json("dataset", "verify", "then_earlier")["verified"]
+
+
+@pytest.mark.skipif(not shutil.which("faketime"), reason="skip[no-faketime]: faketime is not installed")
+def test_a_repetition_changes_no_answer_at_the_time_of_its_snapshot(place):
+    # While the clock is behind the log, as after a crash, the time of the store only moves with its commits.
+    file = place.write("p.yaml", "project: main\nentities: [{name: card, keys: [{name: card_id, type: int64}]}]")
+    ahead = ["faketime", "-m", "-f", "+4m", binary(), "--data-dir", "store", "apply", file]
+    subprocess.run(ahead, cwd=place.directory, env=environment(), check=True)
+    with lineate.open(place.directory / "store") as store:
+        view = derived("sums", SPENT.format("pay"))
+        store.apply(payments("pay"), view, lineate.Service("s", [view]), quiet=True)
+        store.push("pay", [paid(1, 1, 10)])
+        store.refresh("sums", at=day(3))
+        store.push("pay", [paid(1, 2, 5)])
+        before = store.get("s", {"card_id": 1}).as_of
+        assert store.get("s", {"card_id": 1}).as_of == before
+        store.refresh("sums", at=day(3), again=True)
+        assert (values(store, "s", at=before, mode="known"), values(store, "s")) == ([10], [15])
 
 
 def chain(store, name: str, sql: str = "2 * spent") -> None:

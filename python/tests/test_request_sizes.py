@@ -5,6 +5,7 @@ import re
 import resource
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
@@ -96,6 +97,7 @@ def test_definitions_are_counted_before_they_are_expanded(capped, definitions, w
         ("/lineate.v1.Catalog/Apply", '{"files": [%s]}', "{}", 5_000_000, "too many values"),
         ("/get-online-features", '{"feature_service": "s", "entities": {"id": [%s]}}', "1", 7_000_000, "too many"),
         ("/push", '{"feature_view_name": "v", "df": {"NAME": [%s]}}', "1", 60_000, "too many"),
+        ("/push", '{"feature_view_name": "v", "df": {"x": [%s]}}', "1", 70_000, "at most 65536"),
         ("/api/v1/lineage/batch", "[%s]", "1", 1_000_000, "1000000 events"),
     ],
 )
@@ -149,3 +151,26 @@ def test_a_lookup_does_not_repeat_long_rows(capped, service):
     assert post(capped, "/v1/push/texts", ROW | {"x": "x" * 400_000})[0] == 200
     request = {"feature_service": service, "entities": {"id": [1] * 10_000}}
     assert "too large" in post(capped, "/get-online-features", request)[1]
+
+
+def test_large_lookups_at_once_share_the_memory(limited):
+    """Alone, each takes 384 MiB until it is refused."""
+    assert post(limited, "/v1/push/texts", ROW | {"x": "x" * 400_000})[0] == 200
+    requests = [
+        ("/get-online-features", {"feature_service": "texts", "entities": {"id": [1] * 5_000}}),
+        ("/v1/lookup/texts", {"entities": [{"id": 1}] * 5_000}),
+    ]
+    with ThreadPoolExecutor(16) as threads:
+        answers = list(threads.map(lambda request: post(limited, *request), requests * 8))
+    assert [text for status, text in answers if status != 503 or not re.search("too large|retry later", text)] == []
+    assert peak_mib(limited) < 2048
+    assert "its rows take" in post(limited, *requests[0])[1], "the memory was released"
+    entities = json.loads(post(limited, "/v1/lookup/texts", {"entities": [{"id": 1}] * 3})[1])["entities"]
+    assert [entity["features"]["texts__x"]["value"] for entity in entities] == ["x" * 400_000] * 3
+
+
+def test_a_push_of_feast_can_have_millions_of_values(capped):
+    """Writing them takes long, so it is enough that the request gets as far as its view."""
+    columns = {f"c{number}": [1] * 65_000 for number in range(65)}
+    status, answer = post(capped, "/push", {"feature_view_name": "nowhere", "df": columns})
+    assert status == 404 and "nowhere" in answer

@@ -158,6 +158,20 @@ def test_regressions_over_large_numbers(check, name):
         "SELECT k, (SELECT count(*) FROM b WHERE b.k = a.k HAVING count(*) > 1) FROM a",
         "SELECT k FROM a GROUP BY k HAVING count(*) - 1 IN (SELECT count(*) FROM b WHERE b.k = a.k)",
         "SELECT k FROM c WHERE EXISTS (SELECT 1 FROM a FULL JOIN b USING (k) WHERE of_b + 1 = of_c)",
+        "SELECT k, count(*) FROM a RIGHT JOIN b USING (k) GROUP BY b.k",
+        "SELECT k + 1, count(*) FROM b NATURAL RIGHT JOIN a LEFT JOIN c USING (k) GROUP BY a.k",
+        "SELECT k, count(*) FROM a FULL JOIN b USING (k) GROUP BY a.k, b.k",
+        "SELECT k, (SELECT sum(n) FROM (SELECT n FROM t WHERE floor(i * 0.25) = a.k) AS s) FROM a",
+        "SELECT k, (SELECT count(*) FROM (SELECT DISTINCT g FROM t WHERE i % 7 = a.k) s JOIN b ON b.k = g) FROM a",
+        "SELECT k FROM a WHERE EXISTS (SELECT 1 FROM (SELECT g, count(*) FROM t WHERE i % 3 = a.k GROUP BY g) s)",
+        "SELECT k, (SELECT count(*) FROM t WHERE g + 1 = a.k AND g - 1 = a.k - 2) FROM a",
+        "SELECT k FROM a WHERE EXISTS (SELECT DISTINCT 1 FROM (SELECT * FROM b WHERE b.k = a.k LIMIT 1) AS s)",
+        "SELECT i FROM t WHERE odd IN (SELECT u.odd FROM t AS u WHERE u.odd > t.x)",
+        "SELECT i FROM t WHERE x >= ALL (SELECT DISTINCT u.x FROM t AS u WHERE u.x < t.n)",
+        "SELECT i FROM t WHERE EXISTS (SELECT 1 FROM t AS u WHERE u.odd = t.odd GROUP BY u.odd HAVING count(*) > 8)",
+        "SELECT k, (SELECT count(*) FROM b, b AS other WHERE b.k = a.k AND other.k = a.k) FROM a",
+        "SELECT k FROM a WHERE EXISTS (SELECT * FROM b JOIN c ON of_b < of_c WHERE c.k = a.k)",
+        "SELECT k FROM a WHERE k IN (SELECT b.k FROM b, c WHERE c.k = a.k + 2)",
         "SELECT k, m, rank() OVER (ORDER BY m) FROM a, LATERAL (SELECT count(*) AS m FROM b WHERE b.k = a.k) AS s",
     ],
 )
@@ -230,6 +244,38 @@ def test_what_would_be_wrong_is_refused(shared, statement, why):
 )
 def test_only_the_result_has_to_fit(shared, statement, value):
     assert shared.sql(statement).to_arrow()[0].to_pylist() == [value]
+
+
+@pytest.mark.parametrize(
+    ("name", "condition", "warning"),
+    [
+        ("confused", "g IN (SELECT a.g FROM t AS a, t AS b WHERE b.g = t.n)", "several columns named `g`"),
+        ("unmatched", "EXISTS (SELECT * FROM t a LEFT JOIN t b ON a.g = b.g WHERE b.g = t.n)", "several columns"),
+        ("merged", "g = (SELECT count(*) FROM t AS a WHERE a.g + 1 = t.g AND a.g - 1 = t.n)", "only one of them"),
+    ],
+)
+@pytest.mark.usefixtures("check")
+def test_a_derived_view_refuses_subqueries_that_it_would_get_wrong(shared, name, condition, warning):
+    view = f"{{name: {name}, entity: item, sql: 'SELECT i, n FROM t WHERE {condition}'}}"
+    with pytest.raises(lineate.InvalidError, match=warning):
+        shared.apply(f"project: main\nviews: [{view}]", quiet=True)
+
+
+@pytest.mark.parametrize(
+    ("name", "tables"),
+    [
+        ("joined", "t a JOIN t b ON a.i = b.i WHERE"),
+        ("by_name", "t a JOIN t b USING (i) WHERE"),
+        ("listed", "t a, t c, t b WHERE a.i = c.i AND c.i = b.i AND"),
+    ],
+)
+@pytest.mark.usefixtures("check")
+def test_a_derived_view_takes_subqueries_whose_columns_of_one_name_are_equal(shared, name, tables):
+    query = f"SELECT i, n FROM t WHERE EXISTS (SELECT * FROM {tables} b.i = t.g)"
+    shared.apply(f"project: main\nviews: [{{name: {name}, entity: item, sql: '{query}'}}]", quiet=True)
+    shared.refresh(name)
+    expected = shared.sql("SELECT i FROM t WHERE g IN (SELECT i FROM t) ORDER BY i").to_arrow().to_pylist()
+    assert shared.sql(f"SELECT i FROM {name} ORDER BY i").to_arrow().to_pylist() == expected != []
 
 
 def test_the_time_of_a_lookup_after_a_crash_is_not_in_the_future(tmp_path):

@@ -94,7 +94,7 @@ def _prediction(days_ago: int, customer: int) -> dict[str, Any]:
 
 
 def _earlier_results() -> list[dict[str, Any]]:
-    """What the monitors would have recorded in the last days. Any writer can add such rows, with any column."""
+    """What the monitors would have recorded in the last days. The server must run without `protect_records`."""
     chance, rows = random.Random(1), []
     watched = {"churn": ["sales__amount", "sales__items", "sales__town"], "idle": [HOSTILE]}
     for days_ago in range(1, EARLIER_WINDOWS + 1):

@@ -25,8 +25,8 @@ pub fn run(root: &Path, rounds: u32) -> Result<(), Error> {
     for round in 1..=rounds {
         let seed = (RandomState::new().hash_one(round) >> 32).to_string();
         println!("\n=== round {round} of {rounds}, seed {seed}");
-        let mut cargo = process::cargo(root);
-        cargo.args(["test", "--locked", "--workspace", "--"]).args(rust_filters(&tree)).env(RUST_SEED, &seed);
+        let mut cargo = programs::cargo(root, "test");
+        cargo.arg("--").args(rust_filters(&tree)).env(RUST_SEED, &seed);
         process::show(&mut cargo).inspect_err(|_| println!("again: {RUST_SEED}={seed} cargo xtask test"))?;
         let mut pytest = python::interpreter(root);
         pytest

@@ -60,8 +60,8 @@ impl Request {
         programs::build(root)?;
         let mut result = Ok(());
         for target in &self.targets {
-            let mut cargo = process::cargo(root);
-            cargo.args(["test", "--locked", "--quiet", "--workspace", "--tests", "--", "--nocapture"]);
+            let mut cargo = programs::cargo(root, "test");
+            cargo.args(["--quiet", "--tests", "--", "--nocapture"]);
             cargo.arg(format!("::fuzz_{target}")).envs(self.variables.iter().cloned());
             cargo.env(DIRECTORY, programs::target(root).join("fuzz"));
             // Each test program would say that it has no such test. Targets report on standard error.

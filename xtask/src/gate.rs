@@ -1,22 +1,21 @@
 //! The gate: its steps in order, and the table at its end.
 //!
-//! A new step is a row of [`STEPS`]. Cheap steps come first, so that most failures are told within seconds. In the whole gate, the
-//! steps that only compile run in the background.
+//! A new step is a row of [`STEPS`], and has a place in [`QUICK`] or [`REST`]. Cheap steps come first, so that most failures are told within
+//! seconds.
 
 use std::{
     collections::BTreeMap,
+    fs,
     path::{Path, PathBuf},
     process::Command,
-    sync::{
-        atomic::{AtomicBool, Ordering},
-        mpsc::channel,
-    },
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
 
 use crate::{
-    Error, background, layers, lint, long, packages, process, programs, python, skips, tidy, tree::Tree,
+    Error, layers, lint, long, packages, process, programs, python, rust_tests, skips, tidy, tiers::Tier,
+    tree::Tree, unify,
 };
 
 /// What a step may use.
@@ -24,7 +23,7 @@ use crate::{
 pub struct Context {
     /// The root of the checkout.
     pub root: PathBuf,
-    /// Whether `cargo nextest` runs the tests, doc tests beside it. It hides what passing tests print, and so the
+    /// Whether `cargo nextest` runs the step `test`. It hides what passing tests print, and so the
     /// skips they report.
     pub nextest: bool,
     /// What stands after `--`: passed on to the program a single step runs.
@@ -57,63 +56,86 @@ pub struct Step {
     pub name: &'static str,
     /// What it does, in a sentence.
     pub about: &'static str,
-    run: Work,
+    run: fn(&Context) -> Result<Outcome, Error>,
 }
 
-/// How a step runs.
-#[derive(Clone, Copy)]
-enum Work {
-    /// In its turn.
-    Here(fn(&Context) -> Result<Outcome, Error>),
-    /// As one command, which can run in the background.
-    Compile(fn(&Path) -> Command),
-    /// The same. In the background it has a target directory of its own, because tests run cargo too, and would wait for its lock.
-    Check(fn(&Path) -> Command),
-}
+/// Lanes that run beside each other. Each has the names of its steps, in order.
+pub type Stage<'a> = &'a [&'a [&'a str]];
+
+/// The README's test command. It installs nothing, and shares the build of the first command.
+pub const QUICK: &[Stage<'static>] = &[&[&["fmt", "tidy", "layers", "test-quick"]]];
+
+/// The other tests of CI. What waits for downloads or elections runs beside what keeps the cores busy.
+pub const REST: &[Stage<'static>] = &[
+    &[&["demo", "build"], &[INSTALL, "unify", "deny", "lint", "site"]],
+    &[&["python"], &["test-rest", "bench"]],
+];
+
+/// What `.ci/run` checks while it compiles, and `cargo xtask ci` afterwards.
+pub const LINTS: &[Stage<'static>] = &[&[&["clippy", "doc"]]];
+
+/// The step that changes the machine. It only runs if it is asked for.
+pub const INSTALL: &str = "packages";
 
 /// The arguments of cargo in the first command of the README.
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
 
 /// The steps, in order.
 pub const STEPS: &[Step] = &[
-    Step { name: "fmt", about: "rustfmt finds nothing to change", run: Work::Here(fmt) },
-    Step { name: "tidy", about: "the rules of xtask/src/tidy hold", run: Work::Here(tidy_step) },
+    Step { name: "fmt", about: "rustfmt finds nothing to change", run: fmt },
+    Step { name: "tidy", about: "the rules of xtask/src/tidy hold", run: tidy_step },
     Step {
         name: "layers",
         about: "crates import only what the table in xtask/src/layers.rs allows",
-        run: Work::Here(layers_step),
+        run: layers_step,
     },
     Step {
         name: "deny",
-        about: "licences, sources and advisories of dependencies (needs cargo-deny)",
-        run: Work::Here(deny),
+        about: "licences, bans and sources of dependencies; installs cargo-deny in target",
+        run: deny,
     },
-    Step { name: "build", about: "the programs and all Rust tests compile", run: Work::Compile(build) },
-    Step { name: "clippy", about: "clippy has no warning, tests included", run: Work::Check(clippy) },
-    Step { name: "doc", about: "the documentation builds without a warning", run: Work::Check(doc) },
-    Step { name: "demo", about: "the first command of the README works", run: Work::Compile(demo) },
+    Step {
+        name: "advisories",
+        about: "no dependency has a known flaw (needs the internet)",
+        run: advisories,
+    },
+    Step { name: "unify", about: "the tests reuse the dependencies of the first build", run: unify_step },
+    Step { name: "build", about: "the programs and all Rust tests compile", run: build },
+    Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
+    Step { name: "doc", about: "the documentation builds without a warning", run: doc },
+    Step { name: "demo", about: "the first command of the README works", run: demo },
     Step {
         name: "packages",
         about: "installs the system packages that tests need, where it may",
-        run: Work::Here(packages_step),
+        run: packages_step,
     },
     Step {
         name: "lint",
         about: "ruff, mypy and Biome find nothing in new Python and JavaScript",
-        run: Work::Here(lint_step),
+        run: lint_step,
     },
     Step {
         name: "site",
         about: "the manual builds into target/site without a warning (needs python3)",
-        run: Work::Here(site),
+        run: site,
     },
-    Step { name: "test", about: "the Rust tests, except the long ones", run: Work::Here(test) },
+    Step { name: "test", about: "the Rust tests, except the long ones", run: test },
+    Step {
+        name: "test-quick",
+        about: "the Rust tests that need only the first build",
+        run: |context| tests_of(context, &[Tier::Quick]),
+    },
+    Step {
+        name: "test-rest",
+        about: "the Rust tests of SQL, the command line and real clusters",
+        run: |context| tests_of(context, &[Tier::Rest]),
+    },
     Step {
         name: "python",
         about: "the Python tests, except the long ones, in .venv (needs python3)",
-        run: Work::Here(python_step),
+        run: python_step,
     },
-    Step { name: "bench", about: "every benchmark works, tried once and tiny", run: Work::Here(bench) },
+    Step { name: "bench", about: "every benchmark works, tried once and tiny", run: bench },
 ];
 
 /// The step of this name.
@@ -123,79 +145,47 @@ pub fn step(name: &str) -> Option<&'static Step> {
 
 /// Runs steps in order, stopping at the first failure unless told to go on; true if none failed.
 pub fn run(context: &Context, steps: &[&Step], keep_going: bool) -> bool {
+    let names: Vec<_> = steps.iter().map(|step| step.name).collect();
+    run_stages(context, &[&[&names]], steps, keep_going)
+}
+
+/// The steps that stages name.
+pub fn steps_of(stages: &[Stage<'_>]) -> Vec<&'static Step> {
+    stages.concat().concat().into_iter().filter_map(step).collect()
+}
+
+/// Like [`run`], with each step at its place in the stages. After a failure, steps that are running still end.
+pub fn run_stages(context: &Context, stages: &[Stage<'_>], steps: &[&Step], keep_going: bool) -> bool {
     let start = Instant::now();
     let listed = Tree::read(&context.root).map(|tree| skips::listed(&tree)).unwrap_or_default();
     let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    let has_failed = AtomicBool::new(false);
+    let run_step = |step: &&Step| {
+        println!("\n=== {}: {}", step.name, step.about);
+        let started = Instant::now();
+        let outcome = (step.run)(context).unwrap_or_else(|error| Outcome::Failed { reason: explain(&error) });
+        let (outcome, took) = (judge(outcome, &listed, is_ci), started.elapsed());
+        println!("--- {}: {} in {}", step.name, outcome.word(), seconds(took));
+        has_failed.fetch_or(matches!(outcome, Outcome::Failed { .. }), Ordering::Relaxed);
+        (step.name, outcome, took)
+    };
+    let run_lane = |lane: &[&str]| -> Vec<_> {
+        let chosen = lane.iter().filter_map(|name| steps.iter().find(|step| step.name == *name));
+        chosen.take_while(|_| keep_going || !has_failed.load(Ordering::Relaxed)).map(run_step).collect()
+    };
     let mut ended = Vec::new();
-    // Returns whether the gate goes on.
-    let mut finish = |name: &'static str, result: Result<Outcome, Error>, took: Duration| {
-        let outcome = result.unwrap_or_else(|error| Outcome::Failed { reason: explain(&error) });
-        let outcome = judge(outcome, &listed, is_ci);
-        println!("--- {name}: {} in {}", outcome.word(), seconds(took));
-        let has_failed = matches!(outcome, Outcome::Failed { .. });
-        ended.push((name, outcome, took));
-        keep_going || !has_failed
-    };
-    let of_background = |step: background::Ended| {
-        println!("\n=== {}, in the background\n{}", step.name, step.output.trim_end());
-        (step.name, step.result.map(|()| found(0)), step.took)
-    };
-    let is_whole = steps.len() == STEPS.len();
-    let (stop, (sender, receiver)) = (&AtomicBool::new(false), channel());
-    thread::scope(|scope| {
-        let mut sender = Some(sender);
-        let mut goes_on = true;
-        for step in steps {
-            if is_whole && !matches!(step.run, Work::Here(_)) {
-                if let Some(sender) = sender.take() {
-                    let commands =
-                        steps.iter().filter_map(|step| step.in_background(&context.root)).collect();
-                    scope.spawn(move || background::run(commands, stop, &sender));
-                }
-                continue;
-            }
-            println!("\n=== {}: {}", step.name, step.about);
-            let started = Instant::now();
-            goes_on = finish(step.name, step.run_here(context), started.elapsed())
-                && receiver
-                    .try_iter()
-                    .map(of_background)
-                    .all(|(name, result, took)| finish(name, result, took));
-            if !goes_on {
-                break;
-            }
-        }
-        drop(sender);
-        if goes_on {
-            receiver.iter().map(of_background).all(|(name, result, took)| finish(name, result, took));
-        }
-        stop.store(true, Ordering::Relaxed);
-    });
+    for lanes in stages {
+        thread::scope(|scope| {
+            let running: Vec<_> = lanes.iter().map(|lane| scope.spawn(|| run_lane(lane))).collect();
+            // The steps of a lane that panics count as not run, which fails the gate.
+            ended.extend(running.into_iter().flat_map(|lane| lane.join().unwrap_or_default()));
+        });
+    }
+    if steps.iter().any(|step| step.name == "demo") {
+        // It would be outdated in a later run.
+        let _ = fs::remove_file(programs::first_build(&context.root));
+    }
     summarize(steps, &ended, start.elapsed())
-}
-
-impl Step {
-    fn run_here(&self, context: &Context) -> Result<Outcome, Error> {
-        match self.run {
-            Work::Here(run) => run(context),
-            Work::Compile(command) | Work::Check(command) => {
-                let finished = process::show(command(&context.root).args(&context.arguments))?;
-                Ok(Outcome::Passed { skips: finished.skips })
-            }
-        }
-    }
-
-    fn in_background(&self, root: &Path) -> Option<(&'static str, Command)> {
-        match self.run {
-            Work::Here(_) => None,
-            Work::Compile(command) => Some((self.name, command(root))),
-            Work::Check(command) => {
-                let mut command = command(root);
-                command.env("CARGO_TARGET_DIR", programs::target(root).join("checks"));
-                Some((self.name, command))
-            }
-        }
-    }
 }
 
 /// A skip with an unknown id, or without one, is a failure, and so is one that CI must not have.
@@ -217,12 +207,12 @@ fn judge(outcome: Outcome, listed: &BTreeMap<String, bool>, is_ci: bool) -> Outc
 }
 
 fn summarize(steps: &[&Step], ended: &[(&str, Outcome, Duration)], took: Duration) -> bool {
-    println!("\n{:<8} {:<8} {:>8}", "step", "result", "seconds");
+    println!("\n{:<10} {:<8} {:>8}", "step", "result", "seconds");
     for (name, outcome, took) in ended {
-        println!("{name:<8} {:<8} {:>8.1}", outcome.word(), took.as_secs_f64());
+        println!("{name:<10} {:<8} {:>8.1}", outcome.word(), took.as_secs_f64());
     }
     for step in steps.iter().filter(|step| ended.iter().all(|(name, ..)| *name != step.name)) {
-        println!("{:<8} {:<8}", step.name, "not run");
+        println!("{:<10} {:<8}", step.name, "not run");
     }
     for (name, outcome, _) in ended {
         match outcome {
@@ -277,40 +267,51 @@ fn layers_step(context: &Context) -> Result<Outcome, Error> {
     Ok(found(breaches.len()))
 }
 
-fn deny(context: &Context) -> Result<Outcome, Error> {
-    if !process::works(&context.root, "cargo-deny", &["--version"]) {
-        let reason = "skip[no-cargo-deny]: cargo-deny is not installed".to_owned();
-        return Ok(Outcome::Skipped { reason });
+fn unify_step(context: &Context) -> Result<Outcome, Error> {
+    let breaches = unify::check(&context.root)?;
+    for breach in &breaches {
+        println!("{breach}");
     }
-    cargo(context, &["deny", "--locked", "check"])
+    Ok(found(breaches.len()))
 }
 
-fn build(root: &Path) -> Command {
-    cargo_with(root, "test --locked --workspace --no-run")
+fn deny(context: &Context) -> Result<Outcome, Error> {
+    cargo_deny(context, &["licenses", "bans", "sources"])
 }
 
-fn clippy(root: &Path) -> Command {
-    cargo_with(root, "clippy --locked --workspace --all-targets -- -D warnings")
+fn advisories(context: &Context) -> Result<Outcome, Error> {
+    cargo_deny(context, &["advisories"])
 }
 
-fn doc(root: &Path) -> Command {
-    let mut command = cargo_with(root, "doc --locked --workspace --no-deps");
-    command.env("RUSTDOCFLAGS", "-D warnings");
-    command
+fn cargo_deny(context: &Context, checks: &[&str]) -> Result<Outcome, Error> {
+    let mut deny = process::in_directory(&context.root, packages::cargo_deny(&context.root)?);
+    show(context, deny.args(["--locked", "check"]).args(checks))
 }
 
-/// Only this step compiles the program without its default features.
-fn demo(root: &Path) -> Command {
-    let mut command = cargo_with(root, FIRST_COMMAND);
+fn build(context: &Context) -> Result<Outcome, Error> {
+    show(context, programs::cargo(&context.root, "build").args(programs::ALL_TARGETS))
+}
+
+fn clippy(context: &Context) -> Result<Outcome, Error> {
+    show(context, programs::cargo(&context.root, "clippy").args(["--all-targets", "--", "-D", "warnings"]))
+}
+
+fn doc(context: &Context) -> Result<Outcome, Error> {
+    show(context, programs::cargo(&context.root, "doc").arg("--no-deps").env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Also keeps the program, for the test of the README's examples.
+fn demo(context: &Context) -> Result<Outcome, Error> {
+    let root = &context.root;
     // The demo keeps its store.
-    command.env("TMPDIR", programs::target(root));
-    command
-}
-
-fn cargo_with(root: &Path, arguments: &str) -> Command {
-    let mut command = process::cargo(root);
-    command.args(arguments.split(' '));
-    command
+    let outcome = show(
+        context,
+        process::cargo(root).args(FIRST_COMMAND.split(' ')).env("TMPDIR", programs::target(root)),
+    )?;
+    let path = programs::first_build(root);
+    let made = path.parent().map_or(Ok(()), fs::create_dir_all);
+    let copied = made.and_then(|()| fs::copy(programs::directory(root).join("lineate"), &path));
+    copied.map(|_| outcome).map_err(|source| Error::File { path, source })
 }
 
 fn packages_step(context: &Context) -> Result<Outcome, Error> {
@@ -347,22 +348,37 @@ fn lint_step(context: &Context) -> Result<Outcome, Error> {
 }
 
 fn test(context: &Context) -> Result<Outcome, Error> {
-    // Arguments may name packages, which cargo overlooks beside `--workspace`.
-    let all: &[&str] = if context.arguments.is_empty() { &["--workspace"] } else { &[] };
-    let run = |words: &[&str]| {
-        let mut command = process::cargo(&context.root);
-        command.args(words).arg("--locked").args(all).args(&context.arguments);
-        if context.arguments.is_empty() {
-            command.args(long::rust_without());
-        }
-        process::show(&mut command)
-    };
-    if !context.nextest {
-        return run(&["test"]).map(|finished| Outcome::Passed { skips: finished.skips });
+    if context.arguments.is_empty() && !context.nextest {
+        return tests_of(context, &[Tier::Quick, Tier::Rest]);
     }
-    let mut finished = run(&["nextest", "run", "--no-fail-fast"])?;
-    finished.skips.extend(run(&["test", "--doc"])?.skips);
-    Ok(Outcome::Passed { skips: finished.skips })
+    let mut command = process::cargo(&context.root);
+    match context.nextest {
+        true => command.args([
+            "nextest",
+            "run",
+            "--no-fail-fast",
+            "--locked",
+            "--cargo-profile",
+            programs::PROFILE,
+        ]),
+        false => command.args(["test", "--locked", "--profile", programs::PROFILE]),
+    };
+    // Arguments may name packages, which cargo overlooks beside `--workspace`.
+    match context.arguments.iter().any(|word| word.starts_with("-p") || word.starts_with("--package")) {
+        true => command.args(["--package", "lineate-unify"]),
+        false => command.args(programs::WORKSPACE),
+    };
+    if context.arguments.is_empty() {
+        command.args(long::rust_without());
+    }
+    show(context, &mut command)
+}
+
+fn tests_of(context: &Context, tiers: &[Tier]) -> Result<Outcome, Error> {
+    if !context.arguments.is_empty() {
+        return Ok(Outcome::Failed { reason: "choose tests with `cargo xtask test -- NAME`".into() });
+    }
+    rust_tests::run(&context.root, tiers).map(|finished| Outcome::Passed { skips: finished.skips })
 }
 
 fn site(context: &Context) -> Result<Outcome, Error> {
@@ -395,7 +411,11 @@ fn bench(context: &Context) -> Result<Outcome, Error> {
 }
 
 fn cargo(context: &Context, arguments: &[&str]) -> Result<Outcome, Error> {
-    let finished = process::show(process::cargo(&context.root).args(arguments).args(&context.arguments))?;
+    show(context, process::cargo(&context.root).args(arguments))
+}
+
+fn show(context: &Context, command: &mut Command) -> Result<Outcome, Error> {
+    let finished = process::show(command.args(&context.arguments))?;
     Ok(Outcome::Passed { skips: finished.skips })
 }
 
@@ -449,6 +469,26 @@ mod tests {
     fn the_demo_is_the_first_command_of_the_readme() {
         let first = include_str!("../../README.md").lines().find_map(|line| line.strip_prefix("$ cargo "));
         assert_eq!(first.and_then(|line| line.split('#').next()).map(str::trim_end), Some(FIRST_COMMAND));
+    }
+
+    #[test]
+    fn ci_runs_each_step_once() {
+        let mut planned = [QUICK, REST, LINTS].concat().concat().concat();
+        planned.extend(["advisories", "test"]);
+        let mut names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
+        planned.sort_unstable();
+        names.sort_unstable();
+        assert_eq!(planned, names);
+    }
+
+    #[test]
+    fn a_failure_in_any_lane_fails_the_gate() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let good = Step { name: "good", about: "", run: |_| Ok(found(0)) };
+        let bad = Step { name: "bad", about: "", run: |_| Ok(found(1)) };
+        let run = |steps| run_stages(&directory.path().into(), &[&[&["good"], &["bad"]]], steps, true);
+        let steps = [&good, &bad];
+        assert!(run(&steps[..1]) && !run(&steps));
     }
 
     #[test]

@@ -21,6 +21,8 @@ struct Layer {
 const LAYERS: &[Layer] = &[
     Layer { name: "types", may_import: &[] },
     Layer { name: "os", may_import: &[] },
+    Layer { name: "unify", may_import: &[] },
+    Layer { name: "protobuf-build", may_import: &[] },
     Layer { name: "storage", may_import: &["types", "os"] },
     Layer { name: "ledger", may_import: &["types"] },
     Layer { name: "segment", may_import: &["types", "storage"] },
@@ -157,6 +159,7 @@ const LAYERS: &[Layer] = &[
             "server",
             "client",
             "query",
+            "unify",
         ],
     },
     Layer {
@@ -170,7 +173,7 @@ const HOMES: &[(&str, &[&str])] = &[
     ("rustix", &["os"]),
     ("sled", &["storage"]),
     ("raft", &["consensus"]),
-    ("protobuf", &["consensus"]),
+    ("protobuf", &["consensus", "protobuf-build"]),
     ("slog", &["consensus"]),
     ("datafusion", &["query"]),
     ("datafusion-distributed", &["query"]),
@@ -216,7 +219,8 @@ fn breaches(crates: &[String], imports: &[Import]) -> Vec<String> {
                 found.push(format!("`{from}` imports `{to}`, and may import only [{}]", allowed.join(", ")));
             }
         }
-        let home = HOMES.iter().find(|(foreign, _)| foreign == package);
+        // `unify` only enables features.
+        let home = HOMES.iter().find(|(foreign, _)| foreign == package && from != "unify");
         if let Some((foreign, homes)) = home.filter(|(_, homes)| !homes.contains(&from.as_str())) {
             found.push(format!("`{from}` imports `{foreign}`, whose home is [{}]", homes.join(", ")));
         }

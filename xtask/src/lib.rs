@@ -12,7 +12,6 @@
 
 #![expect(clippy::print_stdout, reason = "a task runner speaks on stdout")]
 
-mod background;
 pub mod explore;
 pub mod fuzz;
 pub mod gate;
@@ -25,10 +24,13 @@ pub mod picture;
 pub mod process;
 pub mod programs;
 pub mod python;
+mod rust_tests;
 pub mod screenshot;
 pub mod skips;
 pub mod tidy;
+mod tiers;
 pub mod tree;
+mod unify;
 pub mod wheel;
 
 use std::{io, path::PathBuf};
@@ -62,6 +64,12 @@ pub enum Error {
         program: String,
         /// How it ended.
         status: String,
+    },
+    /// Rust tests failed.
+    #[error("repeat each with `cargo xtask test -- NAME`:\n  {}", failed.join("\n  "))]
+    Tests {
+        /// The package and the name of each.
+        failed: Vec<String>,
     },
     /// A program printed something else than expected.
     #[error("`{program}` printed something unexpected: {why}")]

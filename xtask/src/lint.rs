@@ -2,7 +2,10 @@
 //!
 //! The Python package is the exception: mypy checks all of it. Tests are linted, but need no types.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use crate::{Error, process, python, tree::Tree};
 
@@ -62,14 +65,18 @@ pub fn ruff(root: &Path, files: &[String]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks the types of Python files strictly. Each is checked alone, because scripts in different folders can have the same name.
+/// Checks the types of Python files strictly. Each folder is checked alone, because scripts in different folders can have the same name.
 ///
 /// # Errors
 /// mypy finds something, or cannot run.
 pub fn mypy(root: &Path, files: &[String]) -> Result<(), Error> {
+    let mut folders: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for file in files {
+        folders.entry(Path::new(file).parent()).or_default().push(file);
+    }
+    for folder in folders.values() {
         let check = ["-m", "mypy", "--config-file", "python/pyproject.toml", "--follow-imports", "silent"];
-        process::show(python::interpreter(root).env("MYPYPATH", "python").args(check).arg(file))?;
+        process::show(python::interpreter(root).env("MYPYPATH", "python").args(check).args(folder))?;
     }
     Ok(())
 }

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use crate::{Error, process, programs, python};
+use crate::{Error, python, rust_tests, tiers::Tier};
 
 /// The names of Rust tests.
-const RUST: &[&str] = &[
-    "a_backup_has_the_rows_of_the_store_after_a_failover_and_a_recovery",
+pub(crate) const RUST: &[&str] = &[
     "a_cluster_loses_nothing_when_it_is_broken_from_outside",
     "a_cluster_loses_nothing_when_it_is_operated",
     "a_cluster_loses_nothing_when_its_nodes_lose_each_other",
@@ -14,13 +13,11 @@ const RUST: &[&str] = &[
     "a_damaged_file_is_replaced_and_a_state_that_differs_is_found",
     "a_node_that_gets_a_checkpoint_while_it_stops_ends_well",
     "a_node_that_is_left_alone_still_answers_lookups_that_may_be_old",
-    "a_node_that_lost_its_disk_is_refused_and_then_replaced",
-    "a_server_without_power_loses_nothing_acknowledged_and_doubles_nothing",
     "a_trial_cluster_starts_without_a_node_that_lost_its_disk",
     "all_nodes_are_restarted_in_turn_without_a_failed_request",
     "damage_in_a_ledger_file_is_named_until_the_file_is_back",
+    "flights_training_set_does_not_depend_on_the_loads",
     "lookups_go_to_the_leader_once_it_is_known_and_to_others_when_it_dies",
-    "nodes_are_upgraded_in_turn_while_clients_work",
     "one_two_and_three_nodes_make_the_same_set_and_resume_after_a_kill",
     "the_tasks_of_a_worker_that_dies_are_run_again",
     "three_of_four_nodes_have_each_entity_in_memory_and_all_of_them_find_it",
@@ -33,11 +30,10 @@ const PYTHON: &[&str] = &[
     "test_marquez_pages_list_events_behind_many_later_ones",
     "test_no_node_of_a_cluster_keeps_a_prediction_or_a_query",
     "test_only_one_of_two_copies_of_a_store_changes_its_bucket",
-    "test_random_conditions_have_the_answers_of_duckdb",
     "test_random_subqueries_have_the_answers_of_duckdb",
 ];
 
-/// The arguments of `cargo test` or nextest that leave them out.
+/// The arguments of nextest that leave them out.
 pub(crate) fn rust_without() -> impl Iterator<Item = &'static str> {
     ["--"].into_iter().chain(RUST.iter().flat_map(|name| ["--skip", name]))
 }
@@ -52,11 +48,8 @@ pub(crate) fn python_without() -> [String; 2] {
 /// # Errors
 /// One fails.
 pub fn run(root: &Path) -> Result<(), Error> {
-    programs::build(root)?;
     python::prepare(root)?;
-    let mut cargo = process::cargo(root);
-    cargo.args(["test", "--locked", "--workspace", "--tests", "--no-fail-fast", "--"]).args(RUST);
-    let in_rust = process::show(&mut cargo);
+    let in_rust = rust_tests::run(root, &[Tier::Long]);
     let in_python = python::test(root, &["-k".to_owned(), PYTHON.join(" or ")]);
     in_rust.and(in_python).map(drop)
 }

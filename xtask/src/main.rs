@@ -9,9 +9,17 @@ use std::{
 
 use xtask::{
     explore, fuzz,
-    gate::{self, Context, STEPS, Step},
+    gate::{self, Context, STEPS, Stage, Step},
     heavy, long, picture, programs, python, screenshot, tidy, tree, wheel,
 };
+
+/// What `quick` says at its end.
+const LEFT_OUT: &str = "\
+This left out:
+  SQL, Python, benchmarks, slow property tests, and most tests of commands and clusters   cargo xtask rest --install
+  clippy and rustdoc                                                                      cargo xtask clippy doc
+  the slowest faults in clusters                                                          cargo xtask long
+  Spark, JDBC and other large tools                                                       cargo xtask heavy";
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -32,10 +40,16 @@ fn main() -> ExitCode {
             println!("{}", help());
             ExitCode::SUCCESS
         }
-        Ok(Request::Run { context, steps, keep_going }) => match gate::run(&context, &steps, keep_going) {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::from(1),
-        },
+        Ok(Request::Run { context, stages, steps, keep_going }) => {
+            let passed = match stages.is_empty() {
+                true => gate::run(&context, &steps, keep_going),
+                false => gate::run_stages(&context, &stages, &steps, keep_going),
+            };
+            if stages == gate::QUICK {
+                println!("\n{LEFT_OUT}");
+            }
+            ExitCode::from(u8::from(!passed))
+        }
         Err(why) => {
             eprintln!("{why}\n`cargo xtask --help` lists the commands");
             ExitCode::from(2)
@@ -110,26 +124,23 @@ fn run_fuzz(arguments: &[String]) -> ExitCode {
 
 /// Builds the wheel.
 fn pack(arguments: &[String]) -> ExitCode {
-    let directory = match arguments {
-        [option, directory] if option == "--out" => directory,
+    let built = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["--out", directory] => wheel::build(&tree::root(), Path::new(directory)),
+        ["--quick", "--out", directory] | ["--out", directory, "--quick"] => {
+            wheel::build_quick(&tree::root(), Path::new(directory))
+        }
         _ => {
-            eprintln!("write `cargo xtask wheel --out DIR`");
+            eprintln!("write `cargo xtask wheel [--quick] --out DIR`");
             return ExitCode::from(2);
         }
     };
-    match wheel::build(&tree::root(), Path::new(directory)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{}", gate::explain(&error));
-            ExitCode::FAILURE
-        }
-    }
+    exit_code(built)
 }
 
 /// What the command line asks for.
 enum Request {
     Help,
-    Run { context: Context, steps: Vec<&'static Step>, keep_going: bool },
+    Run { context: Context, stages: Vec<Stage<'static>>, steps: Vec<&'static Step>, keep_going: bool },
 }
 
 impl Request {
@@ -141,11 +152,15 @@ impl Request {
         let mut context = Context { root: tree::root(), nextest: false, arguments: passed_on.to_vec() };
         let mut steps: Vec<&'static Step> = Vec::new();
         let mut keep_going = false;
-        let mut whole_gate = false;
+        let mut install = false;
+        let mut stages = Vec::new();
         for word in own {
             match word.as_str() {
                 "help" | "-h" | "--help" => return Ok(Self::Help),
-                "ci" => whole_gate = true,
+                "ci" => stages.extend([gate::QUICK, gate::REST, gate::LINTS].concat()),
+                "quick" => stages.extend(gate::QUICK),
+                "rest" => stages.extend(gate::REST),
+                "--install" => install = true,
                 "--keep-going" => keep_going = true,
                 "--nextest" => context.nextest = true,
                 name => {
@@ -155,28 +170,35 @@ impl Request {
                 }
             }
         }
-        match (whole_gate, steps.is_empty()) {
-            (true, false) => return Err("`ci` runs every step; name it alone".into()),
-            (true, true) => steps = STEPS.iter().collect(),
+        match (!stages.is_empty(), steps.is_empty()) {
+            (true, false) => {
+                return Err("`ci`, `quick` and `rest` choose their steps; name no step beside them".into());
+            }
+            (true, true) => {
+                steps = gate::steps_of(&stages);
+                steps.retain(|step| install || step.name != gate::INSTALL);
+            }
             (false, true) => return Ok(Self::Help),
             (false, false) => {}
         }
         if !context.arguments.is_empty() && steps.len() != 1 {
             return Err("what stands after `--` goes to one step; name exactly one".into());
         }
-        Ok(Self::Run { context, steps, keep_going })
+        Ok(Self::Run { context, stages, steps, keep_going })
     }
 }
 
 fn help() -> String {
-    let steps: String = STEPS.iter().map(|step| format!("  {:<9} {}\n", step.name, step.about)).collect();
+    let steps: String = STEPS.iter().map(|step| format!("  {:<11} {}\n", step.name, step.about)).collect();
     let rules: String =
         tidy::RULES.iter().map(|rule| format!("  {:<11} {}\n", rule.name, rule.asks)).collect();
     format!(
         "\
 The tasks of this repository.
 
-  cargo xtask ci [--keep-going] [--nextest]     the whole gate: every step below, in order
+  cargo xtask quick                             the tests that need only Rust and a C compiler; it installs nothing
+  cargo xtask rest [--install]                  the other tests of CI: SQL, the command line, real clusters, Python
+  cargo xtask ci [--install]                    the whole gate: both of these, then clippy and rustdoc
   cargo xtask STEP...  [-- ARGUMENTS]           some steps; ARGUMENTS go to the program of a single step
   cargo xtask long                              the tests that take too long for the gate, chiefly of clusters
   cargo xtask heavy [-k WORD]                   run the examples for other tools; compare figures with theirs; replay real data
@@ -186,16 +208,17 @@ The tasks of this repository.
   cargo xtask docs                              generate the schemas, docs/reference and the output of examples
   cargo xtask demo-picture [LINEATE]            draw docs/demo.svg from what the demo prints
   cargo xtask console-picture [LINEATE]         take docs/console.png of the demo's model, with Chromium
-  cargo xtask wheel --out DIR                   pack the program and the Python package for `pip install`
+  cargo xtask wheel [--quick] --out DIR         pack the program and the Python package for `pip install`
 
-Steps, cheapest first; the gate stops at the first that fails unless told to keep going. `ci` runs build, clippy,
-doc and demo at low priority beside the later ones:
+Steps; the gate starts no more after one has failed:
 {steps}
 Rules of `tidy`:
 {rules}
 Options:
   --keep-going  run the steps after a failed one too
-  --nextest     run the tests with cargo-nextest, doc tests beside it; skips of tests are then not listed
+  --install     install the system packages that tests need (as root on Debian); without them, these tests are skipped
+  --quick       pack the first build, without SQL and optimisation
+  --nextest     run the step `test` with cargo-nextest; skips of tests are then not listed
 
 Examples:
   cargo xtask fmt tidy layers                   what to run before a commit

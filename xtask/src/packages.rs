@@ -1,10 +1,10 @@
 //! The system packages that tests need: servers and tools of others, to test and measure against.
 //!
-//! Nothing fails here. A test whose program is missing reports a skip, and `docs/testing.md` says where that is allowed.
+//! [`install`] never fails. A test whose program is missing reports a skip, and `docs/testing.md` says where that is allowed.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::{process, python};
+use crate::{Error, process, programs, python};
 
 /// A Debian package, and a command that works where it is installed.
 struct Package {
@@ -25,6 +25,11 @@ const PACKAGES: &[Package] = &[
     Package { name: "npm", program: "npm", arguments: &["--version"] },
     Package { name: "postgresql", program: "sh", arguments: &["-c", HAS_POSTGRESQL] },
     Package { name: "prometheus", program: "promtool", arguments: &["--version"] },
+    Package {
+        name: "prometheus-alertmanager",
+        program: "prometheus-alertmanager",
+        arguments: &["--version"],
+    },
     Package { name: "python3-venv", program: "python3", arguments: python::IS_USABLE },
     Package { name: "redis-server", program: "redis-server", arguments: &["--version"] },
     Package { name: "systemd", program: "systemd-analyze", arguments: &["--version"] },
@@ -44,8 +49,12 @@ pub fn install(root: &Path) {
     let missing = missing(root);
     if missing.is_empty() {
         println!("all of them are there");
-    } else if process::works(root, "sh", &["-c", MAY_INSTALL]) {
-        for arguments in [vec!["update", "--quiet"], [INSTALL, &missing].concat()] {
+        return;
+    }
+    if process::works(root, "sh", &["-c", MAY_INSTALL]) {
+        for arguments in
+            [vec!["update", "--quiet", "-o", "Acquire::Languages=none"], [INSTALL, &missing].concat()]
+        {
             let mut apt = process::in_directory(root, "apt-get");
             // A test starts its own servers: Debian would start one as soon as it is installed.
             apt.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").env("RUNLEVEL", "1");
@@ -59,7 +68,36 @@ pub fn install(root: &Path) {
     }
 }
 
-const INSTALL: &[&str] = &["install", "--quiet", "--yes", "--no-install-recommends"];
+/// Returns `cargo-deny`. If it is not on the `PATH`, it is installed in the target directory: from conda-forge if micromamba is there,
+/// or else from its source.
+///
+/// # Errors
+/// It cannot be installed.
+pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf, Error> {
+    const NAME: &str = "cargo-deny";
+    const VERSION: &str = "0.19.0";
+    if process::works(root, NAME, &["--version"]) {
+        return Ok(NAME.into());
+    }
+    let directory = programs::target(root).join(format!("tools/{NAME}-{VERSION}"));
+    let program = directory.join("bin").join(NAME);
+    if program.exists() {
+        return Ok(program);
+    }
+    if process::works(root, "micromamba", &["--version"]) {
+        let mut micromamba = process::in_directory(root, "micromamba");
+        micromamba.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
+        process::show(micromamba.arg("--prefix").arg(directory).arg(format!("{NAME}=={VERSION}")))?;
+    } else {
+        let install = ["install", "--locked", "--debug", NAME, "--version", VERSION, "--root"];
+        process::show(process::cargo(root).args(install).arg(directory))?;
+    }
+    Ok(program)
+}
+
+/// Without `--force-unsafe-io`, dpkg syncs every file.
+const INSTALL: &[&str] =
+    &["install", "--quiet", "--yes", "--no-install-recommends", "-o", "Dpkg::Options::=--force-unsafe-io"];
 
 fn missing(root: &Path) -> Vec<&'static str> {
     let missing = PACKAGES.iter().filter(|package| !process::works(root, package.program, package.arguments));

@@ -54,8 +54,12 @@ pub fn works(root: &Path, program: &str, arguments: &[&str]) -> bool {
 /// # Errors
 /// When it does not start, fails, or prints something that is not UTF-8.
 pub fn capture(root: &Path, program: &str, arguments: &[&str]) -> Result<String, Error> {
-    let mut command = in_directory(root, program);
-    let line = command_line(command.args(arguments));
+    output(in_directory(root, program).args(arguments))
+}
+
+/// Like [`capture`], for a prepared command.
+pub(crate) fn output(command: &mut Command) -> Result<String, Error> {
+    let line = command_line(command);
     let output = command
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

@@ -11,13 +11,54 @@ use crate::{Error, process};
 /// Names `lineate` to the programs that run it.
 pub const PROGRAM: &str = "LINEATE_BIN";
 
-/// Builds all programs, with the tests, and returns their directory. For fewer packages cargo chooses fewer features of
-/// what they depend on, and builds all of it again.
+/// Selects all packages but the one that is only a build dependency, whose features would change those of the others.
+pub(crate) const WORKSPACE: &[&str] = &["--workspace", "--exclude", "protobuf-build"];
+/// Selects everything that has source.
+pub(crate) const ALL_TARGETS: [&str; 3] = ["--bins", "--examples", "--tests"];
+/// The profile of the README's first command. All steps use it, so that nothing is compiled twice.
+pub(crate) const PROFILE: &str = "quick";
+
+/// Builds all programs, and returns their directory.
 ///
 /// # Errors
 /// Something does not build.
 pub fn build(root: &Path) -> Result<PathBuf, Error> {
-    run(root, &["test", "--workspace", "--no-run"]).map(|target| target.join("debug"))
+    process::show(cargo(root, "build").arg("--bins")).map(|_| directory(root))
+}
+
+/// Builds `lineate` in the profile of the running program, and returns its directory.
+///
+/// # Errors
+/// It does not build.
+#[doc(hidden)]
+pub fn build_in_own_profile(root: &Path) -> Result<PathBuf, Error> {
+    let own = env::current_exe().unwrap_or_default();
+    // A test program is one level deeper, in `deps`.
+    let is_in = |profile| own.ancestors().skip(1).take(2).any(|directory| directory.ends_with(profile));
+    if is_in("release") {
+        build_optimised(root)
+    } else if is_in("debug") {
+        run(root, &["build", "--package", "lineate"]).map(|target| target.join("debug"))
+    } else {
+        build(root)
+    }
+}
+
+/// A command of cargo for all packages, in [`PROFILE`].
+pub(crate) fn cargo(root: &Path, command: &str) -> Command {
+    let mut cargo = process::cargo(root);
+    cargo.args([command, "--locked", "--profile", PROFILE]).args(WORKSPACE);
+    cargo
+}
+
+/// Where [`build`] puts the programs.
+pub(crate) fn directory(root: &Path) -> PathBuf {
+    target(root).join(PROFILE)
+}
+
+/// Where the gate keeps the program without SQL while it runs, since the one with SQL takes its path.
+pub(crate) fn first_build(root: &Path) -> PathBuf {
+    directory(root).join("without-sql/lineate")
 }
 
 /// Builds `lineate` alone with optimisations, for benchmarks, and returns its directory.
@@ -35,7 +76,7 @@ pub fn build_optimised(root: &Path) -> Result<PathBuf, Error> {
 /// Something does not build, or the program cannot be run.
 pub fn run_cluster(root: &Path, arguments: &[String]) -> Result<ExitStatus, Error> {
     const TOOL: &str = "lineate-harness";
-    let built = target(root).join("debug");
+    let built = directory(root);
     let directory = match arguments.iter().any(|word| word == "up") || !built.join(TOOL).exists() {
         true => build(root)?,
         false => built,

@@ -4,6 +4,7 @@
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
+    process::Command,
     thread,
 };
 
@@ -12,22 +13,25 @@ use crate::{Error, process, programs};
 /// The pinned packages.
 const REQUIREMENTS: &str = "python/requirements.txt";
 /// Packages that need other releases, complete lists, and the directories in which tests find them.
-const APART: [(&str, &str); 3] = [
+const APART: [(&str, &str); 4] = [
     ("python/requirements-duckdb.txt", ".venv/duckdb"),
     ("python/requirements-dbt.txt", ".venv/dbt"),
     // Feast stores functions, and takes for a library what is in a directory of this name.
     ("python/requirements-feast.txt", ".venv/feast/site-packages"),
+    ("python/requirements-oldest.txt", ".venv/oldest"),
 ];
-/// The packages of the heavy tests, and their own environment.
+/// The packages that heavy tests compare with, and their own environment.
 const HEAVY: (&str, &str) = ("python/requirements-heavy.txt", ".venv/heavy");
-/// Python compiles what it imports, which is a part of what is installed.
-const INSTALL: [&str; 6] = ["-m", "pip", "install", "--quiet", "--no-compile", "--requirement"];
+/// Installs packages faster than pip.
+const UV: &str = "uv==0.13.15";
 /// Writes the flights of 2013 for tests and benchmarks.
 const PREPARE_FLIGHTS: &str = "examples/flights/prepare.py";
 /// The directory with the flights, unless `LINEATE_FLIGHTS` names another one.
 pub const FLIGHTS: &str = ".venv/flights";
 /// The environment.
 const ENVIRONMENT: &str = ".venv";
+/// Its Python.
+const PYTHON: &str = ".venv/bin/python";
 /// A copy of the files the environment was made from, written last.
 const STAMP: &str = ".venv/requirements.txt";
 /// Most processes that run tests at a time. Each takes some hundred megabytes.
@@ -58,17 +62,22 @@ pub fn prepare(root: &Path) -> Result<(), Error> {
         return Ok(());
     }
     process::show(process::in_directory(root, "python3").args(["-m", "venv", "--clear", ENVIRONMENT]))?;
-    process::show(interpreter(root).args(INSTALL).arg(REQUIREMENTS))?;
+    let settings =
+        process::capture(root, &root.join(PYTHON).to_string_lossy(), &["-m", "pip", "config", "list"])?;
+    if !names_a_source(&settings) {
+        process::show(install(root, PYTHON).arg(UV))?;
+    }
+    process::show(install(root, PYTHON).args(["--requirement", REQUIREMENTS]))?;
     for (requirements, directory) in APART {
-        let apart = [requirements, "--no-deps", "--target", directory];
-        process::show(interpreter(root).args(INSTALL).args(apart))?;
+        let apart = ["--requirement", requirements, "--no-deps", "--target", directory];
+        process::show(install(root, PYTHON).args(apart))?;
     }
     process::show(interpreter(root).args([PREPARE_FLIGHTS, FLIGHTS]))?;
     let path = root.join(STAMP);
     fs::write(&path, wanted).map_err(|source| Error::File { path, source })
 }
 
-/// Like [`prepare`], and also makes the environment of the heavy tests. Returns the Python of that.
+/// Like [`prepare`], and also makes the environment with the packages that heavy tests compare with. Returns the Python of that.
 ///
 /// # Errors
 /// When Python cannot make it, or a package cannot be installed.
@@ -80,23 +89,36 @@ pub fn prepare_heavy(root: &Path) -> Result<PathBuf, Error> {
     if read(root, &stamp).is_ok_and(|made_from| made_from == wanted) {
         return Ok(python);
     }
-    process::show(process::in_directory(root, "python3").args(["-m", "venv", "--clear", directory]))?;
-    process::show(process::in_directory(root, &python).args(INSTALL).arg(requirements))?;
+    process::show(process::in_directory(root, "python3").args([
+        "-m",
+        "venv",
+        "--clear",
+        "--without-pip",
+        directory,
+    ]))?;
+    process::show(install(root, &python).args(["--requirement", requirements]))?;
     let path = root.join(stamp);
     fs::write(&path, wanted).map_err(|source| Error::File { path, source })?;
     Ok(python)
 }
 
-/// Builds the program and runs the tests under `python/` on it, the files beside each other. Every skip is printed with its reason.
+/// Builds the program and runs the tests under `python/` on it, the files beside each other. Prints every skip with its reason,
+/// and the slowest tests.
 ///
 /// # Errors
 /// When the program does not build or a test fails.
 pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Error> {
     let mut pytest = interpreter(root);
     pytest.env(programs::PROGRAM, programs::build(root)?.join("lineate"));
+    let first_build = programs::first_build(root);
+    if first_build.exists() {
+        pytest.env("LINEATE_FIRST_BUILD", first_build);
+    }
     let workers = thread::available_parallelism().map_or(1, |cores| cores.get().min(MOST_WORKERS));
     let beside = ["--dist", "loadfile", "--numprocesses", &workers.to_string()];
-    process::show(pytest.args(["-m", "pytest", "python", "-rs"]).args(beside).args(arguments))
+    process::show(
+        pytest.args(["-m", "pytest", "python", "-rs", "--durations=20"]).args(beside).args(arguments),
+    )
 }
 
 /// Builds the program, generates the reference of the manual, and writes the real output into its examples.
@@ -105,8 +127,8 @@ pub fn test(root: &Path, arguments: &[String]) -> Result<process::Finished, Erro
 /// When the program does not build or an example fails.
 pub fn update_docs(root: &Path) -> Result<(), Error> {
     prepare(root)?;
-    let schemas = ["test", "--locked", "--workspace", "--lib", "--bins", "the_schema_of_"];
-    process::show(process::cargo(root).env("UPDATE_EXPECT", "1").args(schemas))?;
+    let schemas = ["--lib", "--bins", "the_schema_of_"];
+    process::show(programs::cargo(root, "test").env("UPDATE_EXPECT", "1").args(schemas))?;
     let program = programs::build(root)?.join("lineate");
     for script in ["python/docs/reference.py", "python/tests/manual.py"] {
         process::show(
@@ -117,14 +139,45 @@ pub fn update_docs(root: &Path) -> Result<(), Error> {
 }
 
 /// The Python of the environment, run at the root.
-pub(crate) fn interpreter(root: &Path) -> std::process::Command {
-    let mut python = process::in_directory(root, root.join(ENVIRONMENT).join("bin/python"));
+pub(crate) fn interpreter(root: &Path) -> Command {
+    let mut python = process::in_directory(root, root.join(PYTHON));
     // Otherwise each process of the tests would compile its imports again.
     python.env_remove("PYTHONDONTWRITEBYTECODE");
     python
 }
 
+/// A command that installs packages for `python`, with uv if the environment has it. Nothing is compiled: Python compiles what it
+/// imports, which is a part of what is installed.
+fn install(root: &Path, python: impl AsRef<Path>) -> Command {
+    let (mut command, python) = (interpreter(root), root.join(python));
+    if root.join(ENVIRONMENT).join("bin/uv").exists() {
+        command.args(["-m", "uv", "--system-certs", "pip", "install", "--quiet", "--python"]).arg(python);
+    } else {
+        command.args(["-m", "pip", "--python"]).arg(python).args(["install", "--quiet", "--no-compile"]);
+    }
+    command
+}
+
+/// Whether the output of `pip config list` names an index or a proxy. uv would bypass them, because it does not read these settings.
+fn names_a_source(settings: &str) -> bool {
+    let mut names = settings.lines().filter_map(|line| line.split('=').next());
+    names.any(|name| name.contains("index") || name.contains("proxy"))
+}
+
 fn read(root: &Path, path: &str) -> Result<String, Error> {
     let path = root.join(path);
     fs::read_to_string(&path).map_err(|source| Error::File { path, source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pip_is_kept_if_it_has_an_index_or_a_proxy() {
+        for settings in ["global.index-url='x'", "global.cert='x'\n:env:.no-index='1'", "install.proxy='x'"] {
+            assert!(names_a_source(settings), "{settings}");
+        }
+        assert!(!names_a_source("global.cert='proxy.pem'\n"));
+    }
 }

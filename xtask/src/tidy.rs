@@ -59,9 +59,14 @@ pub const RULES: &[Rule] = &[
         asks: "no package mirror, not in text and not in the lock file",
         check: text::registries,
     },
-    Rule { name: "length", asks: "a Rust file has at most 800 lines", check: rust::length },
+    Rule { name: "length", asks: "a Rust file has at most 800 lines, tests aside", check: rust::length },
     Rule { name: "header", asks: "every Rust source file starts with `//!`", check: rust::header },
     Rule { name: "ignored", asks: "no test is ignored", check: rust::ignored },
+    Rule {
+        name: "unrun",
+        asks: "no test or assertion stands where the gate does not compile it",
+        check: rust::unrun,
+    },
     Rule {
         name: "determinism",
         asks: "no clock and no randomness in the deterministic crates",

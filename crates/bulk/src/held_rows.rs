@@ -10,7 +10,7 @@ mod write_order;
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     ops::Range,
     sync::Arc,
 };
@@ -19,7 +19,7 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
     compute::filter_record_batch,
 };
-use lineate_intake::{Calendar, CreatedTimeRule, Notice};
+use lineate_intake::Notice;
 use lineate_replica::{Replica, Result, read::ViewRows};
 use lineate_segment::{Rank, matcher::Spine, run::KeyRef, versions::RowOrder};
 use lineate_state::{
@@ -38,7 +38,7 @@ use self::{
     fates::{Created, Kind, Origin, Rivals, Row},
     write_order::ORDERED_ROWS,
 };
-use crate::{copied::overwritten, same_feature};
+use crate::{CreatedTimes, copied::overwritten, same_feature};
 
 /// About how much memory the rows take that are decided at a time, unless one bucket has more.
 const STEP_BYTES: u64 = 64 * 1024 * 1024;
@@ -67,9 +67,8 @@ pub struct HeldRows {
     ordered_since: Option<TimestampUs>,
     /// Whether some version reads the released rows with a missing created time as the lowest.
     has_stored_order: bool,
-    created_rule: Option<CreatedTimeRule>,
-    /// The other delays by which versions of the view have derived created times.
-    earlier_rules: Vec<CreatedTimeRule>,
+    /// For held rows and their copies. A write to an earlier version is held with the delay of that version.
+    created_times: CreatedTimes,
     corrections: ClockCorrections,
 }
 
@@ -80,6 +79,20 @@ pub struct Decision {
     pub fate: Fate,
     /// The created time that it is released with.
     pub created_time: Option<TimestampUs>,
+    /// Why it is [`Fate::Undecided`].
+    pub doubt: Option<Doubt>,
+}
+
+/// Why releasing a row could give a wrong value.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    /// Another row has its identity, and their order is not known.
+    Order,
+    /// Its created time was either stated, or derived by a version with another delay.
+    Delay,
+    /// It has no created time, and is read in both orders. With one, it would hide later corrections without one from lookups. Without
+    /// one, it would hide those that were created before the release from windows.
+    Revision,
 }
 
 /// The loads that have copied rows within a view and its held rows, by their history and commit time.
@@ -97,7 +110,7 @@ struct Copied {
 pub enum Fate {
     /// It is released if it passes the rules.
     Due,
-    /// Another row has its identity, and their order is not known. It stays.
+    /// It stays, because it is not known how it ranks among the rows with its identity.
     Undecided,
     /// A later row has its identity.
     Replaced,
@@ -141,11 +154,7 @@ impl HeldRows {
             (view.clone(), to.features.iter().map(|it| Some(source(it)?.name.clone())).collect::<Vec<_>>())
         };
         let versions = catalog.view_versions(&to.project, &to.name);
-        let earlier_rules = versions
-            .iter()
-            .filter(|view| to.known_after().is_some() && view.known_after() != to.known_after())
-            .filter_map(|view| CreatedTimeRule::of(view, Calendar::Utc))
-            .collect();
+        let created_times = CreatedTimes::of_any_version(&meta, to);
         let has_stored_order = is_read_in_stored_order(&meta, to.history);
         let others = newest_of_histories(catalog.held_versions(to)).filter(|it| it.history != from.history);
         let of_held: Vec<_> = [from].into_iter().chain(others).map(with_sources).collect();
@@ -157,7 +166,7 @@ impl HeldRows {
         let ordered_since = meta.revisions_since();
         drop(meta);
         let open = |views: Vec<_>| -> Result<Vec<History>> {
-            let open = |(view, sources)| History::open(replica, view, sources, up_to);
+            let open = |(view, sources)| History::open(replica, view, to, sources, up_to);
             views.into_iter().map(open).collect()
         };
         let (of_held, of_view) = (open(of_held)?, open(of_view)?);
@@ -171,8 +180,7 @@ impl HeldRows {
             copies,
             ordered_since,
             has_stored_order,
-            created_rule: CreatedTimeRule::of(to, Calendar::Utc),
-            earlier_rules,
+            created_times,
             corrections: replica.commands.clock_corrections(),
         })
     }
@@ -237,23 +245,25 @@ impl HeldRows {
         written.sort_unstable_by_key(|(_, row)| {
             (row.event.key_and_time, row.rank.commit_time, row.rank.ordinal)
         });
-        let mut decisions = vec![Decision { fate: Fate::Gone, created_time: None }; own_rows.unwrap_or(0)];
+        let mut decisions =
+            vec![Decision { fate: Fate::Gone, created_time: None, doubt: None }; own_rows.unwrap_or(0)];
         for group in written.chunk_by(|(_, a), (_, b)| a.event.key_and_time == b.event.key_and_time) {
             let rows: Vec<&Row> = group.iter().map(|(_, row)| *row).collect();
             let fates = rivals.fates(&rows);
-            let dated = rows.iter().zip(&fates).filter(|(row, fate)| {
-                self.has_stored_order && **fate < Fate::Replaced && row.rank.created_time.is_some()
-            });
-            let dated: HashSet<Event> = dated.map(|(row, _)| row.event).collect();
-            for ((position, row), fate) in group.iter().zip(fates) {
-                // In the stored order, a created time would make it win over all later corrections without one.
-                let stays_null = self.has_stored_order
-                    && row.created == Created::Null
-                    && !dated.contains(&row.event)
-                    && !rivals.has_created_time(&row.event);
+            let decided: Vec<Decision> =
+                rows.iter().zip(fates).map(|(row, fate)| self.decision(row, fate, &rivals)).collect();
+            // A version is not released without its undated correction.
+            let undated = rows.iter().zip(&decided).filter(|(_, it)| it.doubt == Some(Doubt::Revision));
+            let corrected_at: HashMap<Event, _> =
+                undated.map(|(row, _)| (row.event, row.implied_created)).collect();
+            for ((position, row), mut own) in group.iter().zip(decided) {
+                if own.fate == Fate::Due
+                    && corrected_at.get(&row.event).is_some_and(|at| own.created_time < *at)
+                {
+                    (own.fate, own.doubt) = (Fate::Undecided, Some(Doubt::Revision));
+                }
                 if let Some(decision) = decisions.get_mut(*position) {
-                    let created_time = self.stated(&row.rank).or(row.implied_created.filter(|_| !stays_null));
-                    *decision = Decision { fate, created_time };
+                    *decision = own;
                 }
             }
         }
@@ -291,6 +301,27 @@ impl HeldRows {
         overwritten(replica, &self.to, up_to, committed)
     }
 
+    /// Completes the fate that a row has by its place.
+    fn decision(&self, row: &Row, fate: Fate, rivals: &Rivals) -> Decision {
+        let hides_undated =
+            self.has_stored_order && row.created == Created::Null && !rivals.has_created_time(&row.event);
+        let doubt = match fate {
+            Fate::Undecided => Some(Doubt::Order),
+            Fate::Due | Fate::Replaced if row.fits_other_delay => Some(Doubt::Delay),
+            // An event of its own has no corrections.
+            Fate::Due if hides_undated && row.implied_created.is_some() && row.event.id.is_some() => {
+                Some(Doubt::Revision)
+            }
+            _ => None,
+        };
+        let created_time = self.created_times.of_row(row.rank.event_time, row.rank.created_time);
+        Decision {
+            fate: if doubt.is_some() { Fate::Undecided } else { fate },
+            created_time: created_time.or(row.implied_created.filter(|_| !hides_undated)),
+            doubt,
+        }
+    }
+
     /// Appends a batch of a history of held rows.
     fn add_rows(
         &self,
@@ -316,7 +347,7 @@ impl HeldRows {
                 _ if rules.is_some_and(|it| it.is_valid(index) && it.value(index) == MARKER) => Kind::Marker,
                 _ => Kind::Discard,
             };
-            let created = self.created(history, &rank);
+            let created = self.created(history, &self.created_times, &rank);
             rows.push(Row {
                 kind,
                 event,
@@ -324,6 +355,7 @@ impl HeldRows {
                 created,
                 implied_created: self.implied_created(created, rank),
                 copied_up_to: into_view.filter(|it| matches!(it.origin, Origin::Copied)).map(|it| it.up_to),
+                fits_other_delay: created != self.created(history, &history.created_times, &rank),
                 is_ordered: self.ordered_since.is_some_and(|since| since < rank.commit_time)
                     && rank.ordinal < ORDERED_ROWS,
                 values,
@@ -348,7 +380,12 @@ impl HeldRows {
                 let events = Event::of_rows(batch, &self.to, |at| history.feature(batch, &self.to, at))?;
                 for (event, rank) in events.into_iter().zip(ranks) {
                     let origin = self.copies.get(history, &rank).map_or(Origin::Written, |it| it.origin);
-                    rivals.add(event, self.created(history, &rank), rank.commit_time, origin);
+                    let times = if matches!(origin, Origin::Copied) {
+                        &self.created_times
+                    } else {
+                        &history.created_times
+                    };
+                    rivals.add(event, self.created(history, times, &rank), rank.commit_time, origin);
                 }
                 Ok(())
             };
@@ -363,21 +400,12 @@ impl HeldRows {
         Ok(rivals)
     }
 
-    /// The created time of a row, unless it follows from an earlier delay. It is then derived again, as in a fill.
-    fn stated(&self, rank: &Rank) -> Option<TimestampUs> {
-        let mut derived = self.earlier_rules.iter().flat_map(|rule| rule.in_each_calendar(rank.event_time));
-        rank.created_time.filter(|time| derived.all(|other| other != *time))
-    }
-
-    fn created(&self, history: &History, rank: &Rank) -> Created {
+    fn created(&self, history: &History, times: &CreatedTimes, rank: &Rank) -> Created {
         if history.view.created_time.is_none() || self.to.created_time.is_none() {
             return Created::Undeclared;
         }
-        // Created times that were derived in different calendars stand for the same one.
-        match (self.stated(rank), self.created_rule.map(|rule| rule.in_each_calendar(rank.event_time))) {
-            (stated, Some([utc, local])) if stated.is_none_or(|time| time == local) => Created::At(utc),
-            (stated, _) => stated.map_or(Created::Null, Created::At),
-        }
+        let of_copy = times.of_row(rank.event_time, rank.created_time);
+        times.comparable(rank.event_time, of_copy).map_or(Created::Null, Created::At)
     }
 
     /// The created time by which a row without one ranks. If its version had none, that is its commit time, as in a fill.
@@ -417,12 +445,21 @@ impl Copies {
     }
 }
 
-/// Whether a service, a derived view or a node of an earlier release ranks the rows of a history with a missing created time as the lowest.
+/// Whether a service, a derived view in use or a node of an earlier release ranks the rows of a history with a missing created time as the lowest.
 fn is_read_in_stored_order(meta: &Meta, history: HistoryId) -> bool {
     let catalog = meta.catalog();
-    let served = catalog.live_services().flat_map(|service| &service.features).map(|feature| feature.view);
-    let queried = catalog.views().filter(|view| view.derived().is_some()).flat_map(|view| view.inputs());
-    let mut read = served.chain(queried).filter_map(|id| catalog.view_by_id(id));
+    let features = catalog.live_services().flat_map(|service| &service.features);
+    let served: BTreeSet<_> = features.map(|feature| feature.view).collect();
+    let is_in_use = |view: &&ViewDefinition| {
+        served.contains(&view.id)
+            || catalog
+                .view_versions(&view.project, &view.name)
+                .pop()
+                .is_some_and(|newest| newest.id == view.id)
+    };
+    let in_use = catalog.views().filter(is_in_use).flat_map(|view| catalog.with_inputs(view));
+    let queried = in_use.filter(|view| view.derived().is_some()).flat_map(|view| view.inputs());
+    let mut read = served.iter().copied().chain(queried).filter_map(|id| catalog.view_by_id(id));
     meta.level() < Level::REVISIONS
         || read.any(|view| view.history == history && RowOrder::of(view) == RowOrder::Stored)
 }

@@ -7,6 +7,7 @@
 //! Deliberately absent: reading files, and committing their loads (see `lineate-node`).
 
 pub mod copied;
+mod created_times;
 mod held_rows;
 mod range_writer;
 mod screen;
@@ -16,7 +17,9 @@ mod slicer;
 
 pub use copied::same_feature;
 #[doc(hidden)]
-pub use held_rows::Decision;
+pub use created_times::{CreatedTimes, calendar_of};
+#[doc(hidden)]
+pub use held_rows::{Decision, Doubt};
 pub use held_rows::{Fate, HeldRows};
 pub use range_writer::RangeWriter;
 pub use screen::{HeldView, Screen, Screened};

@@ -24,14 +24,18 @@ mod recent_runs;
 
 use axum::{
     Router,
-    body::{Body, to_bytes},
+    body::Body,
     http::{HeaderMap, header::CONTENT_ENCODING},
 };
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use lineate_ledger::{Commitment, Record};
-use lineate_service::{App, Error, Result, blocking};
+use lineate_node::RequestMemory;
+use lineate_service::{App, Error, Result, blocking, bodies};
 use lineate_types::Hash;
+
+/// The most bytes that one byte of gzip stands for.
+const GZIP_GROWTH: usize = 1_032;
 
 /// The routes of all tools but `feast`, whose clients expect refusals in another form.
 pub fn routes() -> Router<App> {
@@ -53,12 +57,16 @@ fn events_of(app: &App, records: &[Hash]) -> Result<Vec<Commitment>> {
 /// # Errors
 /// It has more than `limit` bytes, or is damaged.
 async fn body_of(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes> {
-    let body = to_bytes(body, limit).await.map_err(|cause| {
-        Error::Invalid(format!("the body cannot be read ({cause}); it may have {limit} bytes"))
-    })?;
+    let body = bodies::read(body, limit).await?;
     match headers.get(CONTENT_ENCODING).map(|encoding| encoding.as_bytes()) {
         None | Some(b"identity") => Ok(body),
-        Some(b"gzip") => blocking(move || unpack(&body, limit)).await,
+        Some(b"gzip") => {
+            let memory = RequestMemory::current();
+            memory.reserve(limit.min(body.len() * GZIP_GROWTH)).await?;
+            let unpacked = blocking(move || unpack(&body, limit)).await?;
+            memory.reserve(bodies::parsed_bytes(unpacked.len())).await?;
+            Ok(unpacked)
+        }
         Some(_) => Err(Error::Invalid("the body is compressed, but not with gzip".into())),
     }
 }

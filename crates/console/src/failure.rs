@@ -1,12 +1,9 @@
 //! Why a request was not answered.
 
-use axum::{
-    body::{Body, to_bytes},
-    http::StatusCode,
-};
+use axum::{body::Body, http::StatusCode};
 use bytes::Bytes;
 use lineate_proto::{status, v1::ErrorDetail};
-use lineate_service::{Error, http::http_status};
+use lineate_service::{Error, bodies, http::http_status};
 
 /// An error as clients get it. Pages show it, and the API returns it as JSON.
 #[derive(Debug)]
@@ -47,7 +44,5 @@ pub(crate) async fn blocking<T: Send + 'static>(
 
 /// Reads the body of a request.
 pub(crate) async fn read_body(body: Body, most_bytes: usize) -> Result<Bytes> {
-    to_bytes(body, most_bytes).await.map_err(|cause| {
-        Failure::invalid(format!("the body cannot be read ({cause}); it may have {most_bytes} bytes"))
-    })
+    Ok(bodies::read(body, most_bytes).await?)
 }

@@ -129,7 +129,7 @@ where
                 })
             };
             let reply = reply.await.unwrap_or_else(|failure| Reply::Page(Page::of_failure(&failure)));
-            let mut response = respond(reply, caller);
+            let mut response = respond(reply, caller, app.has_sql());
             response
                 .headers_mut()
                 .extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
@@ -147,12 +147,12 @@ async fn catch_up(app: &App) -> Result<bool> {
     }
 }
 
-fn respond(reply: Reply, caller: Option<String>) -> Response {
+fn respond(reply: Reply, caller: Option<String>, has_sql: bool) -> Response {
     let (status, html) = match reply {
         Reply::Csv(csv) => return csv.into_response(),
         Reply::Changed(address) => return Redirect::to(&address).into_response(),
         Reply::Part(blocks) => (StatusCode::OK, Ok(blocks.iter().map(ToString::to_string).collect())),
-        Reply::Page(page) => (page.status, page.seen_by(caller).render()),
+        Reply::Page(page) => (page.status, page.seen_by(caller).with_sql(has_sql).render()),
     };
     match html {
         Ok(html) => (status, Html::<String>(html)).into_response(),

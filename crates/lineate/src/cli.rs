@@ -13,8 +13,9 @@ use lineate_types::{DurationUs, Name, TimestampUs};
 
 use crate::{
     command::Command,
-    local_path,
+    help, local_path,
     output::{Format, failure},
+    this_build,
 };
 
 const STYLES: Styles = Styles::styled()
@@ -37,7 +38,8 @@ With a server (`lineate serve --data-dir store`), use --addr instead of --data-d
 
 /// A feature store and lineage database: features as they were known at any time, and where they came from
 #[derive(Debug, Parser)]
-#[command(name = "lineate", version, styles = STYLES, after_help = EXAMPLES, max_term_width = 110)]
+#[command(name = "lineate", version = this_build::VERSION)]
+#[command(styles = STYLES, after_help = EXAMPLES, max_term_width = 110)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -84,7 +86,13 @@ pub(crate) struct Global {
 /// # Errors
 /// It is invalid or asks for help, or a path in it or in the environment is a URL.
 pub(crate) fn parse() -> Result<Cli, clap::Error> {
-    let mut matches = Cli::command().try_get_matches()?;
+    let mut matches = Cli::command().try_get_matches().or_else(|refusal| match refusal.kind() {
+        // The help is only laid out if it is shown.
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            help::grouped(Cli::command()).try_get_matches()
+        }
+        _ => Err(refusal),
+    })?;
     local_path::check_arguments(&matches)
         .and_then(|()| local_path::check_environment(env::var_os))
         .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;

@@ -19,6 +19,7 @@ mod command;
 mod connection;
 mod entity;
 mod error;
+mod help;
 mod inputs;
 mod local_path;
 mod objects;
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
     if let Some(code) = this_build::run_as_executor() {
         return code;
     }
+    lineate_types::program_version::set_build(this_build::METADATA);
     let cli = match cli::parse() {
         Ok(cli) => cli,
         Err(refusal) => return cli::refuse(&refusal),

@@ -57,7 +57,9 @@ impl Session {
                 let environment = |name: &str| std::env::var(name).ok();
                 let signing = signing::from_environment(&environment);
                 let objects = objects::from_environment(&environment)?;
-                let (sql, keep_for_backups) = (crate::this_build::SQL, keep_for_backups()?);
+                let (sql, keep_for_backups) =
+                    (crate::this_build::SQL, setting::<DurationUs>("LINEATE_KEEP_FOR_BACKUPS")?);
+                let protect_records = setting("LINEATE_PROTECT_RECORDS")?.unwrap_or(true);
                 let opening = Embedded::open_with_cache(
                     directory,
                     create,
@@ -68,6 +70,7 @@ impl Session {
                     cache_bytes,
                 );
                 let embedded = Arc::new(opening.await?);
+                embedded.set_protect_records(protect_records);
                 if let Some(limit) = keep_for_backups {
                     embedded.set_keep_for_backups(limit);
                 }
@@ -140,9 +143,8 @@ impl Session {
     }
 }
 
-/// How long an embedded store keeps what the next backup needs, if the environment says so.
-fn keep_for_backups() -> Result<Option<DurationUs>, Error> {
-    const NAME: &str = "LINEATE_KEEP_FOR_BACKUPS";
-    let Some(text) = std::env::var(NAME).ok().filter(|text| !text.is_empty()) else { return Ok(None) };
-    text.parse().map(Some).map_err(|cause| Error::Usage(format!("invalid {NAME}=`{text}`: {cause}")))
+/// A setting of an embedded store, if the environment has it.
+fn setting<T: std::str::FromStr<Err: std::fmt::Display>>(name: &str) -> Result<Option<T>, Error> {
+    let Some(text) = std::env::var(name).ok().filter(|text| !text.is_empty()) else { return Ok(None) };
+    text.parse().map(Some).map_err(|cause| Error::Usage(format!("invalid {name}=`{text}`: {cause}")))
 }

@@ -14,7 +14,11 @@ use std::{env, io::IsTerminal, time::Duration};
 use opentelemetry::{global, trace::TracerProvider};
 use opentelemetry_otlp::{ExporterBuildError, MetricExporter, SpanExporter, WithTonicConfig};
 use opentelemetry_sdk::{
-    Resource, metrics::SdkMeterProvider, propagation::TraceContextPropagator, trace::SdkTracerProvider,
+    Resource,
+    metrics::SdkMeterProvider,
+    propagation::TraceContextPropagator,
+    resource::{EnvResourceDetector, ResourceDetector},
+    trace::SdkTracerProvider,
 };
 use tonic::transport::Channel;
 use tracing::level_filters::LevelFilter;
@@ -161,7 +165,7 @@ impl Telemetry {
 /// Starts to export the signals that have an endpoint and are not turned off. There is no log yet, so warnings are collected.
 fn exporters(endpoint: Option<&str>, warnings: &mut Vec<String>) -> Result<Telemetry, Error> {
     let resource = Resource::builder()
-        .with_service_name(env::var("OTEL_SERVICE_NAME").unwrap_or_else(|_| "lineate".to_owned()))
+        .with_service_name(service_name())
         .with_attribute(opentelemetry::KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
         .build();
     let spans = exporter(Signal::Traces, endpoint, warnings, |channel| {
@@ -187,6 +191,13 @@ fn exporters(endpoint: Option<&str>, warnings: &mut Vec<String>) -> Result<Telem
         warnings.extend(variables::unsupported());
     }
     Ok(Telemetry { tracers, meters })
+}
+
+/// The name from its own variable, or else from the attributes in the environment. An empty one counts as unset.
+fn service_name() -> String {
+    let attribute = EnvResourceDetector::new().detect().get(&opentelemetry::Key::new("service.name"));
+    let names = [env::var("OTEL_SERVICE_NAME").ok(), attribute.map(|name| name.to_string())];
+    names.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_else(|| "lineate".to_owned())
 }
 
 /// The exporter of a signal, if it has one. `configured` is the endpoint, unless a variable names one.

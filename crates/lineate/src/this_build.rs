@@ -1,9 +1,16 @@
-//! What this build of the program has: optimisation, and DataFusion (the feature `sql`).
+//! What this build of the program has: a version, optimisation, and DataFusion (the feature `sql`).
 
 use std::process::ExitCode;
 
 use lineate_node::sql::SqlPlugin;
 use lineate_server::TaskPlugin;
+
+/// What `--version` prints after the name: `0.7.0 (86c990c0, with SQL)`.
+pub(crate) const VERSION: &str =
+    concat!(env!("CARGO_PKG_VERSION"), " (", env!("PROGRAM_BUILD_DESCRIPTION"), ")");
+
+/// Its commit and its optional parts in one word: `86c990c0.sql`.
+pub(crate) const METADATA: &str = env!("PROGRAM_BUILD_METADATA");
 
 /// Whether its times say anything about Lineate.
 pub(crate) const IS_OPTIMISED: bool = !matches!(env!("PROGRAM_OPT_LEVEL").as_bytes(), b"0");

@@ -4,6 +4,7 @@
 //! are `lineate-replica` and `lineate-online`; this crate re-exports what callers need of them. Its own modules are layers, and each
 //! imports only those before it:
 //! - `api`: requests and replies;
+//! - `impact`: what depends on some rows, a feature or a record;
 //! - `work`: the tasks and threads of long requests;
 //! - `write`: pushes and bulk loads;
 //! - `meta`: definitions and records;
@@ -21,6 +22,8 @@
 pub mod api;
 mod background;
 mod deprecated;
+#[doc(hidden)]
+pub mod impact;
 mod meta;
 mod node;
 pub mod refresh;
@@ -31,6 +34,8 @@ mod work;
 mod write;
 
 pub use lineate_online::{EncodedFeatures, FeatureValue, FoundRows, LookupKeys, LookupPlan, Moment};
+#[doc(hidden)]
+pub use lineate_replica::RequestMemory;
 pub use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, PredictionLog, Recovery, Result,
     SecondKey, Shared, StoreCopy, SystemClock,

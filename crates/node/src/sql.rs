@@ -196,6 +196,10 @@ impl Query {
     }
 }
 
+/// Begins a warning about a query that a derived view computes wrongly. Only a view that already has the query may keep it.
+#[doc(hidden)]
+pub const WRONG_VALUES: &str = "the values can be wrong";
+
 impl Derivation {
     pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
         Arc::new(Self { views, at, revision, found: Mutex::default(), warnings: Mutex::default() })

@@ -18,7 +18,7 @@ use unix as system;
 #[cfg(windows)]
 use windows as system;
 
-pub use memory::{Memory, memory, resident_bytes_of};
+pub use memory::{Memory, memory, memory_ulimit_bytes, resident_bytes_of};
 pub use system::{
     child::{Connection, become_expendable, own_program, parent_connection, spawn_connected},
     files::{

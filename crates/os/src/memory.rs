@@ -36,6 +36,17 @@ pub fn resident_bytes_of(process: u32) -> Option<u64> {
     bytes_of("RssAnon:", &fs::read_to_string(format!("/proc/{process}/status")).ok()?)
 }
 
+/// The lower of `ulimit -d` and `ulimit -v`. `None` without such a limit, or on other systems than Linux.
+#[doc(hidden)]
+pub fn memory_ulimit_bytes() -> Option<u64> {
+    let limits = fs::read_to_string("/proc/self/limits").ok()?;
+    let soft_limit = |line: &str| -> Option<u64> {
+        let values = line.strip_prefix("Max data size").or_else(|| line.strip_prefix("Max address space"))?;
+        values.split_whitespace().next()?.parse().ok()
+    };
+    limits.lines().filter_map(soft_limit).min()
+}
+
 /// Parses a line such as `MemTotal: 16 kB`.
 fn bytes_of(name: &str, lines: &str) -> Option<u64> {
     let value = lines.lines().find_map(|line| line.strip_prefix(name))?;

@@ -11,6 +11,8 @@ use arrow::error::ArrowError;
 use datafusion::{common::SchemaError, error::DataFusionError};
 use lineate_types::{ErrorKind, HasKind};
 
+use crate::corrections::as_written;
+
 /// A query cannot be planned or answered.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -96,15 +98,17 @@ impl From<DataFusionError> for Error {
                 None => (ErrorKind::Invalid, cause.to_string()),
             },
             DataFusionError::SQL(cause, _) => (ErrorKind::Invalid, cause.to_string()),
-            DataFusionError::Plan(why) => (ErrorKind::Invalid, of_plan(why)),
-            DataFusionError::Execution(why) => (ErrorKind::Invalid, why.clone()),
+            DataFusionError::Plan(why) => (ErrorKind::Invalid, of_plan(&as_written(without_coercion(why)))),
+            DataFusionError::Execution(why) => (ErrorKind::Invalid, without_coercion(why).to_owned()),
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
-                other => (ErrorKind::Invalid, other.to_string()),
+                other => (ErrorKind::Invalid, of_value(other)),
             },
-            DataFusionError::SchemaError(cause, _) => (ErrorKind::Invalid, of_schema(cause)),
-            DataFusionError::NotImplemented(what) => (ErrorKind::Invalid, format!("not supported: {what}")),
+            DataFusionError::SchemaError(cause, _) => (ErrorKind::Invalid, as_written(&of_schema(cause))),
+            DataFusionError::NotImplemented(what) => {
+                (ErrorKind::Invalid, format!("not supported: {}", of_unsupported(what)))
+            }
             DataFusionError::ResourcesExhausted(why) => (ErrorKind::ResourceExhausted, why.clone()),
             other => (ErrorKind::Internal, other.strip_backtrace()),
         };
@@ -121,6 +125,45 @@ fn of_plan(why: &str) -> String {
         return format!(
             "{message}\n  For the minutes between two times, write `extract(epoch FROM b - a) / 60`."
         );
+    }
+    message
+}
+
+/// The reason why a function refuses its arguments, without the functions that have passed it on.
+fn without_coercion(why: &str) -> &str {
+    let Some((_, reason)) = why.rsplit_once("user-defined coercion failed with: Error during planning: ")
+    else {
+        return why;
+    };
+    // The only candidate is `UserDefined`.
+    reason.split_once("\n\tCandidate functions").map_or(reason, |(before, _)| before)
+}
+
+/// Describes a form that the engine cannot compute. For some, its message is a dump of its own structures.
+fn of_unsupported(what: &str) -> String {
+    let dump = what.strip_prefix("Physical plan does not support logical expression ");
+    match dump.and_then(|dump| dump.split('(').next()) {
+        Some("WindowFunction") => {
+            "a window function in this place; write `QUALIFY`, or select it in a subquery".to_owned()
+        }
+        Some("AggregateFunction") => {
+            "an aggregate in this place; write `HAVING`, or select it in a subquery".to_owned()
+        }
+        Some("ScalarSubquery" | "InSubquery" | "Exists" | "SetComparison" | "OuterReferenceColumn") => {
+            "this form of subquery in this place; write it as a join".to_owned()
+        }
+        _ if what.starts_with("Unsupported LIMIT expr") || what.starts_with("Unsupported OFFSET expr") => {
+            "this `LIMIT` or `OFFSET`; write a constant integer of at most 64 bits".to_owned()
+        }
+        _ => as_written(what),
+    }
+}
+
+/// Describes an error of a calculation. A large decimal that meets a quotient is converted to its type.
+fn of_value(cause: &ArrowError) -> String {
+    let message = cause.to_string();
+    if message.contains("Cannot cast to Decimal128(38, 17)") {
+        return format!("{message}; beside a quotient or an average, cast such a value to DECIMAL(60, 10)");
     }
     message
 }

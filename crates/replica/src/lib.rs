@@ -25,6 +25,7 @@ mod foreign_keys;
 pub mod peers;
 pub mod read;
 mod replica;
+mod request_memory;
 pub mod rules;
 
 pub use cancellation::Cancellation;
@@ -35,6 +36,8 @@ pub use replica::{
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,
     SystemClock, grow_into_cluster, keeps_up, notice_of_erased, system,
 };
+#[doc(hidden)]
+pub use request_memory::RequestMemory;
 
 /// The stored state of a replica, for the simulation and for restoring a backup, which open it as a node does.
 pub mod stored_state {

@@ -19,6 +19,7 @@ const PIPE_BYTES: usize = 256 * 1024;
 /// A node and its services in this process.
 pub struct Embedded {
     node: Node,
+    app: App,
     connections: Connections,
     opened: Opened,
 }
@@ -71,7 +72,7 @@ impl Embedded {
             Opened { store_id: node.data_dir().store_id().to_string(), created: node.data_dir().created() };
         let app = App::new(node.clone(), Admission::embedded(), Bounds::default(), signer, None, sql);
         upkeep::start(&app);
-        Ok(Self { node, connections: Connections::new(&app, services(&app, None), None), opened })
+        Ok(Self { node, connections: Connections::new(&app, services(&app, None), None), app, opened })
     }
 
     /// The store that was opened.
@@ -82,6 +83,11 @@ impl Embedded {
     /// Sets how long after a backup the log and dropped files are kept for the next one, if not for a day.
     pub fn set_keep_for_backups(&self, limit: DurationUs) {
         self.node.exports().set_keep_for_backups(limit);
+    }
+
+    /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
+    pub fn set_protect_records(&self, protect: bool) {
+        self.app.set_protect_records(protect);
     }
 
     /// A new connection to the services.

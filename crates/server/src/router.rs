@@ -11,8 +11,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use lineate_console::api;
+use lineate_node::RequestMemory;
 use lineate_service::{
-    App,
+    App, bodies,
     http::{is_grpc, refuse},
     methods,
 };
@@ -30,6 +31,9 @@ use crate::{
     },
     serving::Lookups,
 };
+
+/// The methods whose requests are long streams, of which only a few messages are in memory at a time.
+const STREAMED: [&str; 3] = [methods::PUSH, "/lineate.v1.Store/Upload", "/lineate.v1.Backups/Copy"];
 
 /// The router for all protocols, and what answers lookups without it. They share their limits.
 ///
@@ -92,6 +96,12 @@ async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
         Some(app) => request.map(|body| Body::new(Watched::request(body, app))),
         None => request,
     };
+    // Kept until the response begins.
+    let memory = RequestMemory::current();
+    let request = match is_method(request.uri().path()) && !STREAMED.contains(&request.uri().path()) {
+        true => request.map(|body| bodies::reserving(body, memory.clone())),
+        false => request,
+    };
     let is_kept_alive = KeepAliveBody::is_kept_alive(request.headers());
     let response = match grpc.oneshot(request).await {
         Ok(response) => KeepAliveBody::answer(response, is_kept_alive),
@@ -111,6 +121,8 @@ async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Respons
     let path = methods::known(request.uri().path(), is_grpc || is_method(request.uri().path()));
     let head = Head::new(path, is_grpc, request.headers(), Instant::now()).with_method(request.method());
     let activity = request.extensions().get::<Activity>().cloned();
-    let response = gate.pass(head, activity.as_ref(), next.run(gate.receive(request))).await;
+    let answering = std::pin::pin!(gate.pass(head, activity.as_ref(), next.run(gate.receive(request))));
+    // A call of gRPC can be a stream, whose batches reserve and release their memory one by one.
+    let response = if is_grpc { answering.await } else { RequestMemory::default().scope(answering).await };
     if is_json { api::with_error_as_json(response).await } else { response }
 }

@@ -79,6 +79,7 @@ pub struct Server {
     store: Store,
     allowed_hosts: Vec<AllowedHost>,
     keep_for_backups: Option<DurationUs>,
+    protect_records: bool,
     alerts: Vec<Webhook>,
 }
 
@@ -163,6 +164,7 @@ impl Server {
             store,
             allowed_hosts: Vec::new(),
             keep_for_backups: None,
+            protect_records: true,
             alerts: Vec::new(),
         })
     }
@@ -191,6 +193,12 @@ impl Server {
         Self { keep_for_backups, ..self }
     }
 
+    /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
+    #[must_use]
+    pub fn with_protect_records(self, protect_records: bool) -> Self {
+        Self { protect_records, ..self }
+    }
+
     /// Sets the addresses that get an alert when the result of a check changes.
     #[must_use]
     pub fn with_alerts(self, alerts: Vec<Webhook>) -> Self {
@@ -213,8 +221,18 @@ impl Server {
     /// # Errors
     /// The store or the node failed.
     pub async fn run(self, stop: impl Future<Output = ()>) -> Result<()> {
-        let Self { listeners, insecure, bounds, signer, sql, store, allowed_hosts, keep_for_backups, alerts } =
-            self;
+        let Self {
+            listeners,
+            insecure,
+            bounds,
+            signer,
+            sql,
+            store,
+            allowed_hosts,
+            keep_for_backups,
+            protect_records,
+            alerts,
+        } = self;
         let configure = |node: &Node| {
             if let Some(limit) = keep_for_backups {
                 node.exports().set_keep_for_backups(limit);
@@ -226,6 +244,7 @@ impl Server {
             Store::Open(node) => {
                 configure(&node);
                 let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
+                app.set_protect_records(protect_records);
                 upkeep::send_alerts(&app, &alerts);
                 upkeep::start(&app);
                 let hosts = HostCheck::of(address, &allowed_hosts, None);
@@ -246,6 +265,7 @@ impl Server {
             let admission = Admission::Network { insecure };
             let others: Arc<dyn ClusterNetwork> = Arc::new(network.clone());
             let app = App::new(node.clone(), admission, bounds.clone(), signer.clone(), Some(others), sql);
+            app.set_protect_records(protect_records);
             upkeep::send_alerts(&app, &alerts);
             upkeep::start(&app);
             let forwarder = Some(Forwarder::new(network.clone(), node.clone()));

@@ -22,6 +22,8 @@ pub mod access;
 pub mod admin;
 mod app;
 mod blocking;
+#[doc(hidden)]
+pub mod bodies;
 pub mod catalog;
 pub mod certificates;
 pub mod checks;

@@ -1,18 +1,21 @@
 //! Finds a prediction in the logs that the Python package writes (`python/lineate/predictions.py`).
+//!
+//! A caller can write a row with the same id again, delete it or withdraw it. The row that was committed first is the prediction.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use arrow::array::{Array, AsArray};
+use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use lineate_intake::values;
 use lineate_node::PredictionLog;
 use lineate_proto::v1::{Service, definition::Definition};
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ORDINAL_COLUMN};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 use serde_json::Value;
 
 use crate::{
     App, Result, blocking, catalog,
-    views::key_rows::{self, KeyRows},
+    views::key_rows::{self, CommittedRow},
 };
 
 const TIME: &str = "as_of";
@@ -32,6 +35,28 @@ pub struct Prediction {
     pub values: serde_json::Map<String, Value>,
 }
 
+/// The rows that have the id of a prediction.
+#[doc(hidden)]
+pub struct LoggedRows {
+    /// The first ones and the last one, in the order of their commits.
+    pub rows: Vec<LoggedRow>,
+    /// How many are missing before the last one.
+    pub left_out: u64,
+}
+
+/// A row that has the id of a prediction.
+#[doc(hidden)]
+pub struct LoggedRow {
+    /// When it was committed.
+    pub written: TimestampUs,
+    /// Whether it is a tombstone.
+    pub is_deletion: bool,
+    /// Whether it was withdrawn.
+    pub is_withdrawn: bool,
+    /// Its values, by their names in the log.
+    pub values: BTreeMap<String, Value>,
+}
+
 /// The logs of predictions in a project.
 pub fn logs(app: &App, project: &Name) -> Vec<ViewDefinition> {
     let catalog = app.catalog();
@@ -47,18 +72,33 @@ pub fn logs(app: &App, project: &Name) -> Vec<ViewDefinition> {
 /// # Errors
 /// None of them has it, the caller lacks the role in the project, or its service was removed.
 pub async fn find(app: &App, project: &Name, id: &str, near: &str) -> Result<Prediction> {
+    Ok(find_with_rows(app, project, id, near).await?.0)
+}
+
+/// Like [`find`], with all rows that its log has for the id.
+///
+/// # Errors
+/// Those of [`find`].
+#[doc(hidden)]
+pub async fn find_with_rows(
+    app: &App,
+    project: &Name,
+    id: &str,
+    near: &str,
+) -> Result<(Prediction, LoggedRows)> {
     app.check_project(project)?;
     let mut other = None;
     for log in logs(app, project) {
-        let found = key_rows::read(app, &log, &[id.to_owned()], (TimestampUs::MAX, None), "").await?;
-        if !found.rows.is_empty() {
-            let app = app.clone();
-            match blocking(move || read(&app, &found)).await {
-                Ok(logged) if logged.service.name == near || logged.model.contains(&format!("/{near}@")) => {
-                    return Ok(logged);
-                }
-                logged => other = other.or(Some(logged)),
+        let (committed, left_out) = key_rows::as_committed(app, &log, &[id.to_owned()]).await?;
+        let rows: Vec<LoggedRow> = committed.iter().map(logged_row).collect();
+        let first = rows.iter().position(|row| !row.is_deletion);
+        let Some(first) = first.and_then(|first| committed.into_iter().nth(first)) else { continue };
+        let (app, rows) = (app.clone(), LoggedRows { rows, left_out });
+        match blocking(move || read(&app, &log, &first.values)).await {
+            Ok(logged) if logged.service.name == near || logged.model.contains(&format!("/{near}@")) => {
+                return Ok((logged, rows));
             }
+            logged => other = other.or(Some(logged.map(|logged| (logged, rows)))),
         }
     }
     let why = format!(
@@ -67,11 +107,19 @@ pub async fn find(app: &App, project: &Name, id: &str, near: &str) -> Result<Pre
     other.unwrap_or_else(|| Err(lineate_node::Error::NotFound(why).into()))
 }
 
-/// Reads the newest row of a prediction.
-fn read(app: &App, found: &KeyRows) -> Result<Prediction> {
-    let KeyRows { view, schema, rows, .. } = found;
-    let column =
-        |name: &str| Some((schema.field_with_name(name).ok()?, rows.first()?.values.column_by_name(name)?));
+fn logged_row(row: &CommittedRow) -> LoggedRow {
+    let cells = row.values.schema_ref().fields().iter().zip(row.values.columns());
+    let mut values: BTreeMap<String, Value> = cells
+        .filter(|(field, _)| ![COMMIT_TIME_COLUMN, ORDINAL_COLUMN].contains(&field.name().as_str()))
+        .map(|(field, array)| (field.name().clone(), values::json(field, array, 0)))
+        .collect();
+    let is_deletion = values.remove(DELETED_COLUMN) == Some(Value::Bool(true));
+    LoggedRow { written: row.committed, is_deletion, is_withdrawn: row.is_withdrawn, values }
+}
+
+/// Reads the prediction in a batch of one row.
+fn read(app: &App, view: &ViewDefinition, row: &RecordBatch) -> Result<Prediction> {
+    let column = |name: &str| Some((row.schema_ref().field_with_name(name).ok()?, row.column_by_name(name)?));
     let value = |name: &str| column(name).map_or(Value::Null, |(field, array)| values::json(field, array, 0));
     let text = |name: &str| value(name).as_str().unwrap_or_default().to_owned();
     let (catalog, title, model) = (app.catalog(), text("service"), text("model"));

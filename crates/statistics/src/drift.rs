@@ -7,7 +7,7 @@ const LEAST_SHARE: f64 = 0.0001;
 /// No limit is lower.
 const LEAST_LIMIT: f64 = 0.1;
 /// Fewer windows do not show what is usual.
-const LEAST_WINDOWS: usize = 14;
+pub(crate) const LEAST_WINDOWS: usize = 14;
 /// The percentile of the windows that counts as usual.
 const USUAL_PERCENT: usize = 98;
 

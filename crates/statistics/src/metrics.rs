@@ -7,16 +7,25 @@ pub type Measured = Result<f64, &'static str>;
 
 /// Scores from here on predict the label 1.
 const THRESHOLD: f64 = 0.5;
+/// If all labels are 0 or 1, an output from here on is not taken for a further class.
+const MOST_CLASSES: f64 = 10.0;
 
-/// Whether outputs are scores for labels of 0 and 1, and not classes.
+/// Whether outputs are scores for labels of 0 and 1, and not classes. Whole numbers are scores if one is negative or large, or if most
+/// are neither 0 nor 1.
 pub fn are_scores(pairs: &[Pair]) -> bool {
-    pairs.iter().all(|(label, _)| is_binary(*label)) && pairs.iter().any(|(_, output)| output.fract() != 0.0)
+    let is_class = |output: f64| output.fract() == 0.0 && (0.0..MOST_CLASSES).contains(&output);
+    let others = pairs.iter().filter(|(_, output)| !is_binary(*output)).count();
+    pairs.iter().all(|(label, _)| is_binary(*label))
+        && (2 * others > pairs.len() || pairs.iter().any(|(_, output)| !is_class(*output)))
 }
 
 /// The share of the labels that are predicted. `are_scores` is that of all rows, also if these are only some.
 pub fn accuracy(pairs: &[Pair], are_scores: bool) -> Measured {
     if !are_scores && pairs.iter().any(|(label, output)| label.fract() != 0.0 || output.fract() != 0.0) {
         return Err("it needs classes, or scores for labels of 0 and 1");
+    }
+    if are_scores && pairs.iter().any(|(_, output)| !(0.0..=1.0).contains(output)) {
+        return Err("it needs classes, or scores from 0 to 1");
     }
     let predicted = |output: f64| if are_scores { f64::from(u8::from(output >= THRESHOLD)) } else { output };
     mean(pairs, |(label, output)| f64::from(u8::from(label == predicted(output))))

@@ -44,6 +44,55 @@ pub struct Profile {
     pub range: Option<String>,
 }
 
+/// The counts, range and mean of a [`Profile`], in constant memory. Internal.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Summary {
+    kind: Kind,
+    extremes: Option<(i64, i64)>,
+    /// All rows.
+    pub rows: u64,
+    /// The rows without a value.
+    pub missing: u64,
+    /// The mean, if there are numbers.
+    pub mean: Option<f64>,
+}
+
+impl Summary {
+    /// No rows.
+    pub fn new(kind: Kind) -> Self {
+        Self { kind, extremes: None, rows: 0, missing: 0, mean: None }
+    }
+
+    /// Adds the rows of a column, and returns its ordered values. Dates are in days, and other times in microseconds.
+    ///
+    /// # Errors
+    /// It cannot be read as values of this kind.
+    pub fn add(&mut self, column: &ArrayRef) -> Result<Vec<f64>> {
+        let kind = self.kind;
+        let mut part = Values::new(if kind.is_ordered() { kind } else { Kind::Nested });
+        part.add(column)?;
+        self.rows += part.rows;
+        self.missing += part.missing;
+        let Some((&low, &high)) = part.keys.iter().min().zip(part.keys.iter().max()) else {
+            return Ok(Vec::new());
+        };
+        let (least, greatest) = self.extremes.unwrap_or((low, high));
+        self.extremes = Some((least.min(low), greatest.max(high)));
+        if kind.is_number() {
+            let (mean, _) = moments(kind, &part.keys, kind.number(low).abs().max(kind.number(high).abs()));
+            let weight = part.keys.len() as f64 / (self.rows - self.missing) as f64;
+            self.mean = Some(self.mean.unwrap_or(0.0) * (1.0 - weight) + mean * weight);
+        }
+        Ok(part.keys.iter().map(|key| kind.number(*key)).collect())
+    }
+
+    /// The least and the greatest value, for people.
+    pub fn range(&self) -> Option<(String, String)> {
+        self.extremes.map(|(least, greatest)| (self.kind.shown(least), self.kind.shown(greatest)))
+    }
+}
+
 impl Values {
     /// No values.
     pub fn new(kind: Kind) -> Self {
@@ -151,14 +200,14 @@ impl Profile {
     }
 }
 
-/// The mean and the sample standard deviation of sorted keys. They are summed as distances from the median, and scaled if they are huge.
-fn moments(kind: Kind, sorted: &[i64], largest: f64) -> (f64, Option<f64>) {
+/// The mean and the sample standard deviation of keys. They are summed as distances from the middle one, and scaled if they are huge.
+fn moments(kind: Kind, keys: &[i64], largest: f64) -> (f64, Option<f64>) {
     let scale = if largest > 1e100 { 2_f64.powi(-600) } else { 1.0 };
-    let median = sorted.get(sorted.len() / 2).map_or(0.0, |key| kind.number(*key) * scale);
-    let offset = |key: &i64| kind.number(*key) * scale - median;
-    let (count, parts) = (sorted.len() as f64, sorted.chunks(SUMMED_VALUES));
+    let middle = keys.get(keys.len() / 2).map_or(0.0, |key| kind.number(*key) * scale);
+    let offset = |key: &i64| kind.number(*key) * scale - middle;
+    let (count, parts) = (keys.len() as f64, keys.chunks(SUMMED_VALUES));
     let mean = parts.clone().map(|part| part.iter().map(offset).sum::<f64>()).sum::<f64>() / count;
     let squares = parts.map(|part| part.iter().map(|key| (offset(key) - mean).powi(2)).sum::<f64>());
-    let deviation = (sorted.len() > 1).then(|| (squares.sum::<f64>() / (count - 1.0)).sqrt() / scale);
-    ((median + mean) / scale, deviation)
+    let deviation = (keys.len() > 1).then(|| (squares.sum::<f64>() / (count - 1.0)).sqrt() / scale);
+    ((middle + mean) / scale, deviation)
 }

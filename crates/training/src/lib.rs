@@ -40,7 +40,9 @@ pub use create::{DatasetReport, DatasetRequest, create, create_split, create_wit
 pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use label_files::LabelOptions;
-pub use recall::{ChangedDataset, Corrections, Recall, recall};
+#[doc(hidden)]
+pub use queries::is_query;
+pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
     finish_row_erasures, plan_erasure,

@@ -15,6 +15,7 @@ use lineate_ledger::{Commitment, Record, record};
 use lineate_node::{
     Cancellation, ErasedKeys, NewBlobs, Node, ServicePlan, WantedKeys,
     api::{CountedRows, EntityKeys, OnProgress, Progress, RowsOfView},
+    impact::{self, Origin},
     spawn_low_priority,
 };
 use lineate_state::{
@@ -22,7 +23,7 @@ use lineate_state::{
     level::Level,
     meta::DatasetState,
 };
-use lineate_types::{Hash, Requester, TimestampUs};
+use lineate_types::{Hash, HistoryId, Requester, TimestampUs};
 
 use crate::{
     Error, Result,
@@ -41,6 +42,8 @@ pub struct ErasureReport {
     pub queries: Vec<String>,
     /// The titles of the records that could not be searched for queries, because they or their texts are lost or damaged.
     pub unsearched: Vec<String>,
+    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found.
+    pub copies: Vec<String>,
 }
 
 /// The rows of some entity keys: either those that exist, or those that were erased.
@@ -50,7 +53,7 @@ pub struct RowsOfKeys {
     pub views: Vec<RowsOfView>,
     /// The rows in stored training sets.
     pub datasets: Vec<RowsOfDataset>,
-    /// The models that were made with these training sets. They may have to be trained again.
+    /// The models that were made with these training sets, or from these views in another way. They may have to be trained again.
     pub models: Vec<String>,
     /// Segments that are lost on all nodes, and may have other such rows. If one comes back, its rows are erased then.
     pub lost: Vec<String>,
@@ -85,7 +88,6 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let mut found = RowsOfKeys { views, lost, ..RowsOfKeys::default() };
         let wanted = WantedKeys::all_of(&keys);
         let (mut search, mut losing) = (LabelSearch::new(&counter, wanted.clone()), BTreeSet::new());
-        let mut models = BTreeSet::new();
         for (step, dataset) in with_progress("searching training sets", datasets(&counter, TimestampUs::MAX))
         {
             cancellation.check()?;
@@ -94,13 +96,12 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
             let rows = (others.len() - others.count_set_bits()) as u64;
             found.datasets.push(RowsOfDataset { dataset: title(&dataset), rows });
             losing.extend((rows > 0).then_some(dataset.record));
-            models.extend(models_of(&counter, dataset.record));
         }
-        found.models = models.into_iter().collect();
         let FoundQueries { texts, damaged } =
             queries(&counter, wanted, losing, &progress, &cancellation).await?;
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
-        Ok::<_, Error>(ErasureReport { rows: found, queries, unsearched })
+        let report = ErasureReport { rows: found, queries, unsearched, copies: Vec::new() };
+        Ok::<_, Error>(tokio::task::spawn_blocking(move || with_impact(&counter, &keys, report)).await?)
     };
     node.tasks().work(counting).await
 }
@@ -144,11 +145,13 @@ pub async fn erase_entities(
         };
         let reporting = tokio::task::spawn_blocking(move || {
             let lost = eraser.erasures().row_eraser().lost_segments(erasure);
-            Ok::<_, Error>(ErasureReport {
+            let report = ErasureReport {
                 rows: RowsOfKeys { lost, ..erased_by(&eraser, erasure)? },
                 queries: titles(&eraser, with_erased_queries(&eraser, erasure)?),
                 unsearched: titles(&eraser, damaged),
-            })
+                copies: Vec::new(),
+            };
+            Ok::<_, Error>(with_impact(&eraser, &keys, report))
         });
         reporting.await?
     };
@@ -361,9 +364,49 @@ fn title(dataset: &DatasetState) -> String {
     format!("{}/{}@v{}", dataset.draft.project, dataset.draft.name, dataset.version)
 }
 
-/// The titles of the models that were made with a training set.
-fn models_of(node: &Node, dataset: Hash) -> impl Iterator<Item = String> {
-    node.records().made_with(dataset).into_iter().filter(|title| title.starts_with("model:"))
+/// Adds the models and the copies that depend on the rows of a report. Blocks.
+fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> ErasureReport {
+    let catalog = node.catalog();
+    let has_rows = |title: String| report.rows.views.iter().any(|found| found.view == title);
+    let views = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
+    let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
+    let stored = datasets(node, TimestampUs::MAX);
+    let titles: BTreeSet<&String> = report.rows.datasets.iter().map(|found| &found.dataset).collect();
+    let losing: Vec<Hash> =
+        stored.iter().filter(|set| titles.contains(&title(set))).map(|set| set.record).collect();
+    let impact =
+        impact::downstream(node.meta(), Origin::Erased { keys, histories: &histories, datasets: &losing });
+    report.rows.models = impact.of_kind(record::Kind::Model).iter().map(|model| model.node.title()).collect();
+    report.rows.models.sort();
+
+    // Withdrawn loads count, because their rows stay on disk.
+    let loads: BTreeSet<Hash> = impact.of_kind(record::Kind::Load).iter().map(|load| load.node.id).collect();
+    let loaded: BTreeSet<HistoryId> = node
+        .meta()
+        .read()
+        .loads()
+        .filter(|(_, load)| loads.contains(&load.record))
+        .map(|(_, load)| load.history)
+        .collect();
+    let copies =
+        catalog.views().filter(|view| loaded.contains(&view.history) && !histories.contains(&view.history));
+    let newest: BTreeMap<_, _> = copies.map(|view| (view.history, view)).collect();
+    report.copies.extend(newest.values().map(|view| {
+        let (project, entity) = (&view.project, &view.entity);
+        let advice = match view.derived().is_some() || view.keys.is_empty() {
+            true => "if they identify a person, remove the view".to_owned(),
+            false => format!("if they are copies, erase their keys of entity {project}/{entity}, too"),
+        };
+        format!("view {project}/{view} keeps values that may be computed from these rows; {advice}")
+    }));
+    let elsewhere = stored.iter().filter(|set| keys.keys().all(|(project, _)| *project != set.draft.project));
+    report.copies.extend(elsewhere.filter(|set| impact.may_affect(&set.record) && !losing.contains(&set.record)).map(|set| {
+        format!("training set {} may have copies of such rows; erase the keys in its project, too, or remove it", title(set))
+    }));
+    report.copies.extend(
+        impact.incomplete().map(|doubt| format!("there may be more models and copies, because {doubt}")),
+    );
+    report
 }
 
 /// What the ledger says about an erasure.
@@ -398,12 +441,10 @@ fn erased_by(node: &Node, erasure: u64) -> Result<RowsOfKeys> {
     datasets.sort_by_cached_key(|(record, _)| {
         node.meta().read().datasets().position(|known| known.record == *record)
     });
-    let models: BTreeSet<String> = datasets.iter().flat_map(|(record, _)| models_of(node, *record)).collect();
     Ok(RowsOfKeys {
         views: views.into_iter().map(|(view, rows)| RowsOfView { view, rows }).collect(),
         datasets: datasets.into_iter().map(|(_, dataset)| dataset).collect(),
-        models: models.into_iter().collect(),
-        lost: Vec::new(),
+        ..RowsOfKeys::default()
     })
 }
 

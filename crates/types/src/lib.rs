@@ -31,6 +31,8 @@ mod peer_id;
 mod percent;
 mod period;
 mod principal;
+#[doc(hidden)]
+pub mod program_version;
 mod revision;
 mod run_ref;
 mod split;

@@ -27,6 +27,7 @@ use lineate_node::{Node, api::Freshness, sql::SqlEngine};
 use lineate_types::TimestampUs;
 
 pub use lineate_training::{Error, Result};
+pub use monitor::Distributions;
 pub use query::{plan_without_tables, views_read};
 pub use result::{CheckResult, Finding, State};
 pub use results::history;

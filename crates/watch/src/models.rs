@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use lineate_ledger::{Record, record::InputRole};
-use lineate_node::Node;
-use lineate_state::{
-    catalog::watches::holds_rows_of,
-    meta::{DatasetState, Meta, ModelState},
+use lineate_node::{
+    Node,
+    impact::{self, Origin},
 };
+use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
 
 /// The most models that a result names.
@@ -43,22 +43,17 @@ pub(crate) fn title(model: &ModelState) -> String {
     format!("{}@v{}", model.draft.name, model.version)
 }
 
-/// The models with an alias that read one of some views of their project, or a view that is computed from one. Blocks.
+/// The models with an alias that may depend on one of some views of their project. Blocks.
 pub(crate) fn at_risk(node: &Node, project: &Name, views: &BTreeSet<Name>) -> Vec<String> {
     let is_live = |model: &&ModelState| model.draft.project == *project && !model.aliases.is_empty();
     let live: Vec<ModelState> = node.meta().read().models().filter(is_live).cloned().collect();
-    let reads = |model: &&ModelState| {
-        let meta = node.meta().read();
-        let catalog = meta.catalog();
-        let is_named = |view: &ViewDefinition| {
-            let is_held =
-                |held: &&ViewDefinition| holds_rows_of(held).is_some() && views.contains(&held.name);
-            views.contains(&view.name) || catalog.held_versions(view).iter().any(is_held)
-        };
-        let records = training_sets(&meta, model);
-        let read =
-            records.iter().filter_map(|record| dataset(&meta, record)).flat_map(|set| views_of(&meta, set));
-        read.flat_map(|view| catalog.with_inputs(view)).any(is_named)
-    };
+    if live.is_empty() {
+        return Vec::new();
+    }
+    let newest = |name: &Name| node.meta().read().catalog().view_versions(project, name).pop().cloned();
+    let walk =
+        |view: ViewDefinition| impact::downstream(node.meta(), Origin::View { view: &view, feature: None });
+    let impacts: Vec<_> = views.iter().filter_map(newest).map(walk).collect();
+    let reads = |model: &&ModelState| impacts.iter().any(|impact| impact.may_affect(&model.record));
     live.iter().filter(reads).take(NAMED).map(title).collect()
 }

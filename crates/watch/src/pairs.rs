@@ -65,7 +65,8 @@ impl Classes {
     }
 
     pub(crate) fn scorer(&self, all: &[Pair]) -> Scorer {
-        Scorer { are_texts: self.are_texts == Some(true), are_scores: metrics::are_scores(all) }
+        let are_texts = self.are_texts == Some(true);
+        Scorer { are_texts, are_scores: !are_texts && metrics::are_scores(all) }
     }
 }
 

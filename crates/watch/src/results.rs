@@ -115,7 +115,7 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
     summaries.into_iter().filter_map(result).collect()
 }
 
-/// Rows that are no results are left out: callers can write to the view.
+/// Rows that are no results are left out: without the setting `protect_records`, callers can write to the view.
 async fn read(
     node: &Node,
     project: &Name,

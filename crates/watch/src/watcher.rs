@@ -17,7 +17,7 @@ use lineate_types::{Hash, Name, TimestampUs};
 
 use crate::{
     CheckResult, Finding, Present, Result, State, Store, alerts, freshness,
-    monitor::{self, Baselines},
+    monitor::{self, Baselines, Distributions},
     query,
     results::{self, Row},
 };
@@ -84,6 +84,22 @@ impl Watcher {
             result.cause = error.to_string();
         }
         Ok(result)
+    }
+
+    /// What a monitor compares of a column at a time. `None` if there is nothing. Internal.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or the training set or the log cannot be read.
+    #[doc(hidden)]
+    pub async fn distributions(
+        &self,
+        node: &Node,
+        defined: &DefinedWatch,
+        column: &str,
+        at: TimestampUs,
+    ) -> Result<Option<Distributions>> {
+        let Watch::Monitor(watch) = &defined.watch else { return Ok(None) };
+        monitor::distributions(node, &self.baselines, &defined.project, watch, column, at).await
     }
 
     /// Writes a result, and an alert if its outcome is another than before. Does nothing if a newer one was written meanwhile, or

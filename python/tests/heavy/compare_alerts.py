@@ -12,9 +12,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pyarrow as pa
 import pytest
-from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from program import DEADLINE_S
-from standardwebhooks import Webhook, WebhookVerificationError
 from watched import START, TIME, watching
 
 CHECK = "project: main\nchecks: [{name: no_debts, fails: SELECT 1 FROM accounts WHERE balance < 0}]\n"
@@ -25,8 +23,10 @@ def new_secret() -> str:
 
 
 @contextlib.contextmanager
-def receiving() -> Iterator[tuple[str, queue.Queue[HTTPMessage]]]:
+def receiving() -> Iterator[tuple[str, queue.Queue]]:
     """An address on the loopback device that fails its first request, and the requests."""
+    from cloudevents.core.bindings.http import HTTPMessage
+
     requests: queue.Queue[HTTPMessage] = queue.Queue()
     statuses = iter([503])
 
@@ -47,8 +47,11 @@ def receiving() -> Iterator[tuple[str, queue.Queue[HTTPMessage]]]:
             receiver.shutdown()
 
 
-def accepted(request: HTTPMessage, secret: str):
+def accepted(request, secret: str):
     """The event of a request whose signature holds, and holds for no other secret or body."""
+    from cloudevents.core.bindings.http import from_http_event
+    from standardwebhooks import Webhook, WebhookVerificationError
+
     document = Webhook(secret).verify(request.body, request.headers)
     for other_secret, body in [(new_secret(), request.body), (secret, request.body + b" ")]:
         with pytest.raises(WebhookVerificationError):

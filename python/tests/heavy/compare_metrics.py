@@ -8,7 +8,6 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 from sklearn import metrics
-from sliceline import Slicefinder
 from watched import DAY, SEED, START, Watched, watching
 
 ROWS = 6_000
@@ -91,6 +90,8 @@ def test_late_labels_give_the_metrics_of_scikit_learn(server, kind):
 
 @pytest.mark.parametrize("error", ["wrong", "squared", "absolute"])
 def test_slices_are_those_of_sliceline(server, error):
+    from sliceline import Slicefinder
+
     chance = np.random.default_rng(SEED)
     region = chance.choice(["north", "east", "south", "west", "islands"], ROWS, p=[0.4, 0.3, 0.2, 0.08, 0.02])
     plan, age = chance.choice(["free", "basic", "pro"], ROWS), chance.normal(40, 12, ROWS)

@@ -8,8 +8,6 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pytest
-from evidently import DataDefinition, Dataset, Report
-from evidently.metrics import ValueDrift
 from scipy.spatial.distance import chebyshev, jensenshannon
 from scipy.stats import describe, ks_2samp
 from watched import SEED, watching
@@ -154,6 +152,9 @@ def test_js_is_the_square_of_jensenshannon(pairs):
 
 
 def test_psi_is_that_of_evidently_on_the_labels_of_bins(pairs):
+    from evidently import DataDefinition, Dataset, Report
+    from evidently.metrics import ValueDrift
+
     definition = DataDefinition(categorical_columns=["bin"])
     for pair in pairs:
         frames = [pd.DataFrame({"bin": side.astype(str)}) for side in pair.coarse_bins()]

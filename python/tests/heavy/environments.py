@@ -3,8 +3,12 @@
 import os
 import subprocess
 import sys
+import venv
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
+
+import installed
 
 ROOT = Path(__file__).parents[3]
 # `NAME.txt` has all packages of an environment, pinned: what is named, an empty line, then what that needs.
@@ -47,12 +51,13 @@ class Environment:
 
 def environment(name):
     """Makes the environment if it is missing, or its list has changed."""
-    packages, directory = LISTS / f"{name}.txt", ROOT / ".venv" / "tools" / name
-    stamp = directory / "requirements.txt"
-    if not stamp.exists() or stamp.read_text() != packages.read_text():
-        uv = [sys.executable, "-m", "uv", "--quiet", "--native-tls"]
-        subprocess.run([*uv, "venv", "--clear", "--python", sys.executable, directory], check=True)
-        install = ["pip", "install", "--no-deps", "--python", directory / "bin" / "python", "--requirement", packages]
-        subprocess.run([*uv, *install], check=True)
-        stamp.write_text(packages.read_text())
-    return Environment(directory)
+    packages = LISTS / f"{name}.txt"
+
+    def install(directory):
+        venv.create(directory, symlinks=True)
+        python = ["--python", directory / "bin" / "python"]
+        # `cargo xtask` leaves uv out if it would bypass the index of pip.
+        tool = ["uv", "--system-certs", "pip", "install", *python] if find_spec("uv") else ["pip", *python, "install"]
+        subprocess.run([sys.executable, "-m", *tool, "--quiet", "--no-deps", "--requirement", packages], check=True)
+
+    return Environment(installed.directory(name, packages.read_text(), install))

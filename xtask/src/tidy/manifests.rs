@@ -7,6 +7,8 @@ use crate::tree::{TextFile, Tree};
 const ROOT: &str = "Cargo.toml";
 /// The only source file with unsafe code.
 const WITH_UNSAFE_CODE: &str = "crates/lineate/src/allocator.rs";
+/// The manifest that exists to enable features.
+const UNIFY: &str = "crates/unify/Cargo.toml";
 
 fn members(tree: &Tree) -> impl Iterator<Item = &TextFile> {
     tree.ending("/Cargo.toml")
@@ -28,7 +30,7 @@ fn entries(file: &TextFile) -> impl Iterator<Item = (usize, &str, &str)> {
 
 pub(super) fn versions(tree: &Tree) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in members(tree) {
+    for file in members(tree).filter(|file| file.path != UNIFY) {
         for (number, line) in file.lines() {
             if line.starts_with('[') && line.contains("dependencies.") {
                 found.push(Finding::new(

@@ -23,6 +23,8 @@ use lineate_segment::{
 };
 use lineate_types::{EventIdentity, Hash, Name, TimestampUs, ViewDefinition, Withdrawals, limits};
 
+use crate::CreatedTimes;
+
 /// Stands for some values of a row. It is half of a cryptographic hash, so different values have different ones.
 pub(super) type Fingerprint = [u8; 16];
 
@@ -41,6 +43,8 @@ pub(super) struct History {
     pub(super) rows: ViewRows,
     /// For each feature of the newest version, its name here.
     pub(super) sources: Vec<Option<Name>>,
+    /// Translates its created times into those of the newest version.
+    pub(super) created_times: CreatedTimes,
     up_to: TimestampUs,
     withdrawn: Withdrawals,
 }
@@ -67,13 +71,15 @@ impl History {
     pub(super) fn open(
         replica: &Replica,
         view: ViewDefinition,
+        newest: &ViewDefinition,
         sources: Vec<Option<Name>>,
         up_to: TimestampUs,
     ) -> Result<Self> {
         let range = RowRange { after: TimestampUs::MIN, up_to, buckets: 0..limits::BUCKETS };
         let rows = ViewRows::open_range(replica, Arc::new(view.clone()), &range)?;
         let withdrawn = replica.meta().withdrawn(view.history).until(up_to);
-        Ok(Self { schema: ViewSchema::of(&view), view, rows, sources, up_to, withdrawn })
+        let created_times = CreatedTimes::between(&replica.meta(), &view, newest);
+        Ok(Self { schema: ViewSchema::of(&view), view, rows, sources, created_times, up_to, withdrawn })
     }
 
     /// Reads the wanted rows of some buckets in run order, with those features whose names are wanted, and their ranks. Commit times are

@@ -25,6 +25,8 @@ pub(super) struct Row {
     pub(super) implied_created: Option<TimestampUs>,
     /// If a fill has held it: up to which commit time that has copied rows.
     pub(super) copied_up_to: Option<TimestampUs>,
+    /// Whether its created time fits the delay of another version than the one that holds it.
+    pub(super) fits_other_delay: bool,
     /// Whether its write has recorded the rows that follow it.
     pub(super) is_ordered: bool,
     /// Stands for all its columns, except `__deleted`.

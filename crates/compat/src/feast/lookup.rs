@@ -6,20 +6,17 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray},
     datatypes::{DataType, Field, Schema, TimestampMicrosecondType},
 };
-use axum::{
-    Extension,
-    body::Body,
-    extract::Path,
-    http::{HeaderMap, header::CONTENT_TYPE},
-    response::{IntoResponse, Response},
-};
+use axum::{Extension, body::Body, extract::Path, http::HeaderMap, response::Response};
+use bytes::Bytes;
 use lineate_intake::values;
 use lineate_node::{
     EncodedFeatures, FoundRows, LookupPlan,
     api::{Freshness, Status},
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_service::{App, Error, Result, blocking, http::HttpError, lookup, trace};
+use lineate_service::{
+    App, Error, Result, blocking, bodies::JsonDocument, http::HttpError, json_size, lookup, trace,
+};
 use lineate_types::{Name, TimestampUs, VersionedName, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -85,7 +82,9 @@ impl Serialize for FeatureValues<'_> {
 
 /// What a lookup found.
 struct OnlineFeatures {
-    features: EncodedFeatures,
+    /// A stream of Arrow.
+    features: Bytes,
+    statuses: Vec<u8>,
     /// For each view, the event time of each entity's row.
     times: Vec<Vec<Option<TimestampUs>>>,
 }
@@ -97,12 +96,12 @@ pub(super) async fn answer(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpError> {
-    let request = read(&headers, body).await?;
+    let request = read(&headers, body, json_size::check_rows).await?;
     let answer = look_up(&app, project(path), request).await?;
-    Ok(([(CONTENT_TYPE, "application/json")], answer).into_response())
+    Ok(answer.send(&app))
 }
 
-async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Result<Vec<u8>> {
+async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Result<JsonDocument> {
     let time = lookup::time(app, None, Freshness::default()).await?;
     let project = app.project(project)?;
     let (plan, shown) = request.plan(app, project)?;
@@ -118,12 +117,17 @@ async fn look_up(app: &App, project: Option<Name>, request: OnlineRequest) -> Re
     }
     let keys = plan.keys_of(&request.columns(&plan)?)?;
     let planned = plan.clone();
-    let reply = move |rows: &FoundRows<'_>, features| {
+    let reply = move |rows: &FoundRows<'_>, EncodedFeatures { batch, statuses }: EncodedFeatures| {
         let times_of = |view| (0..rows.entities()).map(|entity| rows.event_time(view, entity)).collect();
-        OnlineFeatures { features, times: (0..planned.views().count()).map(times_of).collect() }
+        OnlineFeatures {
+            features: batch.stream(planned.schema()),
+            statuses,
+            times: (0..planned.views().count()).map(times_of).collect(),
+        }
     };
     let found = lookup::encoded(app, &plan, keys, time, reply).await?;
-    blocking(move || found.write(&plan, request, &shown)).await
+    let mut document = JsonDocument::begin();
+    blocking(move || found.write(&plan, request, &shown, &mut document).map(|()| document)).await
 }
 
 impl OnlineRequest {
@@ -188,8 +192,14 @@ impl OnlineRequest {
 
 impl OnlineFeatures {
     /// Writes the answer. `shown` has the names of the features.
-    fn write(&self, plan: &LookupPlan, mut request: OnlineRequest, shown: &[String]) -> Result<Vec<u8>> {
-        let (_, batches) = decode_ipc_stream(&self.features.batch.stream(plan.schema()), IpcLimits::FILE)?;
+    fn write(
+        &self,
+        plan: &LookupPlan,
+        mut request: OnlineRequest,
+        shown: &[String],
+        document: &mut JsonDocument,
+    ) -> Result<()> {
+        let (_, batches) = decode_ipc_stream(&self.features, IpcLimits::FILE)?;
         let entities = batches.first().map_or(0, RecordBatch::num_rows);
         let to_text = |time: &Option<TimestampUs>| time.map_or(NO_TIME.to_owned(), |time| time.to_string());
         let times: Vec<Vec<String>> =
@@ -214,7 +224,7 @@ impl OnlineFeatures {
             batches.iter().flat_map(|batch| batch.schema_ref().fields().iter().zip(batch.columns()));
         for (position, ((field, column), shown)) in features.zip(shown).enumerate() {
             feature_names.push(shown);
-            let statuses = self.features.statuses.iter().skip(position * entities).take(entities);
+            let statuses = self.statuses.iter().skip(position * entities).take(entities);
             let of_view = plan.view_of(position).and_then(|view| times.get(view));
             results.push(Column {
                 values: Values::Features(FeatureValues(field, column)),
@@ -223,8 +233,7 @@ impl OnlineFeatures {
             });
         }
         let answer = OnlineResponse { metadata: Metadata { feature_names }, results };
-        serde_json::to_vec(&answer)
-            .map_err(|cause| Error::Invalid(format!("the answer is not JSON: {cause}")))
+        document.push(&answer)
     }
 }
 

@@ -62,14 +62,18 @@ pub async fn explain(response: Response) -> Response {
     (status, Json(error.to_string())).into_response()
 }
 
-/// Reads the body of a request.
+/// Reads the body of a request, and parses it if it passes `check`.
 ///
 /// # Errors
 /// It is too large, or does not have the expected form.
-async fn read<T: DeserializeOwned + Send + 'static>(headers: &HeaderMap, body: Body) -> Result<T> {
+async fn read<T: DeserializeOwned + Send + 'static>(
+    headers: &HeaderMap,
+    body: Body,
+    check: fn(&[u8]) -> Result<()>,
+) -> Result<T> {
     let body = body_of(headers, body, limits::MESSAGE_BYTES).await?;
     let parse = move || {
-        lineate_service::json_size::check_rows(&body)?;
+        check(&body)?;
         serde_json::from_slice(&body)
             .map_err(|cause| Error::Invalid(format!("the body is not what Feast sends: {cause}")))
     };

@@ -9,21 +9,31 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use lineate_intake::{Intake, TYPED_LINE};
-use lineate_node::{InputRows, api::Reading};
+use lineate_node::{InputRows, RequestMemory, api::Reading};
 use lineate_service::{App, Error, Result, blocking, catalog, http::HttpError, trace, writes::push};
 use lineate_types::{Name, VersionedName, ViewDefinition, limits};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 use super::{
     name, project, read,
     values::{self, Encoding, Raw},
 };
 
-/// The most bytes of the names of columns in all lines of one request.
-const NAMES_BYTES: usize = 8 * limits::PUSH_BYTES;
+/// The most bytes of the lines of one request, each of which repeats the names of the columns. A body of single digits under the longest
+/// names of features fits.
+const LINES_BYTES: usize = limits::MESSAGE_BYTES / 2 * (limits::NAME_BYTES + 5);
 
-/// Columns of values.
-type Columns = BTreeMap<String, Vec<Raw>>;
+/// Lists of values. They are parsed one at a time, since a parsed value takes many times the memory of a digit.
+type Columns = BTreeMap<String, Raw>;
+
+/// A column whose values are decoded.
+struct DecodedColumn {
+    /// As a string of JSON.
+    name: String,
+    rows: usize,
+    /// The JSON of each value, one a line.
+    values: String,
+}
 
 /// The rows that a client writes.
 #[derive(Deserialize)]
@@ -42,7 +52,8 @@ pub(super) async fn write(
     body: Body,
 ) -> Result<StatusCode, HttpError> {
     let app = app.for_writing()?;
-    let sent = read(&headers, body).await?;
+    // Its columns stay text, and are counted one by one.
+    let sent = read(&headers, body, |_| Ok(())).await?;
     push(&app, project(path), sent).await?;
     Ok(StatusCode::OK)
 }
@@ -54,19 +65,24 @@ async fn push(app: &App, project: Option<Name>, Sent { view, df }: Sent) -> Resu
     let (columns, intake) = (time_columns(&definition, &df), Intake::new(&definition));
     let reading = Reading { columns: columns.clone(), is_strict: false };
     let pusher = push::open_view(app, project, &view, &reading)?;
-    let rows = blocking(move || {
+    let decoding = blocking(move || {
         let names: Vec<&str> = df.keys().map(String::as_str).collect();
         let types = intake.with_reading(reading).types_of(&names)?;
-        let decoded = df.iter().zip(types).map(|((column, values), data_type)| {
-            let decoded = match columns.values().any(|time| time == column) {
+        let decoded = df.iter().zip(types).map(|((column, list), data_type)| {
+            let values = values_of(column, list.get())?;
+            let decoded: Vec<String> = match columns.values().any(|time| time == column) {
                 true => values.iter().map(|time| with_zone(time.get())).collect(),
-                false => values::decoded(values, data_type.as_ref(), Encoding::TypedJson),
+                false => values::decoded(&values, data_type.as_ref(), Encoding::TypedJson),
             };
-            (column.as_str(), decoded)
+            Ok(DecodedColumn::new(column, &decoded))
         });
-        lines(&decoded.collect::<Vec<_>>())
+        decoded.collect::<Result<Vec<_>>>()
     });
-    let rows = rows.await?;
+    let decoded = decoding.await?;
+    let bytes = bytes_of_lines(&decoded)?;
+    RequestMemory::current().reserve(bytes).await?;
+    let rows = blocking(move || Ok(lines(&decoded, bytes))).await?;
+    RequestMemory::current().shrink_to(bytes);
     push::write_batch(app, &pusher, InputRows::Ndjson(rows.into()), 0).await.map(drop)
 }
 
@@ -83,33 +99,72 @@ fn time_columns(view: &ViewDefinition, df: &Columns) -> BTreeMap<String, String>
     sent.collect()
 }
 
-/// The rows as lines of typed JSON, given the JSON of each value.
+/// Counts the values of a column, and then parses them.
 ///
 /// # Errors
-/// The columns have different lengths.
-fn lines(columns: &[(&str, Vec<String>)]) -> Result<Vec<u8>> {
-    let rows = columns.first().map_or(0, |(_, values)| values.len());
-    if let Some((column, values)) = columns.iter().find(|(_, values)| values.len() != rows) {
-        let found = values.len();
+/// They are no list, or too many.
+fn values_of(column: &str, list: &str) -> Result<Vec<Raw>> {
+    let wrong = |cause: serde_json::Error| {
+        Error::Invalid(format!("the body is not what Feast sends: column `{column}`: {cause}"))
+    };
+    let rows = serde_json::from_str::<Vec<IgnoredAny>>(list).map_err(wrong)?.len();
+    if rows > limits::BATCH_ROWS {
+        return Err(too_many(rows, limits::BATCH_ROWS));
+    }
+    serde_json::from_str(list).map_err(wrong)
+}
+
+impl DecodedColumn {
+    fn new(name: &str, decoded: &[String]) -> Self {
+        let mut lines = String::new();
+        for value in decoded {
+            // In JSON, a line break can only be space between values.
+            lines.push_str(&value.replace('\n', " "));
+            lines.push('\n');
+        }
+        Self { name: values::string(name), rows: decoded.len(), values: lines }
+    }
+}
+
+/// The length of the [`lines`] of some columns.
+///
+/// # Errors
+/// The columns have different lengths, or the lines are too long.
+fn bytes_of_lines(columns: &[DecodedColumn]) -> Result<usize> {
+    let rows = columns.first().map_or(0, |column| column.rows);
+    if let Some(other) = columns.iter().find(|column| column.rows != rows) {
+        let (column, found) = (other.name.trim_matches('"'), other.rows);
         return Err(Error::Invalid(format!("column `{column}` has {found} values, and others have {rows}")));
     }
-    // Each line repeats the names of the columns.
-    let name_bytes: usize = columns.iter().map(|(column, _)| values::string(column).len()).sum();
-    let most = limits::BATCH_ROWS.min(NAMES_BYTES / name_bytes.max(1));
-    if rows > most {
-        return Err(Error::Invalid(format!(
-            "{rows} rows are too many for one request; send at most {most} of them at a time"
-        )));
+    let fields: usize =
+        columns.iter().map(|column| rows * (column.name.len() + 1) + column.values.len()).sum();
+    let bytes = fields + rows * "{}\n".len();
+    if bytes > LINES_BYTES {
+        return Err(too_many(rows, LINES_BYTES / bytes.div_ceil(rows)));
     }
-    let mut lines = String::new();
-    for row in 0..rows {
-        let fields = columns.iter().filter_map(|(column, values)| Some((*column, values.get(row)?.as_str())));
+    Ok(bytes)
+}
+
+fn too_many(rows: usize, most: usize) -> Error {
+    Error::Invalid(format!("{rows} rows are too many for one request; send at most {most} of them at a time"))
+}
+
+/// The rows as lines of typed JSON, which have so many bytes.
+fn lines(columns: &[DecodedColumn], bytes: usize) -> Vec<u8> {
+    let mut unread: Vec<&str> = columns.iter().map(|column| column.values.as_str()).collect();
+    let mut lines = String::with_capacity(bytes);
+    for _ in 0..columns.first().map_or(0, |column| column.rows) {
         lines.push(TYPED_LINE);
-        // In JSON, a line break can only be space between values.
-        lines.push_str(&values::object(fields).replace('\n', " "));
-        lines.push('\n');
+        let mut before = "{";
+        for (column, values) in columns.iter().zip(&mut unread) {
+            let (value, rest) =
+                values.split_once('\n').expect("invariant: each column has a line for each row");
+            lines.extend([before, column.name.as_str(), ":", value]);
+            (before, *values) = (",", rest);
+        }
+        lines.push_str("}\n");
     }
-    Ok(lines.into_bytes())
+    lines.into_bytes()
 }
 
 /// The JSON of a time, with a zone if it is text. Times without a zone are UTC in Feast.
@@ -138,9 +193,13 @@ mod tests {
 
     #[test]
     fn columns_of_equal_length_become_lines() {
-        let column = |name, values: &[&str]| (name, values.iter().map(|value| (*value).to_owned()).collect());
-        let found = lines(&[column("a\"", &["1", "-0"]), column("b", &["[\n1]", "null"])]).expect("rows");
+        let column = |name: &str, values: &[&str]| {
+            DecodedColumn::new(name, &values.iter().map(|value| (*value).to_owned()).collect::<Vec<_>>())
+        };
+        let columns = [column("a\"", &["1", "-0"]), column("b", &["[\n1]", "null"])];
+        let found = lines(&columns, 0);
+        assert_eq!(bytes_of_lines(&columns).ok(), Some(found.len()));
         assert_eq!(found, b"\x0c{\"a\\\"\":1,\"b\":[ 1]}\n\x0c{\"a\\\"\":-0,\"b\":null}\n");
-        assert!(lines(&[column("a", &["1"]), column("b", &[])]).is_err());
+        assert!(bytes_of_lines(&[column("a", &["1"]), column("b", &[])]).is_err());
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn string(text: &str) -> String {
 }
 
 /// A JSON object, given the name and the JSON of each field.
-pub(super) fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+fn object<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let fields: Vec<String> = fields.map(|(name, json)| format!("{}:{json}", string(name))).collect();
     format!("{{{}}}", fields.join(","))
 }

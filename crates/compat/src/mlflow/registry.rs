@@ -7,7 +7,8 @@ use std::{
 
 use lineate_ledger::{Record, record};
 use lineate_node::api::{ForeignMetadata, Imported, ModelRequest, PromotionRequest, SourceRequest};
-use lineate_service::{Error, Result, blocking, catalog, models};
+use lineate_proto::v1::RemoveRequest;
+use lineate_service::{Error, Result, blocking, catalog, checks::gates, erasure::nodes, models};
 use lineate_state::meta::ModelState;
 use lineate_types::{Hash, Name, NodeKind, NodeRef, RunRef, VersionedName};
 use serde_json::{Value, json};
@@ -90,6 +91,8 @@ struct Alias {
     name: Name,
     /// Its name in MLflow; none if it was moved here the last time.
     title: Option<String>,
+    /// Whether it has a gate. Then every spelling of its name means it.
+    is_gated: bool,
 }
 
 /// What requests say about a registered model itself.
@@ -135,6 +138,8 @@ async fn changed(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
         };
         requests.iter().filter(is_here).for_each(|past| version.change(past));
         version.is_deleted |= marks::is_hidden(app, version.record).await?;
+        // A rollback can give a gated alias to a deleted version, and its clients must get that.
+        version.is_deleted &= !version.aliases.iter().any(|alias| alias.is_gated);
     }
     for of_model in versions.chunk_by_mut(|one, next| one.name == next.name) {
         let Some(model) = of_model.first().map(|first| first.name.clone()) else { continue };
@@ -221,7 +226,7 @@ fn version(app: &Scope, state: &ModelState) -> Result<Option<Version>> {
     let event = foreign.as_ref().and_then(|foreign| foreign.event).and_then(read);
     let fields: Value = event.and_then(|event| serde_json::from_str(&event).ok()).unwrap_or_default();
     let created_ms = app.time_us(state.created) / 1_000;
-    let aliases = state.aliases.iter().map(|name| Alias::read(app, state, name));
+    let aliases = state.aliases.iter().filter_map(|name| Alias::read(app, state, name).transpose());
     Ok(Some(Version {
         model: title.unwrap_or_else(|| state.draft.name.to_string()),
         name: state.draft.name.clone(),
@@ -243,16 +248,21 @@ fn version(app: &Scope, state: &ModelState) -> Result<Option<Version>> {
 }
 
 impl Alias {
-    fn read(app: &Scope, state: &ModelState, name: &Name) -> Result<Self> {
+    /// Returns `None` if clients would take it for another alias, which has a gate.
+    fn read(app: &Scope, state: &ModelState, name: &Name) -> Result<Option<Self>> {
         let promotion = models::last_promotion(app, state, name)?;
         let foreign = promotion.as_ref().and_then(Record::foreign);
         let title = foreign.and_then(|foreign| foreign.name).and_then(|title| app.records().text(title));
-        Ok(Self { name: name.clone(), title })
+        let has_gate =
+            |alias: &Name| gates::is_protected(app, &state.draft.project, &state.draft.name, alias);
+        let alias = Self { name: name.clone(), title, is_gated: has_gate(name) };
+        Ok((alias.is_gated || !has_gate(&name_like(alias.shown()))).then_some(alias))
     }
 
     /// Whether a client means this one.
     fn is_called(&self, text: &str) -> bool {
-        self.title.as_ref().map_or_else(|| self.name == name_like(text), |title| title == text)
+        let takes_any_spelling = self.is_gated || self.title.is_none();
+        self.title.as_deref() == Some(text) || (takes_any_spelling && self.name == name_like(text))
     }
 
     /// The alias here that a client means, among those of all versions: a known one, or else the closest name that none of them has.
@@ -459,6 +469,7 @@ async fn delete(request: &Request, title: &str) -> Result<()> {
     let (own, others): (Vec<_>, Vec<_>) =
         changed(app, Some(title)).await?.into_iter().partition(|version| version.model == title);
     let shown = || own.iter().filter(|version| !version.is_deleted);
+    remove_gated_aliases(app, &own, None).await?;
     let names = [named(title)].into_iter().chain(shown().map(|version| version_name(title, version.number)));
     let note = note_of_versions(request, None, names.collect()).await?;
     let Some((project, last)) = app.existing_project()?.zip(own.last()) else { return Ok(()) };
@@ -470,6 +481,57 @@ async fn delete(request: &Request, title: &str) -> Result<()> {
         return Ok(());
     }
     marks::set(app, note, last.record, vec![marked(&project, &last.name, DELETED)]).await
+}
+
+/// Removes the gated aliases of one version or of all, before they are deleted.
+///
+/// # Errors
+/// Clients of a gated alias or stage would lose their version, and the caller is no operator.
+async fn remove_gated_aliases(app: &Scope, versions: &[Version], only: Option<Hash>) -> Result<()> {
+    let Some(project) = app.existing_project()? else { return Ok(()) };
+    for version in versions {
+        if version.is_deleted || only.is_some_and(|only| only != version.record) {
+            continue;
+        }
+        check_leaving_stage(app, &project, version, versions)?;
+        for Alias { name, is_gated, .. } in &version.aliases {
+            if *is_gated {
+                gates::check_removal(app, &project, &version.name, name)?;
+                let node = format!("model:{project}/{}@{name}", version.name);
+                let reason = "its version was deleted with MLflow".to_owned();
+                nodes::remove(app, RemoveRequest { node, reason, ..RemoveRequest::default() }).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a version may leave its stage. Clients of a stage get its newest version. If the stage has a gate, that one must stay, unless
+/// another version in the stage has the alias.
+fn check_leaving_stage(app: &Scope, project: &Name, leaving: &Version, versions: &[Version]) -> Result<()> {
+    let gated = leaving.stage.alias().filter(|alias| gates::is_protected(app, project, &leaving.name, alias));
+    let Some(alias) = gated else { return Ok(()) };
+    let has_alias = |version: &Version| version.aliases.iter().any(|own| own.name == alias);
+    let mut staying = versions.iter().filter(|other| !other.is_deleted && other.stage == leaving.stage);
+    match !has_alias(leaving) && staying.any(|other| other.number > leaving.number || has_alias(other)) {
+        true => Ok(()),
+        false => gates::check_removal(app, project, &leaving.name, &alias),
+    }
+}
+
+/// Checks that a registered model does not have the name of another model here, whose gate its clients would rely on.
+fn check_own_gate(app: &Scope, version: &Version, alias: &Name) -> Result<()> {
+    let Some((project, named)) = app.existing_project()?.zip(Name::new(version.model.as_str()).ok()) else {
+        return Ok(());
+    };
+    let has_gate = |model: &Name| gates::is_protected(app, &project, model, alias);
+    match has_gate(&named) && !has_gate(&version.name) {
+        true => Err(Error::Gate(format!(
+            "{named}@{alias} has a gate, but this version belongs to the model `{0}` here; define a gate for {0}@{alias}, too",
+            version.name
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// Records a request that changes versions.
@@ -586,6 +648,8 @@ pub(super) async fn change_version(request: &Request) -> MlflowReply {
     let Version { model, number, run_id, record, .. } = find_version(request).await?;
     let names = vec![version_name(&model, number)];
     if request.call == "model-versions/delete" {
+        remove_gated_aliases(&request.app, &versions(&request.app, Some(&model)).await?, Some(record))
+            .await?;
         marks::hide(&request.app, note_of_versions(request, None, names).await?, &[record]).await?;
         return Ok(json!({}));
     }
@@ -597,11 +661,19 @@ pub(super) async fn change_version(request: &Request) -> MlflowReply {
 pub(super) async fn set_alias(request: &Request) -> MlflowReply {
     let (app, title, alias) = (&request.app, request.text("name")?, request.text("alias")?);
     let version = find_version(request).await?;
-    let foreign = ForeignMetadata { name: Some(alias.to_owned()), ..request.foreign("") };
+    check_own_gate(app, &version, &name_like(alias))?;
+    let versions = versions(app, Some(title)).await?;
+    // A gated alias keeps the spelling under which clients know it.
+    let gated = versions
+        .iter()
+        .flat_map(|version| &version.aliases)
+        .find(|known| known.is_gated && known.is_called(alias));
+    let foreign =
+        ForeignMetadata { name: Some(gated.map_or(alias, Alias::shown).to_owned()), ..request.foreign("") };
     let promotion = PromotionRequest {
         project: app.project_to_write().await?,
         model: VersionedName { name: version.name, version: Some(version.number) },
-        alias: Alias::name_here(&versions(app, Some(title)).await?, alias),
+        alias: Alias::name_here(&versions, alias),
         foreign,
     };
     models::record_promotion(app, app.principal().into(), promotion).await?;
@@ -616,6 +688,13 @@ pub(super) async fn transition(request: &Request) -> MlflowReply {
     let has_gate = |alias: &Name| {
         definitions.monitor(&project, &version.name, alias).is_some_and(|monitor| monitor.gate.is_some())
     };
+    // Going on from Staging to Production is what stages are for.
+    if version.stage != transition.stage && transition.stage != Stage::Production {
+        check_leaving_stage(app, &project, &version, &versions(app, Some(&version.model)).await?)?;
+    }
+    if let Some(alias) = transition.stage.alias() {
+        check_own_gate(app, &version, &alias)?;
+    }
     if let Some(alias) = transition.stage.alias().filter(has_gate) {
         let promotion = PromotionRequest {
             project: Some(project.clone()),

@@ -10,9 +10,9 @@ use axum::{
     response::Response,
 };
 use lineate_proto::v1::GetFeaturesRequest;
-use lineate_service::{App, lookup};
+use lineate_service::{App, bodies::JsonDocument, lookup};
 use lineate_types::{DataType, DurationUs, TimestampUs, limits};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value, json, value::RawValue};
 
 use crate::{
@@ -23,8 +23,9 @@ use crate::{
 const EXAMPLE: &str = r#"{"entities": [{"customer_id": 7}]}"#;
 /// The most values in an answer. Each takes about a hundred bytes of JSON.
 const MOST_VALUES: usize = 262_144;
-/// An answer with more values is written on a blocking thread.
+/// An answer with more values or bytes is written on a blocking thread.
 const INLINE_VALUES: usize = 256;
+const INLINE_BYTES: usize = 256 * 1024;
 
 /// The keys of an entity, and what on-demand features need. A number keeps its digits.
 type Entity = BTreeMap<String, Box<RawValue>>;
@@ -44,9 +45,24 @@ struct LookupReply<'a> {
     as_of: String,
     at: Option<String>,
     mode: Option<&'a str>,
-    /// Each as text, since a tree of JSON takes many times the memory of vectors.
-    entities: Vec<Box<RawValue>>,
+    entities: EntityReplies<'a>,
     notices: Value,
+}
+
+/// Entities that are converted one by one while they are written, since a tree of JSON takes many times the memory of vectors.
+struct EntityReplies<'a>(&'a Answer, &'a [Entity]);
+
+impl Serialize for EntityReplies<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        let Self(answer, entities) = *self;
+        serializer.collect_seq(entities.iter().enumerate().map(|(position, keys)| {
+            let features = answer.of_entity(position).map(|found| {
+                let (status, time) = (found.status_word(), found.event_time.map(|time| time.to_string()));
+                (found.name.to_owned(), json!({"value": found.value, "status": status, "event_time": time}))
+            });
+            EntityReply { keys, features: features.collect() }
+        }))
+    }
 }
 
 #[derive(Serialize)]
@@ -94,8 +110,11 @@ pub(super) async fn answer(
     let documents = plan.request_columns().iter().filter(|(_, data_type)| *data_type == DataType::Json);
     let documents = documents.map(|(name, _)| name.to_string()).collect();
     let answer = Answer::get(&app, request, columns(&sent.entities, &documents)?, count).await?;
-    let write = move || written(&answer, &sent.entities, at);
-    Ok(super::reply(if values <= INLINE_VALUES { write()? } else { blocking(write).await? }))
+    let is_small = values <= INLINE_VALUES && answer.reply.features.len() <= INLINE_BYTES;
+    let empty = JsonDocument::begin();
+    let write = move || written(empty, &answer, &sent.entities, at);
+    let document = if is_small { write()? } else { blocking(write).await? };
+    Ok(document.send(&app))
 }
 
 /// The values of the entities as text, column by column. All entities must have the same columns. `documents` have the type `json`,
@@ -122,22 +141,21 @@ fn columns(entities: &[Entity], documents: &BTreeSet<String>) -> Result<Vec<(Str
     first.keys().map(column).collect()
 }
 
-fn written(answer: &Answer, entities: &[Entity], at: Option<TimestampUs>) -> Result<Vec<u8>> {
-    let entity = |(position, keys)| {
-        let features = answer.of_entity(position).map(|found| {
-            let (status, time) = (found.status_word(), found.event_time.map(|time| time.to_string()));
-            (found.name.to_owned(), json!({"value": found.value, "status": status, "event_time": time}))
-        });
-        serde_json::value::to_raw_value(&EntityReply { keys, features: features.collect() })
-            .map_err(Failure::internal)
-    };
+fn written(
+    mut document: JsonDocument,
+    answer: &Answer,
+    entities: &[Entity],
+    at: Option<TimestampUs>,
+) -> Result<JsonDocument> {
     let reply = LookupReply {
         service: &answer.reply.service,
         as_of: TimestampUs(answer.reply.as_of_us).to_string(),
         at: at.map(|at| at.to_string()),
         mode: at.map(|_| answer.reply.mode.as_str()),
-        entities: entities.iter().enumerate().map(entity).collect::<Result<_>>()?,
+        entities: EntityReplies(answer, entities),
         notices: super::notices(&answer.reply.notices),
     };
-    serde_json::to_vec(&reply).map_err(Failure::internal)
+    document.push(&reply)?;
+    document.push_raw(b"\n")?;
+    Ok(document)
 }

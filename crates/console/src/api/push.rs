@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use lineate_node::api::Reading;
+use lineate_node::{RequestMemory, api::Reading};
 use lineate_service::{App, writes::push};
 use lineate_types::TimestampUs;
 use serde::Deserialize;
@@ -47,6 +47,7 @@ pub(super) async fn answer(
     }
     let body = super::body(&headers, body).await?;
     let lines = blocking(move || lines(body)).await?;
+    RequestMemory::current().shrink_to(2 * lines.len());
     let reading = Reading { is_strict: options.strict, ..Reading::default() };
     let ack = push::write_lines(&app, &view, (&reading, options.allow_absent), lines, key).await?;
     let document = json!({

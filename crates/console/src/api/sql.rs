@@ -11,9 +11,9 @@ use futures::StreamExt;
 use lineate_intake::values;
 use lineate_proto::{status, v1::SqlTicket};
 use lineate_segment::ipc::IpcLimits;
-use lineate_service::{App, sql, streams::RowStream};
+use lineate_service::{App, bodies::JsonDocument, sql, streams::RowStream};
 use serde::Deserialize;
-use serde_json::{Map, Value, json, value::RawValue};
+use serde_json::{Map, Value, value::RawValue};
 
 use crate::{
     answer::encode,
@@ -53,25 +53,29 @@ pub(super) async fn answer(
         )));
     }
     let columns: Value = schema.fields().iter().map(|field| Value::from(field.name().as_str())).collect();
-    let mut document = format!("{{\"columns\":{},\"rows\":[", json!(columns)).into_bytes();
+    let (mut document, mut rows_before) = (JsonDocument::begin(), 0);
+    document.push_raw(format!("{{\"columns\":{columns},\"rows\":[").as_bytes())?;
     while let Some(batch) = batches.next().await {
         let batch = batch.map_err(|failed| Failure(status::to_detail(&failed)))?;
-        document = blocking(move || add_rows(&mut document, &batch).map(|()| document)).await?;
+        let rows = batch.num_rows();
+        document = blocking(move || add_rows(&mut document, &batch, rows_before).map(|()| document)).await?;
+        rows_before += rows;
     }
-    document.pop_if(|last| *last == b',');
-    document.extend(b"]}");
-    Ok(super::reply(document))
+    document.push_raw(b"]}\n")?;
+    Ok(document.send(&app))
 }
 
-/// Adds each row as an object, with a comma behind it.
-fn add_rows(document: &mut Vec<u8>, batch: &RecordBatch) -> Result<()> {
+/// Adds each row as an object.
+fn add_rows(document: &mut JsonDocument, batch: &RecordBatch, rows_before: usize) -> Result<()> {
     for row in 0..batch.num_rows() {
+        if rows_before + row > 0 {
+            document.push_raw(b",")?;
+        }
         let columns = batch.schema_ref().fields().iter().zip(batch.columns());
         let row: Map<String, Value> =
             columns.map(|(field, column)| (field.name().clone(), values::json(field, column, row))).collect();
-        serde_json::to_writer(&mut *document, &row).map_err(Failure::internal)?;
-        document.push(b',');
-        if document.len() > RESULT_BYTES {
+        document.push(&row)?;
+        if document.written_bytes() > RESULT_BYTES {
             let size = RESULT_BYTES >> 20;
             return Err(Failure::invalid(format!(
                 "the result has more than {size} MiB; add a LIMIT, or use `lineate sql` or Flight SQL"

@@ -10,6 +10,9 @@ use super::{Block, Chart, Form, Gauge, links, words};
 
 /// A value is cut after so many characters.
 const VALUE_CHARACTERS: usize = 500;
+/// A list of more numbers is shown as its first [`FIRST_NUMBERS`] and its length.
+const MOST_NUMBERS: usize = 16;
+const FIRST_NUMBERS: usize = 4;
 
 /// Some spans on one line, and a quieter line below them.
 #[derive(Template, Default, Clone)]
@@ -104,6 +107,12 @@ impl Cell {
             Value::Null => Self::styled("null", "null"),
             Value::String(text) if text.is_empty() => Self::styled("empty", "null"),
             Value::String(text) => Self::styled(&words::cut(text, VALUE_CHARACTERS), "value"),
+            Value::Array(items) if items.len() > MOST_NUMBERS && items.iter().any(Value::is_number) => {
+                let first: String = items.iter().take(FIRST_NUMBERS).map(|item| format!("{item},")).collect();
+                Self::styled(&words::cut(&format!("[{first}…]"), VALUE_CHARACTERS), "value")
+                    .hint(&words::cut(&value.to_string(), VALUE_CHARACTERS))
+                    .and(Self::quiet(&words::counted(items.len() as u64, "value")))
+            }
             other => Self::styled(&words::cut(&other.to_string(), VALUE_CHARACTERS), "value"),
         }
     }

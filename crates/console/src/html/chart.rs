@@ -46,6 +46,48 @@ struct DrawnBar {
     length: f64,
 }
 
+/// The shares of the same values in a training set and among what was served, on one scale.
+#[derive(Template)]
+#[template(path = "paired_chart.html")]
+pub(crate) struct PairedChart {
+    title: String,
+    pairs: Vec<DrawnPair>,
+}
+
+struct DrawnPair {
+    label: String,
+    trained: DrawnShare,
+    served: DrawnShare,
+}
+
+struct DrawnShare {
+    percent: String,
+    length: f64,
+}
+
+impl PairedChart {
+    /// Each bar has a label, its rows in the training set, and its served rows.
+    pub(crate) fn new(title: &str, bars: &[(String, u64, u64)]) -> Self {
+        let all_trained: u64 = bars.iter().map(|(_, trained, _)| trained).sum();
+        let all_served: u64 = bars.iter().map(|(_, _, served)| served).sum();
+        let share = |rows: u64, all: u64| rows as f64 / all.max(1) as f64;
+        let greater = bars
+            .iter()
+            .map(|(_, trained, served)| share(*trained, all_trained).max(share(*served, all_served)));
+        let greatest = greater.fold(f64::MIN_POSITIVE, f64::max);
+        let drawn = |rows: u64, all: u64| DrawnShare {
+            percent: words::percent(rows, all),
+            length: rounded((100.0 * share(rows, all) / greatest).max(f64::from(u8::from(rows > 0)))),
+        };
+        let pairs = bars.iter().map(|(label, trained, served)| DrawnPair {
+            label: words::visible(label),
+            trained: drawn(*trained, all_trained),
+            served: drawn(*served, all_served),
+        });
+        Self { title: words::visible(title), pairs: pairs.collect() }
+    }
+}
+
 impl Chart {
     pub(crate) fn columns(title: &str, bars: Vec<Bar>) -> Self {
         Self::new(title, bars, Shape::Columns)

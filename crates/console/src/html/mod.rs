@@ -17,15 +17,11 @@ use axum::http::StatusCode;
 use crate::failure::Failure;
 
 pub(crate) use cell::{Cell, Tone};
-pub(crate) use chart::{Bar, Chart};
+pub(crate) use chart::{Bar, Chart, PairedChart};
 pub(crate) use form::Form;
 pub(crate) use gauge::Gauge;
 pub(crate) use graph::{Graph, GraphNode};
 pub(crate) use table::{Facts, Table};
-
-/// The links at the top of every page.
-const NAVIGATION: [(&str, &str); 4] =
-    [("Catalog", "search"), ("Lineage", "lineage"), ("SQL", "sql"), ("Operations", "operations")];
 
 /// A whole page.
 #[derive(Template, Default)]
@@ -50,6 +46,7 @@ pub(crate) struct Page {
     /// The entry of the navigation that it belongs to.
     place: &'static str,
     visitor: Option<String>,
+    has_sql: bool,
 }
 
 /// A card with a heading.
@@ -180,6 +177,17 @@ impl Page {
         Self { visitor, ..self }
     }
 
+    /// Says whether the program was built with SQL.
+    pub(crate) fn with_sql(self, has_sql: bool) -> Self {
+        Self { has_sql, ..self }
+    }
+
+    /// Offers a query, if there is one.
+    pub(crate) fn query(mut self, statement: Option<String>) -> Self {
+        self.actions.extend(statement.map(|statement| ("Query its rows", links::sql(&statement))));
+        self
+    }
+
     pub(crate) fn action(mut self, text: &'static str, address: String) -> Self {
         self.actions.push((text, address));
         self
@@ -213,8 +221,8 @@ impl Page {
     }
 
     /// Ends the page with [`Section::commands`].
-    pub(crate) fn elsewhere(self, commands: Section) -> Self {
-        Self { commands: Some(commands), ..self }
+    pub(crate) fn elsewhere(self, commands: impl Into<Option<Section>>) -> Self {
+        Self { commands: commands.into(), ..self }
     }
 
     pub(crate) fn main(mut self, section: impl Into<Option<Section>>) -> Self {
@@ -234,6 +242,12 @@ impl Page {
     pub(crate) fn side(mut self, section: impl Into<Option<Section>>) -> Self {
         self.side.extend(section.into());
         self
+    }
+
+    /// The links at the top of every page.
+    fn navigation(&self) -> [(&'static str, &'static str); 4] {
+        let sql = if self.has_sql { "SQL" } else { "Add SQL" };
+        [("Catalog", "search"), ("Lineage", "lineage"), (sql, "sql"), ("Operations", "operations")]
     }
 
     fn is_in(&self, place: &str) -> bool {

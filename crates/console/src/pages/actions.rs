@@ -6,7 +6,7 @@ use futures::StreamExt;
 use lineate_proto::{
     status,
     v1::{
-        ApproveRequest, PromoteModelRequest, VerifyReport, VerifyRequest,
+        PromoteModelRequest, VerifyReport, VerifyRequest,
         verify_event::Event,
         verify_report::{Check, Finding},
     },
@@ -24,12 +24,8 @@ use crate::{
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) async fn approve(visit: Visit) -> Result<Reply> {
-    let request = ApproveRequest {
-        node: visit.field("name").to_owned(),
-        note: visit.field("note").to_owned(),
-        position: None,
-    };
-    let approved = lineage::links::approve(&visit.app, request).await?.node.unwrap_or_default();
+    let [node, note, key] = ["name", "note", "key"].map(|name| visit.field(name));
+    let approved = lineage::links::approve_once(&visit.app, node, note, key).await?.node.unwrap_or_default();
     let has_title =
         matches!(approved.kind.as_str(), "view" | "service" | "dataset" | "model" | "load" | "run");
     Ok(Reply::Changed(links::node(if has_title { &approved.title } else { &approved.id })))

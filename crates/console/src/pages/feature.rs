@@ -44,14 +44,14 @@ fn feature(visit: &Visit) -> Result<Page> {
         .lead(annotations.columns.get(name).map_or("", String::as_str))
         .place("search")
         .main(Section::new("Values", Deferred { address, text: "Show the histogram" }))
-        .main(parts::used_by(&users::of_view(app, &definition, Some(&feature.name))?))
+        .main(parts::used_by(&users::with_doubts(app, &definition, Some(&feature.name))?))
         .side(Section::new("Definition", facts.and(parts::ownership(&annotations))))
-        .elsewhere(commands(&subject, name, view.events.is_empty())))
+        .elsewhere(commands(&subject, name, app.has_sql() && view.events.is_empty())))
 }
 
-fn commands(subject: &Subject, name: &str, has_rows: bool) -> Section {
+fn commands(subject: &Subject, name: &str, can_query: bool) -> Section {
     let Subject { project, name: view, version, title, .. } = subject;
-    if !has_rows {
+    if !can_query {
         return Section::commands(
             &format!("lineate trace {title} --column {name}"),
             &format!("store.view(\"{}\")", subject.reference()),

@@ -64,7 +64,7 @@ fn overview(app: &App, health: &HealthReply, checked: &[CheckResult]) -> Result<
         .figure("Training sets", count("dataset"))
         .figure("Models", count("model"))
         .wide(checks::open(checked, app.now()))
-        .main(attention(app, health, &live, checked))
+        .main(attention(app, health, &live, checked)?)
         .main(live_models(app, &live, checked))
         .below(changes(app))
         .side(Section::new("Store", store).beside(Cell::link("Operations", "operations".into())))
@@ -96,7 +96,7 @@ fn first_steps() -> Page {
         .side(demo.and(Block::code("Terminal", "lineate demo --data-dir demo\nlineate ui --data-dir demo")))
 }
 
-fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[CheckResult]) -> Section {
+fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[CheckResult]) -> Result<Section> {
     let row = |state: &str, tone, what: Cell| vec![what, Cell::badge(state, tone)];
     let faults = health
         .reasons
@@ -108,6 +108,13 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[Check
     let withdrawn = live.iter().filter_map(|model| {
         let why = format!("{}, and was {}.", is(model), model.withdrawal.as_ref()?);
         Some(row("withdrawn rows", Tone::Bad, Cell::node(&model.title).below(&why)))
+    });
+    let served = activity::serving_withdrawn(app)?.into_iter().map(|(view, why)| {
+        row(
+            "withdrawn rows",
+            Tone::Bad,
+            Cell::node(&format!("view:{}/{view}", view.project)).below(&format!("{why}.")),
+        )
     });
     let failed = activity::failed_refreshes(app).into_iter().map(|(view, why)| {
         row(
@@ -124,8 +131,8 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[Check
         };
         row("expired", Tone::Warning, Cell::node(&format!("view:{}/{view}", view.project)).below(&why))
     });
-    let kinds: [Vec<Vec<Cell>>; 4] =
-        [faults.collect(), withdrawn.collect(), failed.collect(), expired.collect()];
+    let kinds: [Vec<Vec<Cell>>; 5] =
+        [faults.collect(), withdrawn.collect(), served.collect(), failed.collect(), expired.collect()];
     let all: usize = kinds.iter().map(Vec::len).sum();
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for kind in kinds {
@@ -140,7 +147,8 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[Check
         if checked.iter().all(results::has_passed) { "nothing" } else { "nothing else" }
     );
     let count = (all > 0).then(|| Cell::number(all as u64));
-    Section::new("Needs attention", Table::new(&["What", "Why"]).or(&nothing).rows(rows)).beside(count.into())
+    Ok(Section::new("Needs attention", Table::new(&["What", "Why"]).or(&nothing).rows(rows))
+        .beside(count.into()))
 }
 
 fn live_models(app: &App, live: &[Summary], checked: &[CheckResult]) -> Section {

@@ -271,8 +271,14 @@ fn address(app: &App, flow: &Flow, position: usize) -> Option<String> {
     app.may_see(node).then(|| links::node(&if has_title { node.title() } else { node.id.to_string() }))
 }
 
+/// What a record is called. The ledger has one kind for files and queries, and their text tells them apart.
+pub(super) fn label(node: &graph::Node, text: Option<&str>) -> String {
+    let is_query = node.kind == Some(Kind::Source) && text.is_some_and(files::is_query);
+    words::label(if is_query { "query" } else { node.word() })
+}
+
 fn kind(one: &FlowNode) -> String {
-    words::label(one.node.word()) + if one.count > 1 { "s" } else { "" }
+    label(&one.node, one.path.as_deref()) + if one.count > 1 { "s" } else { "" }
 }
 
 fn name(one: &FlowNode) -> String {
@@ -280,7 +286,10 @@ fn name(one: &FlowNode) -> String {
     match (one.path.as_deref(), name, version) {
         (_, None, _) if one.count > 1 => words::counted(one.count as u64, "file"),
         (_, Some(name), _) if one.count > 1 => name.to_string(),
-        // A path, a URL or a statement.
+        (Some(query), ..) if files::is_query(query) => {
+            words::cut(&query.split_whitespace().collect::<Vec<_>>().join(" "), 80)
+        }
+        // A path, a URL or a description.
         (Some(path), ..) if path.contains(char::is_whitespace) && path.len() > 60 => words::cut(path, 80),
         (Some(path), ..) => path.trim_end_matches('/').rsplit('/').next().unwrap_or(path).to_owned(),
         (_, Some(name), Some(version)) => format!("{name}@v{version}"),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_proto::v1::{FeatureStatus, GetFeaturesRequest, Service, service::Feature};
 use lineate_service::{
     App, catalog,
+    lineage::withdrawn::WithdrawalMarks,
     predictions::{self, Prediction},
     views::activity,
 };
@@ -12,6 +13,7 @@ use lineate_types::{Name, TimestampUs};
 use serde_json::{Map, Value};
 
 use super::{
+    logged_rows,
     node::service::{self, KEY_FIELD, LookedUp},
     parts::Subject,
 };
@@ -33,13 +35,19 @@ struct Lookup {
 }
 
 pub(crate) async fn page(visit: Visit) -> Result<Reply> {
-    let prediction = match visit.parsed::<Name>("project", "the name of a project")? {
+    let found = match visit.parsed::<Name>("project", "the name of a project")? {
         Some(project) => Some(
-            predictions::find(&visit.app, &project, visit.field("prediction").trim(), visit.field("near"))
-                .await?,
+            predictions::find_with_rows(
+                &visit.app,
+                &project,
+                visit.field("prediction").trim(),
+                visit.field("near"),
+            )
+            .await?,
         ),
         None => None,
     };
+    let (prediction, logged) = found.unzip();
     let asking = visit.clone();
     let mut lookup = blocking(move || Lookup::of(&asking, prediction)).await?;
     let answer = lookup.ask(&visit).await;
@@ -47,7 +55,11 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         // The log still says what the model got.
         let failure = answer.as_ref().err().filter(|_| lookup.prediction.is_none());
         let looked_up = failure.is_none().then(|| lookup.shown(answer.as_ref()));
-        let page = service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app));
+        let page =
+            service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app)?);
+        let page = page
+            .notices(logged.as_ref().and_then(logged_rows::notice))
+            .wide(logged.as_ref().and_then(logged_rows::section));
         Ok(Reply::Page(match failure {
             Some(failure) => page.failed(failure),
             None => page,
@@ -140,20 +152,26 @@ impl Lookup {
         }
     }
 
-    /// Warns if the answer of a past time may have come from rows that were withdrawn since.
-    fn withdrawals(&self, app: &App) -> Option<Notice> {
-        let at = self.at?;
-        let views: BTreeSet<&str> =
+    /// Warns if the answer may have come from rows that were withdrawn since, or was computed from withdrawn rows.
+    fn withdrawals(&self, app: &App) -> Result<Vec<Notice>> {
+        let names: BTreeSet<&str> =
             self.service.features.iter().map(|feature| feature.view.as_str()).collect();
-        let has_lost_rows = |view: &&str| {
-            let view = catalog::view_named(app, &format!("{}/{view}", self.subject.project));
-            view.is_ok_and(|view| activity::has_lost_rows_since(app, &view, at))
-        };
-        let views = views.into_iter().filter(has_lost_rows).collect::<Vec<_>>().join(", ");
-        let warning = format!(
-            "Rows of {views} were withdrawn after this time. “Rows” shows whether a value came from them."
-        );
-        (!views.is_empty()).then(|| Notice::warning(warning))
+        let defined = |name: &str| catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok();
+        let views: Vec<_> = names.into_iter().filter_map(defined).collect();
+        let lost = views
+            .iter()
+            .filter(|view| self.at.is_some_and(|at| activity::has_lost_rows_since(app, view, at)));
+        let lost = lost.map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let lost = (!lost.is_empty()).then(|| format!("Rows of {lost} were withdrawn after this time"));
+        let (marks, at) = (WithdrawalMarks::at(app, u64::MAX)?, self.at.unwrap_or_else(|| app.now()));
+        // Unless it repeats a prediction, a lookup of a past time can see later loads.
+        let known = if self.prediction.is_some() { at } else { TimestampUs::MAX };
+        let computed = views.iter().filter_map(|view| {
+            marks.of_answers(app, view, at, at).or_else(|| marks.of_answers(app, view, at, known))
+        });
+        let warning =
+            |what: String| Notice::warning(format!("{what}. “Rows” shows whether a value came from them."));
+        Ok(lost.into_iter().chain(computed).map(warning).collect())
     }
 
     fn row(

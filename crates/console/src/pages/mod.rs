@@ -5,6 +5,7 @@ pub(crate) mod checks;
 pub(crate) mod feature;
 pub(crate) mod home;
 pub(crate) mod lineage;
+mod logged_rows;
 pub(crate) mod lookup;
 pub(crate) mod node;
 pub(crate) mod operations;

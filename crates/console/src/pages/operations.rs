@@ -42,7 +42,7 @@ pub(crate) async fn page(Visit { app, .. }: Visit) -> Result<Reply> {
         .side(app.check_everywhere().is_ok().then(|| verify.and(Form::post("verify", "Verify the store"))))
         .elsewhere(Section::commands(
             "lineate cluster status\nlineate access list",
-            "store.sql(\"SELECT * FROM system.nodes\").to_pandas()",
+            if app.has_sql() { "store.sql(\"SELECT * FROM system.nodes\").to_pandas()" } else { "" },
         ));
     Ok(Reply::Page(page))
 }

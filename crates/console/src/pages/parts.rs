@@ -7,7 +7,7 @@ use lineate_proto::v1::{Annotations, Service, View, definition::Definition};
 use lineate_service::{
     App, catalog, lineage,
     models::{self, Summary},
-    users::Users,
+    users::{Doubts, Users},
 };
 use lineate_types::Name;
 
@@ -161,16 +161,16 @@ pub(super) fn standing(model: &Summary) -> Cell {
     approved.and(model.withdrawal.as_deref().map(|why| Cell::badge("withdrawn rows", Tone::Bad).hint(why)))
 }
 
-pub(super) fn used_by(users: &Users) -> Section {
-    let model = |model: &Summary| vec![Cell::node(&model.title), "Model".into(), aliases(&model.aliases)];
-    let service = |(title, is_retired): &(String, bool)| {
-        vec![
-            Cell::node(title),
-            "Service".into(),
-            is_retired.then(|| Cell::badge("retired", Tone::Plain)).into(),
-        ]
+pub(super) fn used_by((users, doubts): &(Users, Doubts)) -> Section {
+    let name = |title: &String| match doubts.of_users.get(title) {
+        Some(doubt) => Cell::node(title).below(&format!("Possibly: {doubt}.")),
+        None => Cell::node(title),
     };
-    let view = |title: &String| vec![Cell::node(title), "Computed view".into(), Cell::default()];
+    let model = |model: &Summary| vec![name(&model.title), "Model".into(), aliases(&model.aliases)];
+    let service = |(title, is_retired): &(String, bool)| {
+        vec![name(title), "Service".into(), is_retired.then(|| Cell::badge("retired", Tone::Plain)).into()]
+    };
+    let view = |title: &String| vec![name(title), "Computed view".into(), Cell::default()];
     let live = users.models.iter().take_while(|model| !model.aliases.is_empty()).count();
     let others = users.services.len() + users.views.len() + LISTED_OLD_MODELS;
     let table = Table::new(&["Name", "Kind", "State"])
@@ -180,7 +180,9 @@ pub(super) fn used_by(users: &Users) -> Section {
         .rows(users.services.iter().rev().map(service))
         .rows(users.views.iter().map(view))
         .rows(users.models.iter().skip(live).map(model));
-    Section::new("Used by", table)
+    let incomplete =
+        doubts.incomplete.as_ref().map(|doubt| Block::quiet(&format!("There may be more: {doubt}.")));
+    Section::new("Used by", table).and_all(incomplete)
 }
 
 /// Which part of a long list a page has, with links to the others. None if it has all.

@@ -4,6 +4,7 @@ use lineate_intake::values;
 use lineate_proto::match_mode;
 use lineate_service::{
     Error, catalog,
+    lineage::withdrawn::WithdrawalMarks,
     views::key_rows::{self, KeyRow, KeyRows, Usage},
 };
 use lineate_types::{TimestampUs, ViewDefinition};
@@ -33,6 +34,8 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     };
     let feature = visit.field("feature");
     let found = key_rows::read(&visit.app, &view, &key, (at, mode), feature).await?;
+    let app = visit.app.clone();
+    let marks = blocking(move || Ok(WithdrawalMarks::at(&app, u64::MAX)?)).await?;
     let pairs = view
         .keys
         .iter()
@@ -46,22 +49,23 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         ),
         None => format!("The rows that happened up to {}, newest first.", words::time(at)),
     };
-    let more = found
-        .has_more
-        .then(|| Block::quiet(&format!("These are the newest {}. SQL returns all.", key_rows::MOST_ROWS)));
+    let all = if visit.app.has_sql() { "SQL returns all." } else { "An export has all." };
+    let more =
+        found.has_more.then(|| Block::quiet(&format!("These are the newest {}. {all}", key_rows::MOST_ROWS)));
     let is_wide = found.view.features.len() > OTHER_FEATURES;
-    let note =
-        format!("Beside those of the value, up to {OTHER_FEATURES} features are shown. SQL returns all.");
+    let note = format!("Beside those of the value, up to {OTHER_FEATURES} features are shown. {all}");
     let narrowed = is_wide.then(|| Block::quiet(&note));
     let page = Page::new(&title)
         .about(Cell::from("Rows in").and(Cell::node(&subject.title)))
         .lead(&lead)
         .place("search");
-    let section = Section::new("Rows", table(&view, &found, feature)).and_all(more).and_all(narrowed);
-    Ok(Reply::Page(page.wide(section).elsewhere(commands(&visit, &view, &key, at))))
+    let section = Section::new("Rows", table(&view, &found, feature, &marks)).and_all(more).and_all(narrowed);
+    Ok(Reply::Page(
+        page.wide(section).elsewhere(visit.app.has_sql().then(|| commands(&visit, &view, &key, at))),
+    ))
 }
 
-fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str) -> Table {
+fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str, marks: &WithdrawalMarks) -> Table {
     let stored = &found.view;
     let features = stored.features.iter().map(|feature| feature.name.as_str());
     let is_input = |name: &str| match view.aggregate(wanted) {
@@ -88,7 +92,10 @@ fn table(view: &ViewDefinition, found: &KeyRows, wanted: &str) -> Table {
             (Usage::Later, _) => Cell::badge("not known yet", Tone::Warning),
         };
         let deleted = (value("__deleted") == true).then(|| Cell::badge("deleted", Tone::Bad));
-        let withdrawn = row.is_withdrawn.then(|| Cell::badge("withdrawn since", Tone::Bad));
+        let withdrawn = match row.load.as_ref().and_then(|load| marks.of(&load.id)) {
+            _ if row.is_withdrawn => Some(Cell::badge("withdrawn since", Tone::Bad)),
+            mark => mark.map(|why| Cell::badge("from withdrawn rows", Tone::Bad).hint(&why)),
+        };
         let load = row.load.as_ref().map(|load| {
             Cell::link(load.name.as_ref().map_or("load", |name| name.as_str()), links::node(&load.title()))
         });

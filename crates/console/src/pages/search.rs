@@ -113,7 +113,7 @@ fn results(visit: &Visit, request: &SearchRequest, found: &SearchReply) -> Resul
         .place("search")
         .searched(text)
         .wide(section.and(table).and_all(pager))
-        .elsewhere(commands(request)))
+        .elsewhere(commands(request, visit.app.has_sql())))
 }
 
 fn name(hit: &Hit) -> Cell {
@@ -130,13 +130,16 @@ fn place(hit: &Hit) -> String {
     if hit.kind == "feature" { format!("in {name}") } else { format!("{version} in {}", hit.project) }
 }
 
-fn commands(SearchRequest { text, project, kind, .. }: &SearchRequest) -> Section {
+fn commands(SearchRequest { text, project, kind, .. }: &SearchRequest, has_sql: bool) -> Section {
     let option = |name: &str, value: &str| match value {
         "" => String::new(),
         value => format!(" {name} {}", words::for_shell(value)),
     };
     let words = option("--", text).replacen(" -- ", if text.starts_with('-') { " -- " } else { " " }, 1);
     let command = format!("lineate search{}{}{words}", option("--project", project), option("--kind", kind));
+    if !has_sql {
+        return Section::commands(&command, "");
+    }
     let (table, texts) = match kind.as_str() {
         "view" | "service" => (format!("{kind}s"), "project, name, description, owner, tags"),
         "model" | "dataset" => (format!("{kind}s"), "project, name"),

@@ -55,7 +55,26 @@ fn statement(visit: &Visit) -> String {
     visit.field("statement").replace("\r\n", "\n")
 }
 
+/// Takes the place of the editor in a program that was built without SQL.
+fn how_to_add() -> Page {
+    let steps = Block::text(
+        "Run this in the checkout of Lineate. Then open the same store with the program that it installs.",
+    );
+    let install = Block::code("Terminal", "cargo install --locked --path crates/lineate");
+    let sooner = Block::text(Cell::message(
+        "this compiles sooner, and writes an unoptimised program to `target/quick`",
+    ));
+    let build = Block::code("Terminal", "cargo build --locked --profile quick -p lineate");
+    Page::new("Add SQL")
+        .place("sql")
+        .lead("This program was built without SQL, which queries, rules, derived views and on-demand features need.")
+        .main(Section::of("Build all of Lineate", vec![steps, install, sooner, build]))
+}
+
 fn editor(visit: &Visit, result: Option<Section>) -> Page {
+    if !visit.app.has_sql() {
+        return how_to_add();
+    }
     let (statement, projects) = (statement(visit), catalog::projects(&visit.app));
     let usual = catalog::project(&visit.app, None).ok().or_else(|| projects.first().cloned());
     let project = match visit.field("project") {

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
+use flate2::bufread::GzDecoder;
 use lineate_types::limits;
 
 use super::ForeignFile;
@@ -10,6 +11,8 @@ use crate::{Error, Notices, Result};
 
 /// The size of buffers in bytes.
 const CHUNK: usize = 64 * 1024;
+/// How zstd refuses a window above its default limit of 128 MiB. Its errors have only a text.
+const WINDOW_TOO_LARGE: &str = "requires too much memory";
 
 /// A stream of bytes.
 pub(crate) type Stream = Box<dyn Read + Send>;
@@ -34,6 +37,17 @@ impl Compression {
             Self::Gzip => "gzip",
             Self::Zstd => "zstd",
         }
+    }
+
+    /// Explains an error of its decoder.
+    fn explain(self, cause: &io::Error) -> io::Error {
+        if cause.to_string().contains(WINDOW_TOO_LARGE) {
+            return io::Error::other(
+                "its zstd window is larger than 128 MiB, which is the limit; decompress it with `zstd -d --long=31`, \
+                 or compress it with at most `--long=27`",
+            );
+        }
+        io::Error::other(format!("its {} data is truncated or damaged: {cause}", self.name()))
     }
 }
 
@@ -82,7 +96,7 @@ impl Packing {
         if let Some(compression) = self.compression {
             let packed = BufReader::with_capacity(CHUNK, text);
             let decoder: Stream = match compression {
-                Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(packed)),
+                Compression::Gzip => Box::new(GzipMembers(Some(GzDecoder::new(packed)))),
                 Compression::Zstd => {
                     Box::new(zstd::Decoder::with_buffer(packed).map_err(|cause| unreadable(&cause))?)
                 }
@@ -125,9 +139,7 @@ struct Unpacked {
 
 impl Read for Unpacked {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let name = self.compression.name();
-        let damaged = |cause| io::Error::other(format!("its {name} data is truncated or damaged: {cause}"));
-        let length = self.decoder.read(buffer).map_err(damaged)?;
+        let length = self.decoder.read(buffer).map_err(|cause| self.compression.explain(&cause))?;
         self.bytes += length as u64;
         let limit = self.file.bytes_read().saturating_mul(limits::INTAKE_TEXT_EXPANSION as u64);
         if self.bytes > limit.max(limits::INTAKE_LEAST_BYTES as u64) {
@@ -138,6 +150,35 @@ impl Read for Unpacked {
             )));
         }
         Ok(length)
+    }
+}
+
+/// Decodes one member of a gzip file after the other. Unlike the decoder of the library, it accepts zeros behind the last one, as
+/// `gzip` does. It has no decoder at the end.
+struct GzipMembers(Option<GzDecoder<BufReader<Stream>>>);
+
+impl Read for GzipMembers {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(member) = &mut self.0 {
+            let length = member.read(buffer)?;
+            if length > 0 || buffer.is_empty() {
+                return Ok(length);
+            }
+            let is_last = skip_padding(member.get_mut())?;
+            self.0 = self.0.take().filter(|_| !is_last).map(|member| GzDecoder::new(member.into_inner()));
+        }
+        Ok(0)
+    }
+}
+
+/// Skips the zeros at the end of a file, and returns whether it has ended. Zeros before other data can be a lost member, and are an error.
+fn skip_padding(rest: &mut impl BufRead) -> io::Result<bool> {
+    if rest.fill_buf()?.first().is_some_and(|byte| *byte != 0) {
+        return Ok(false);
+    }
+    match rest.bytes().find(|byte| !matches!(byte, Ok(0))).transpose()? {
+        None => Ok(true),
+        Some(_) => Err(io::Error::other("it has zeros between its members")),
     }
 }
 

@@ -49,6 +49,10 @@ const LENGTHS: [&str; 12] = [
 /// Activities whose "time" is usually how long they took.
 const ACTIVITIES: [&str; 10] =
     ["play", "watch", "listen", "talk", "screen", "run", "response", "processing", "session", "travel"];
+/// Words that relate a time to something else, as in `time_to_event`.
+const RELATIONS: [&str; 7] = ["since", "until", "to", "between", "before", "after", "per"];
+/// Words that say that a number counts from 1970, whatever else its name has.
+const EPOCHS: [&str; 7] = ["epoch", "unix", "utc", "1970", "timestamp", "datetime", "ts"];
 /// Units of time.
 const UNITS: [&str; 13] = [
     "s",
@@ -147,10 +151,20 @@ pub(super) fn may_be_length(name: &str) -> bool {
     has_any(name, &LENGTHS) && !ends_as_instant || !has_any(name, &INSTANTS) && words != ["time"]
 }
 
-/// Whether such a name also has a unit, or a word such as `total` or `play`.
+/// Whether such a name also has a unit, or a word such as `total` or `play`, or whether a name [describes a span](is_span).
 pub(super) fn suggests_length(name: &str) -> bool {
     let is_activity = has_any(name, &ACTIVITIES) && words(name).len() == 2;
-    may_be_length(name) && (has_any(name, &UNITS) || has_any(name, &LENGTHS) || is_activity)
+    may_be_length(name) && (has_any(name, &UNITS) || has_any(name, &LENGTHS) || is_activity) || is_span(name)
+}
+
+/// Whether a name describes a span of time, even with a word such as `event`: `time_since_event`, `time_at_work`, `event_play_time`.
+fn is_span(name: &str) -> bool {
+    let words = words(name);
+    let mut pairs = words.iter().zip(words.iter().skip(1)).map(|(one, next)| (one.as_str(), next.as_str()));
+    let is_spent = pairs.any(|pair| {
+        pair == ("time", "at") || ACTIVITIES.contains(&pair.0) && pair.1 == "time" && has_word(name, "event")
+    });
+    (is_spent || has_any(name, &RELATIONS)) && !has_any(name, &EPOCHS)
 }
 
 /// Whether two names differ only in their words for times, as `order_time` and `order_date` do.

@@ -48,7 +48,21 @@ pub struct LinkEdge {
     pub certainty: Certainty,
 }
 
+/// An edge between two records, as seen from one of them.
+#[derive(Debug, Clone, Copy)]
+pub struct Relation {
+    /// The role of the edge.
+    pub role: Role,
+    /// The other record.
+    pub far: Hash,
+    /// The kind of the other record.
+    pub kind: Kind,
+    /// Whether it comes from a link, or from the outputs that a run reported.
+    pub is_learned: bool,
+}
+
 /// An edge that a walk can follow, as seen from one of its ends.
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Found {
     pub(super) role: Role,
     pub(super) far: Slot,
@@ -160,17 +174,25 @@ impl Graph {
         Some((Found { role, far, link, is_learned: true }, EdgePosition::Learned { next }))
     }
 
+    /// The edges to other records within the first `size` entries, in the order of [`Graph::edges`], and then the learned ones.
+    #[doc(hidden)]
+    pub fn relations(&self, id: Hash, direction: Direction, size: u64) -> impl Iterator<Item = Relation> {
+        let mut next = self.slot(&id).map(|slot| (slot, self.first_edge(slot, direction)));
+        let edges = std::iter::from_fn(move || {
+            let (slot, place) = next?;
+            let (edge, after) = self.followed_edge(slot, direction, place, size)?;
+            next = Some((slot, after));
+            Some(edge)
+        });
+        edges.filter_map(move |Found { role, far, is_learned, .. }| {
+            Some(Relation { role, far: self.at_slot(far).id, kind: self.kind_at(far)?, is_learned })
+        })
+    }
+
     /// Returns the direct outputs of a node, including those that only a later record contains.
     pub fn made_from(&self, id: Hash) -> Vec<Hash> {
-        let Some(slot) = self.slot(&id) else { return Vec::new() };
-        let (mut place, mut made) = (self.first_edge(slot, Direction::Down), Vec::new());
-        while let Some((edge, after)) = self.followed_edge(slot, Direction::Down, place, self.size()) {
-            if edge.is_learned || edge.role.is_ancestry() {
-                made.push(self.at_slot(edge.far).id);
-            }
-            place = after;
-        }
-        made
+        let edges = self.relations(id, Direction::Down, self.size());
+        edges.filter(|edge| edge.is_learned || edge.role.is_ancestry()).map(|edge| edge.far).collect()
     }
 
     /// Whether a node is a link, which a walk shows as an edge.

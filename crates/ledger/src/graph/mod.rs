@@ -27,6 +27,8 @@ mod walk;
 pub use at::At;
 pub use diff::{Diff, Differ};
 pub use learned::LinkEdge;
+#[doc(hidden)]
+pub use learned::Relation;
 pub use node::{Node, counted, grouped};
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};
 

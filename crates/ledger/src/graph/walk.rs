@@ -5,7 +5,7 @@
 //! consistent result, even if records are added in between. A page that resumes from a cursor repeats the steps of all
 //! earlier pages. A [`Walker`] that is kept between pages does not.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use lineate_types::{Hash, NodeRef, TimestampUs, limits};
 use minicbor::{Decode, Encode};
@@ -14,7 +14,7 @@ use super::{At, EdgePosition, Graph, LinkEdge, Node, Slot, learned::Found, visit
 use crate::{
     Error, Result,
     canonical::{self, CanonicalForm, Version, words},
-    record::Role,
+    record::{Certainty, Kind, Role},
 };
 
 /// The direction in which edges are followed.
@@ -227,11 +227,16 @@ pub struct Walker {
     /// The index in `found` of the node being expanded, and the position of its next edge.
     next: usize,
     next_edge: Option<EdgePosition>,
+    /// Its inferred edges that are left, once the others were followed.
+    inferred: Option<VecDeque<Found>>,
     nodes: Vec<WalkNode>,
     edges: Vec<WalkEdge>,
     depth_limited: bool,
     is_over: bool,
 }
+
+/// Returns the neighbours of a record that the graph has no edges for.
+type Infer<'a> = dyn FnMut(Hash, Kind, Direction) -> Vec<Hash> + 'a;
 
 /// The result of one step.
 enum Step {
@@ -266,15 +271,26 @@ impl Walker {
             return Err(Error::Behind { size: cursor.size, actual: graph.size() });
         }
         let start = graph.start(&NodeRef::Id(cursor.start), None, At::Size(cursor.size))?;
+        let mut starts = graph.starts(start, cursor.size);
+        // A run reports inputs in its events, which its own id does not cover.
+        if let ([run], Direction::Up, false) = (starts.as_slice(), cursor.direction, cursor.committed)
+            && graph.kind_at(*run) == Some(Kind::Run)
+        {
+            let about =
+                graph.edges_of(*run, Direction::Down, cursor.size).filter(|(role, _)| *role == Role::About);
+            starts
+                .extend(about.map(|(_, far)| far).filter(|far| graph.kind_at(*far) == Some(Kind::RunEvent)));
+        }
         Ok(Self {
             cursor: cursor.clone(),
             limit: limit.clamp(1, limits::TRACE_NODES),
             step: 0,
-            starts: graph.starts(start, cursor.size).into(),
+            starts: starts.into(),
             found: vec![],
             visited: Visited::default(),
             next: 0,
             next_edge: None,
+            inferred: None,
             nodes: vec![],
             edges: vec![],
             depth_limited: false,
@@ -297,8 +313,21 @@ impl Walker {
     /// Follows up to `most` edges. Returns true once the page is full or the walk is complete. `graph` must be the
     /// graph that the walk started with, but it may have grown.
     pub fn advance(&mut self, graph: &Graph, most: usize) -> bool {
+        self.advance_with(graph, most, &mut |_, _, _| Vec::new())
+    }
+
+    /// The number of entries that the walk covers.
+    #[doc(hidden)]
+    pub const fn size(&self) -> u64 {
+        self.cursor.size
+    }
+
+    /// Like [`Self::advance`], with further neighbours of each record, which must be the same for all pages. The first edge to each is
+    /// shown as an inferred link.
+    #[doc(hidden)]
+    pub fn advance_with(&mut self, graph: &Graph, most: usize, infer: &mut Infer<'_>) -> bool {
         for _ in 0..most {
-            match self.step(graph) {
+            match self.step(graph, infer) {
                 Step::Done => {}
                 Step::PageFull => return true,
                 Step::Over => {
@@ -325,13 +354,13 @@ impl Walker {
         }
     }
 
-    fn step(&mut self, graph: &Graph) -> Step {
+    fn step(&mut self, graph: &Graph, infer: &mut Infer<'_>) -> Step {
         if let Some(start) = self.starts.front().copied() {
             if self.is_kept() && self.nodes.len() >= self.limit {
                 return Step::PageFull;
             }
             self.starts.pop_front();
-            self.find(graph, start, 0);
+            self.find(graph, start, 0, infer);
             self.step += 1;
             return Step::Done;
         }
@@ -339,8 +368,11 @@ impl Walker {
         let Cursor { direction, size, .. } = self.cursor;
         let position = self.next_edge.unwrap_or_else(|| graph.first_edge(slot, direction));
         let edge = graph.followed_edge(slot, direction, position, size).filter(|_| !self.is_deepest(depth));
-        let Some((edge, after)) = edge else {
-            (self.next, self.next_edge) = (self.next + 1, None);
+        if edge.is_none() && self.inferred.is_none() && !self.is_deepest(depth) {
+            self.inferred = Some(self.inferred_edges(graph, slot, infer));
+        }
+        let Some((edge, after)) = edge.or_else(|| Some((*self.inferred.as_ref()?.front()?, position))) else {
+            (self.next, self.next_edge, self.inferred) = (self.next + 1, None, None);
             return Step::Done;
         };
         if self.follows(graph, &edge) {
@@ -351,13 +383,36 @@ impl Walker {
                 return Step::PageFull;
             }
             if is_new {
-                self.find(graph, far, depth + 1);
+                self.find(graph, far, depth + 1, infer);
             }
             self.keep_edge(graph, slot, &edge);
             self.step += 1;
         }
         self.next_edge = Some(after);
+        if let Some(inferred) = &mut self.inferred {
+            inferred.pop_front();
+        }
         Step::Done
+    }
+
+    /// The inferred edges to nodes that were not found yet. The later record stands for their link.
+    fn inferred_edges(&self, graph: &Graph, slot: Slot, infer: &mut Infer<'_>) -> VecDeque<Found> {
+        let direction = self.cursor.direction;
+        let neighbours = graph.kind_at(slot).map(|kind| infer(graph.at_slot(slot).id, kind, direction));
+        let neighbours: BTreeSet<Slot> =
+            neighbours.iter().flatten().filter_map(|id| graph.slot(id)).collect();
+        let edge = |far: Slot| {
+            let later = if direction == Direction::Up { slot } else { far };
+            let is_run = matches!(graph.kind_at(later), Some(Kind::Run | Kind::RunEvent));
+            let link = Some(LinkEdge { record: graph.at_slot(later).id, certainty: Certainty::Inferred });
+            Found {
+                role: if is_run { Role::Used } else { Role::WasDerivedFrom },
+                far,
+                link,
+                is_learned: true,
+            }
+        };
+        neighbours.into_iter().filter(|far| !self.visited.contains(*far)).map(edge).collect()
     }
 
     fn is_kept(&self) -> bool {
@@ -393,10 +448,11 @@ impl Walker {
         false
     }
 
-    fn find(&mut self, graph: &Graph, slot: Slot, depth: u32) {
+    fn find(&mut self, graph: &Graph, slot: Slot, depth: u32, infer: &mut Infer<'_>) {
         self.visited.insert(slot);
         self.found.push((slot, depth));
-        let depth_limited = self.is_deepest(depth) && self.goes_on(graph, slot);
+        let depth_limited = self.is_deepest(depth)
+            && (self.goes_on(graph, slot) || !self.inferred_edges(graph, slot, infer).is_empty());
         self.depth_limited |= depth_limited;
         if self.is_kept() {
             self.nodes.push(WalkNode { node: graph.node_at(slot), depth, depth_limited });

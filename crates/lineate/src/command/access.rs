@@ -41,7 +41,7 @@ pub(crate) enum Command {
     Grant(Grant),
     /// List callers and their roles
     List,
-    /// Revoke all roles and the token of a caller, immediately
+    /// Revoke all roles and the token of a caller, immediately and in all projects; --project is ignored
     Revoke(Revoke),
 }
 
@@ -96,11 +96,30 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
         }
         Command::List => output.report(&client.list_callers().await?)?,
         Command::Revoke(Revoke { caller }) => {
+            let warning = loss_in_other_projects(client, &caller).await?;
             client.revoke_access(&caller).await?;
             output.report(&Revoked { caller })?;
+            if let Some(text) = warning {
+                failure::warn(&text, output.format());
+            }
         }
     }
     Ok(Outcome::Done)
+}
+
+/// A warning if the client names a project, and revoking a caller ends its roles in others, too.
+async fn loss_in_other_projects(client: &Client, caller: &str) -> Result<Option<String>, Error> {
+    let Some(project) = client.project() else { return Ok(None) };
+    let known = client.list_callers().await?.callers.into_iter().find(|known| known.name == caller);
+    let Some(mut known) = known else { return Ok(None) };
+    known.projects.remove(project.as_str());
+    let lost = roles(&known);
+    Ok((!lost.is_empty()).then(|| {
+        format!(
+            "the project `{project}` is ignored, because a revocation ends all access: {caller} also lost `{lost}`; \
+             `lineate access grant {caller} --role ROLE --project PROJECT` grants a role again, with a new token"
+        )
+    }))
 }
 
 /// A role that a caller has, with a client for the project of that role, so that granting it again changes no role. For a new

@@ -153,6 +153,7 @@ impl Unfinished {
             | Command::Tutorial(_)
             | Command::Cluster(cluster::Command::Up(_) | cluster::Command::Certificates(_))
             | Command::Schema(_)
+            | Command::Completions(_)
             | Command::Ledger(ledger::Command::NewKey(_)) => always(UNCHANGED),
         }
     }

@@ -8,6 +8,7 @@ mod artifact;
 mod backup;
 mod check;
 mod cluster;
+mod completions;
 mod confirm;
 mod dataset;
 mod default_project;
@@ -103,7 +104,7 @@ pub(crate) enum Command {
     Search(search::Arguments),
     /// Load files into a feature view, atomically
     Ingest(ingest::Arguments),
-    /// Fill a view with rows of earlier versions or another view, or with values from files
+    /// Fill a view from earlier versions, another view or files, or release held rows
     Fill(fill::Arguments),
     /// Compute the rows of a derived view with its query
     Refresh(refresh::Arguments),
@@ -166,6 +167,8 @@ pub(crate) enum Command {
     Access(access::Command),
     /// Confirm that the system clock is right after it was changed
     AcceptClock(accept_clock::Arguments),
+    /// Print a script that completes commands and options in a shell
+    Completions(completions::Arguments),
 }
 
 /// How a command ended, unless it failed with an error.
@@ -220,6 +223,7 @@ async fn run_interruptibly(command: Command, global: Global, output: &mut Output
         }
         Command::Ledger(ledger::Command::NewKey(arguments)) => ledger::run_new_key(arguments, output),
         Command::Schema(arguments) => schema::run(&arguments, output),
+        Command::Completions(arguments) => completions::run(&arguments, output),
         Command::Demo(arguments) => demo::run(arguments, &global, output, interrupts).await,
         Command::Init(arguments) => interrupts.run(init::run(arguments, &global, output)).await,
         Command::Cluster(cluster::Command::Grow(arguments)) => {
@@ -343,6 +347,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         | Command::Ui(_)
         | Command::Infer(_)
         | Command::Schema(_)
+        | Command::Completions(_)
         | Command::Push(_)
         | Command::Restore(_)
         | Command::Upgrade(_) => Ok(Outcome::Done),

@@ -135,7 +135,11 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
         Command::Evaluate(arguments) => output.report(&model_evaluate::evaluate(arguments, client).await?)?,
         Command::Promote(Promote { model, alias, despite, foreign }) => {
             let reason = despite.unwrap_or_default();
-            output.report(&client.promote_model_despite(&model, &alias, foreign.read()?, &reason).await?)?;
+            let promotion = client.promote_model_despite(&model, &alias, foreign.read()?, &reason).await?;
+            output.report(&promotion)?;
+            if let Some(text) = withdrawal_warning(client, &promotion).await {
+                failure::warn(&text, output.format());
+            }
         }
         Command::RemoveAlias(RemoveAlias { model, alias, reason }) => {
             let node = format!("model:{model}@{alias}");
@@ -149,6 +153,16 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
         }
     }
     Ok(Outcome::Done)
+}
+
+/// Says that a promoted version was made from withdrawn rows, or may have been. The alias has moved, so an error is a warning, too.
+async fn withdrawal_warning(client: &Client, promotion: &Promotion) -> Option<String> {
+    let model = &promotion.model;
+    match client.show_node(&promotion.model_record).await {
+        Ok(shown) if shown.withdrawal.is_empty() => None,
+        Ok(shown) => Some(format!("{model} was {}", shown.withdrawal)),
+        Err(error) => Some(format!("cannot tell whether {model} was made from withdrawn rows: {error}")),
+    }
 }
 
 async fn register(arguments: Register, client: &Client, format: Format) -> Result<Model, Error> {

@@ -3,7 +3,10 @@
 use clap::Args;
 use lineate_client::{
     Client,
-    v1::{RecallReply, recall_reply::ChangedDataset},
+    v1::{
+        RecallReply,
+        recall_reply::{ChangedDataset, PossibleChange},
+    },
 };
 use lineate_types::TimestampUs;
 use serde_json::{Value, json};
@@ -21,7 +24,8 @@ Examples:
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
 
 Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
-again with all rows up to them. It also names the models that were made with those sets.";
+again with all rows up to them. It also names the models that were made with those sets. What the rows reach through a derived \
+view, a fill, held rows, a query or a run is named as possibly affected.";
 
 /// Shows which training sets, columns and models late rows would change
 #[derive(Debug, Args)]
@@ -55,25 +59,39 @@ impl Report for RecallReply {
         let place = checkpoint::place(self.checkpoint.as_ref());
         let changed = self.datasets.len();
         let title = match changed {
+            0 if !is_all_clear(self) => {
+                format!("these rows of {} may change training sets or models", self.view)
+            }
             0 if self.compared == 0 => {
                 format!("no training set that reads {} is older than these rows", self.view)
             }
             0 => format!("{rows} of {} would change nothing in {compared}", self.view),
+            _ if self.rows == 0 => {
+                format!("withdrawn rows of {} would change {changed} of {compared}", self.view)
+            }
             _ => format!("{rows} of {} would change {changed} of {compared}", self.view),
         };
-        page.verdict(changed == 0, &title, &place);
+        page.verdict(is_all_clear(self), &title, &place);
         for ChangedDataset { dataset, rows, changed, columns, models } in &self.datasets {
             page.line(&format!(
                 "{dataset}: {} of {}",
                 number::count(*changed),
                 number::counted(*rows, "label")
             ));
-            let columns = columns.iter().map(|column| {
-                // An on-demand feature, whose name has no view, is counted whenever one of its inputs changes.
-                let bound = if column.name.contains("__") { "" } else { "up to " };
-                format!("{} ({bound}{})", column.name, number::count(column.changed))
-            });
+            let columns =
+                columns.iter().map(|column| format!("{} ({})", column.name, number::count(column.changed)));
             page.facts([("columns", columns.collect::<Vec<_>>().join(", ")), ("models", models.join(", "))]);
+        }
+        for PossibleChange { node, reason, models } in &self.possibly_changed {
+            let is_changed = self.datasets.iter().any(|changed| changed.dataset == *node);
+            page.line(&format!(
+                "{node}: {}",
+                if is_changed { "possibly more labels" } else { "possibly affected" }
+            ));
+            page.facts([("reason", reason.clone()), ("models", models.join(", "))]);
+        }
+        if !self.incomplete.is_empty() {
+            page.line(&format!("incomplete: {}", self.incomplete));
         }
     }
 
@@ -89,13 +107,23 @@ impl Report for RecallReply {
                 "models": changed.models,
             })
         };
+        let possible =
+            |one: &PossibleChange| json!({"node": one.node, "reason": one.reason, "models": one.models});
+        let incomplete = (!self.incomplete.is_empty()).then_some(&self.incomplete);
         let mut document = json!({
             "view": self.view,
             "rows": self.rows,
             "compared": self.compared,
             "datasets": self.datasets.iter().map(dataset).collect::<Vec<_>>(),
+            "possibly_changed": self.possibly_changed.iter().map(possible).collect::<Vec<_>>(),
+            "incomplete": incomplete,
+            "all_clear": is_all_clear(self),
         });
         checkpoint::put(&mut document, self.checkpoint.as_ref());
         document
     }
+}
+
+fn is_all_clear(reply: &RecallReply) -> bool {
+    reply.datasets.is_empty() && reply.possibly_changed.is_empty() && reply.incomplete.is_empty()
 }

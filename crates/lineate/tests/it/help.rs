@@ -1,10 +1,10 @@
 //! Help that teaches: every command says what it is for and shows how it is used.
 
-use std::path::Path;
+use std::{path::Path, process::Command};
 
-use crate::program::run_in;
+use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 76] = [
+const COMMANDS: [&str; 77] = [
     "demo",
     "tutorial",
     "init",
@@ -81,6 +81,7 @@ const COMMANDS: [&str; 76] = [
     "access list",
     "access revoke",
     "accept-clock",
+    "completions",
 ];
 
 #[test]
@@ -138,6 +139,33 @@ fn the_first_help_names_every_command_and_the_version_is_told() {
         assert!(help.contains(&format!("\n  {command} ")), "{command}: {help}");
     }
     assert!(run_in(Path::new("."), &["--version"], "").text().starts_with("lineate "));
+}
+
+#[test]
+fn every_way_to_the_first_help_shows_the_groups() {
+    for arguments in [&["--help"][..], &["-h"], &[]] {
+        let run = run_in(Path::new("."), arguments, "");
+        let help = run.stdout + &run.stderr;
+        assert!(help.contains("\n\nWrite rows:\n  ingest "), "{help}");
+    }
+}
+
+#[test]
+fn shells_complete_commands_and_options() {
+    let script = |shell| run_in(Path::new("."), &["completions", shell], "").text();
+    for shell in ["zsh", "fish", "powershell", "elvish"] {
+        assert!(script(shell).contains("spine-sql"), "{shell}");
+    }
+    let bash = script("bash");
+    for (before, word, expected) in [
+        ("", "ing", "ingest"),
+        ("dataset create", "--spine-s", "--spine-sql"),
+        ("model remove-alias", "--data", "--data-dir"),
+    ] {
+        let typed = format!("COMP_WORDS=(lineate {before} {word}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))");
+        let input = format!("{bash}\n{typed}; _lineate lineate {word}; echo \"${{COMPREPLY[@]}}\"");
+        assert_eq!(run_command(&mut Command::new("bash"), &input).text().trim(), expected);
+    }
 }
 
 #[test]

@@ -211,12 +211,12 @@ impl Refreshing<'_> {
         let RefreshContext { node, principal, .. } = self.context;
         progress(Progress { phase: "finding outdated refreshes", ..Progress::default() });
         let alone = self.refresher.lock_of(view.history).lock_owned().await;
-        let copied = foreign_tombstones::remove(node, principal, view, None, TimestampUs::MIN).await?;
+        let copied = foreign_tombstones::repair(node, principal, view).await?;
         drop(alone);
         let (steps, mut notices) = outdated::steps(node, view.clone()).await?;
         if copied > 0 {
             let message = format!(
-                "deletions for withdrawn refreshes of {view} were left over, and no longer hide keys"
+                "refreshes of {view} from an earlier release were copied with corrected deletions, and no longer hide keys or mix results"
             );
             let (file, column) = (String::new(), String::new());
             notices.push(Notice { kind: NoticeKind::Replaced, file, column, message, rows: 0 });

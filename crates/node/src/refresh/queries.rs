@@ -19,7 +19,7 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
     Error, Node, Result,
-    sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine},
+    sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine, WRONG_VALUES},
 };
 
 /// Returns a definition file with the plans of its queries, ready to be planned or applied.
@@ -54,7 +54,14 @@ pub async fn plan_queries_revising(
             warnings.insert(name.clone(), derivation.warnings());
             let found = derivation.found();
             let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
-            QueryOutcome { named: found.named.clone(), plan: plan.map_err(state_error) }
+            let has_query = |view: &ViewDefinition| {
+                view.name == *name && view.derived().is_some_and(|derived| derived.sql.trim() == sql.trim())
+            };
+            let plan = match derivation.warnings().into_iter().find(|it| it.starts_with(WRONG_VALUES)) {
+                Some(why) if !derivation.views.iter().any(has_query) => Err(StateError::Invalid(why)),
+                _ => plan.map_err(state_error),
+            };
+            QueryOutcome { named: found.named.clone(), plan }
         };
         let planned = node.catalog().plan_queries_revising(&file, revising, plan_query)?;
         Ok((planned, warnings))

@@ -58,8 +58,13 @@ impl Timeline {
     ) -> Result<Self> {
         let (corrections, withdrawn) = (replica.commands.clock_corrections(), snapshot.withdrawn(view));
         let (mut timeline, mut undescribed) = (Self::default(), BTreeMap::new());
+        // Until when each time has had a refresh.
+        let mut refreshed_until = BTreeMap::new();
         let meta = replica.meta();
         for (load, state) in meta.loads().filter(|(_, load)| load.history == view.history) {
+            let until = refreshed_until.entry(state.refreshed_for).or_insert(TimestampUs::MIN);
+            let is_repeated = *until > state.commit_time;
+            *until = meta.withdrawn_at(state).unwrap_or(TimestampUs::MAX).max(*until);
             if state.commit_time > snapshot.at() || withdrawn.has(state.commit_time) {
                 continue;
             }
@@ -69,7 +74,7 @@ impl Timeline {
                 Some((position, RefreshChange::Copy { created, .. })) => (position, Some(created)),
                 Some(_) => continue,
                 None => {
-                    undescribed.insert(commit_time, (load, state.refreshed_for));
+                    undescribed.insert(commit_time, (load, state.refreshed_for, is_repeated));
                     continue;
                 }
             };
@@ -85,12 +90,11 @@ impl Timeline {
                 of_rows.entry(rank.commit_time).or_default().insert(RefreshTimes::of(rank, &corrections));
             })?;
         }
-        let mut seen = BTreeSet::new();
-        for (commit_time, (load, at)) in undescribed {
+        for (commit_time, (load, at, is_repeated)) in undescribed {
             let mut of_load = of_rows.remove(&commit_time).unwrap_or_default();
             let first = of_load.first().copied();
             let Some(at) = at.or(first.map(|times| times.at)) else { continue };
-            let known = if seen.insert(at) { at } else { corrections.time_of(commit_time) };
+            let known = if is_repeated { corrections.time_of(commit_time) } else { at };
             let times = first.filter(|times| times.at == at).unwrap_or(RefreshTimes { at, known });
             of_load.remove(&times);
             timeline.foreign_tombstones.insert(load, of_load);

@@ -1,11 +1,12 @@
 //! Earlier versions of a view whose history is not shared, and that a service still reads: they keep receiving the rows that
 //! are written to the view (`docs/design/definitions.md#versions-and-histories`).
 
-use lineate_intake::{Calendar, Reading};
+pub(super) use lineate_bulk::calendar_of;
+use lineate_intake::Reading;
 use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
-use lineate_state::{catalog::Catalog, level::Level, meta::Meta};
-use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, Revision, VersionedName, ViewDefinition};
+use lineate_state::{catalog::Catalog, level::Level};
+use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, ViewDefinition};
 
 use crate::{Error, Result};
 
@@ -62,19 +63,6 @@ pub(crate) fn receivers(
             .retain(|receiver| receiver.earlier.is_none() || rows.history(receiver.view.history).is_some());
     }
     Ok(receivers)
-}
-
-/// The calendar in which new rows of a version get their created times. It depends on how the other rows of its history got theirs.
-pub(super) fn calendar_of(meta: &Meta, view: &ViewDefinition) -> Calendar {
-    if view.known_after().is_none() || meta.level() < Level::REVISIONS {
-        return Calendar::Utc;
-    }
-    let may_have_used_utc = |version: &ViewDefinition| {
-        version.revision == Revision::FIRST
-            || version.files.as_ref().is_none_or(|files| files.time_zone.is_none())
-    };
-    let mut versions = meta.catalog().every_view().filter(|version| version.history == view.history);
-    if versions.any(may_have_used_utc) { Calendar::LocalOrLater } else { Calendar::Local }
 }
 
 fn second_keys(catalog: &Catalog, view: &ViewDefinition) -> Vec<Name> {

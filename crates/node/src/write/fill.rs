@@ -18,9 +18,10 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Schema, TimestampMicrosecondType},
 };
 use lineate_bulk::{
-    RangeWriter, Screen, SegmentPool, SideRows, Target, copied::CopiedLoad, same_feature, with_side_rows,
+    CreatedTimes, RangeWriter, Screen, SegmentPool, SideRows, Target, copied::CopiedLoad, same_feature,
+    with_side_rows,
 };
-use lineate_intake::{CreatedTimeRule, Intake};
+use lineate_intake::Intake;
 use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Replica,
     read::{HistoryRuns, Snapshot},
@@ -40,7 +41,7 @@ use lineate_types::{
     BucketRange, ClockCorrections, Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals,
 };
 
-use super::{CopyGuard, earlier_version::calendar_of, ingest::without_created_time};
+use super::{CopyGuard, ingest::without_created_time};
 use crate::{
     Error, Result,
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
@@ -197,8 +198,7 @@ impl Reader {
         };
         let intake =
             Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
-        let rule = |view| CreatedTimeRule::of(view, calendar_of(&replica.meta(), view));
-        let created_times = CreatedTimes { before: rule(&versions.from), now: rule(&versions.to) };
+        let created_times = CreatedTimes::between(&replica.meta(), &versions.from, &versions.to);
         let erased = erased.of_view(replica, &versions.from);
         let corrections = replica.commands.clock_corrections();
         Self { versions, copied_from, copied_to, intake, created_times, corrections, erased, held }
@@ -271,7 +271,8 @@ impl Reader {
         };
         // Otherwise, created times do not tell the same rows apart in both.
         let has_created = from.created_time.is_some() && to.created_time.is_some();
-        let created_time = self.created_times.of_row(rank.event_time, rank.created_time);
+        let comparable = |time| self.created_times.comparable(rank.event_time, time);
+        let created_time = comparable(self.created_times.of_row(rank.event_time, rank.created_time));
         // Other held rows may never be released, so they replace nothing.
         let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
         let held_by_fills = held.filter(|(run, entry)| {
@@ -282,8 +283,7 @@ impl Reader {
             let rewritten = self.copied_to.0.get(&committed).map_or(committed, |copied| copied.up_to);
             committed <= up_to
                 && rewritten >= written
-                && (!has_created
-                    || self.created_times.are_same(rank.event_time, run.created_time(entry), created_time))
+                && (!has_created || comparable(run.created_time(entry)) == created_time)
         })
     }
 
@@ -304,7 +304,7 @@ impl Reader {
         if let Some(name) = &to.created_time {
             let created = from.created_time.as_ref().map(|created| column(created.as_str())).transpose()?;
             let known = match created {
-                created if self.created_times.now.is_some() => {
+                created if to.known_after().is_some() => {
                     self.created_times.of_rows(&column(from.event_time.as_str())?, created.as_ref())
                 }
                 Some(created) => created,
@@ -360,7 +360,7 @@ impl Reader {
                 rows: 0,
             });
         }
-        let counts_from_writing = rows > 0 && from.created_time.is_none() && self.created_times.now.is_none();
+        let counts_from_writing = rows > 0 && from.created_time.is_none() && to.known_after().is_none();
         if let Some(column) = to.created_time.as_ref().filter(|_| counts_from_writing) {
             notices.push(Notice {
                 kind: NoticeKind::Converted,
@@ -395,42 +395,6 @@ impl Reader {
             });
         }
         notices
-    }
-}
-
-/// How long after their event times rows are known that have no created time, in the earlier version and in the new one. `None` if the
-/// definition does not say it.
-#[derive(Debug, Clone, Copy)]
-struct CreatedTimes {
-    before: Option<CreatedTimeRule>,
-    now: Option<CreatedTimeRule>,
-}
-
-impl CreatedTimes {
-    /// The created time that a row of the earlier version has in the new one. One that was derived is derived again.
-    fn of_row(self, event_time: TimestampUs, created_time: Option<TimestampUs>) -> Option<TimestampUs> {
-        let Some(now) = self.now else { return created_time };
-        let is_derived =
-            |time| self.before.is_some_and(|before| before.in_each_calendar(event_time).contains(&time));
-        created_time.filter(|time| !is_derived(*time)).or_else(|| Some(now.created_time(event_time)))
-    }
-
-    /// Whether two created times of the new version are equal, or were both derived, in different calendars.
-    fn are_same(self, event_time: TimestampUs, one: Option<TimestampUs>, other: Option<TimestampUs>) -> bool {
-        let is_derived =
-            |time| self.now.is_some_and(|now| now.in_each_calendar(event_time).map(Some).contains(&time));
-        one == other || is_derived(one) && is_derived(other)
-    }
-
-    /// Like [`Self::of_row`], for whole columns.
-    fn of_rows(self, event_times: &ArrayRef, created_times: Option<&ArrayRef>) -> ArrayRef {
-        let events = event_times.as_primitive::<TimestampMicrosecondType>().iter();
-        let created = created_times.map(|created| created.as_primitive::<TimestampMicrosecondType>());
-        let created = created.into_iter().flatten().chain(std::iter::repeat(None));
-        let of_row = |(event, created): (Option<i64>, Option<i64>)| {
-            Some(self.of_row(TimestampUs(event?), created.map(TimestampUs))?.0)
-        };
-        Arc::new(events.zip(created).map(of_row).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
     }
 }
 

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use futures::FutureExt;
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Notice, Reading};
-use lineate_replica::{ErasedEntities, Replica, notice_of_erased, rules::Breaches};
+use lineate_replica::{ErasedEntities, Replica, RequestMemory, notice_of_erased, rules::Breaches};
 use lineate_segment::{
     ipc::encode_rows,
+    row_bytes::least_row_bytes,
     run::{PreparedRows, batch_bytes},
     schema::{CanonicalRows, ViewSchema},
 };
@@ -41,6 +42,10 @@ use crate::{Error, Result, api::Answered, work::low_priority::spawn_computation}
 const SMALL_ROWS: usize = 32;
 const SMALL_ARROW_BYTES: usize = 64 * 1024;
 const SMALL_TEXT_BYTES: usize = 4 * 1024;
+/// The bytes of JSON from which the number of its rows is estimated.
+const SAMPLE_BYTES: usize = 64 * 1024;
+/// Rows are converted, encoded, and copied into a command.
+const PREPARED_COPIES: usize = 3;
 /// A view with fewer unsealed bytes may write while other views wait for sealing.
 const VIEW_UNSEALED_BYTES: usize = 16 * 1024 * 1024;
 /// The number of unsealed bytes at which all views wait for sealing.
@@ -148,15 +153,18 @@ impl Pusher {
         position: Option<SessionPosition>,
     ) -> Result<Push> {
         self.check_writable()?;
+        let bytes = rows.bytes();
+        let is_small = rows.is_small(bytes);
+        let memory = if is_small { None } else { Some(self.reserve(rows.count(), bytes).await?) };
         let agent = self.replica.commands.agent(&self.principal).await?;
         let erased = self.replica.erased_keys().await?;
         let of_views: Vec<ErasedEntities> =
             self.targets.iter().map(|target| erased.of_view(&self.replica, &target.view)).collect();
-        let bytes = rows.bytes();
-        let (targets, is_small) = (self.targets.clone(), rows.is_small(bytes));
+        let targets = self.targets.clone();
         let first = targets.first().map(|target| Screen::of(&self.replica, &target.view, &erased));
         let (screen, breaches) = (first.transpose()?.unwrap_or_default(), self.breaches.clone());
         let prepare = move || {
+            let _memory = memory;
             let batch = Batch { rows, first_row, breaches };
             let (prepared, notices) = batch.prepare(targets.iter().zip(&of_views), screen)?;
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
@@ -181,6 +189,18 @@ impl Pusher {
             })
         };
         if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
+    }
+
+    /// Waits for the memory to prepare so many rows and bytes. Nulls and absent columns take memory, too.
+    async fn reserve(&self, rows: usize, bytes: usize) -> Result<RequestMemory> {
+        let converted = |target: &Target| {
+            let least = least_row_bytes(target.intake.schema().arrow()).saturating_mul(rows as u64);
+            bytes.max(least.min(limits::INTAKE_COLUMN_BYTES as u64) as usize)
+        };
+        let needed = PREPARED_COPIES * self.targets.iter().map(converted).sum::<usize>();
+        let memory = RequestMemory::current();
+        memory.reserve(needed).await?;
+        Ok(memory)
     }
 
     /// Checks that the store does not compute the rows of the view.
@@ -368,6 +388,18 @@ impl InputRows {
         match self {
             Self::Arrow(batch) => batch_bytes(batch),
             Self::Ndjson(text) => text.len(),
+        }
+    }
+
+    /// The number of rows, roughly.
+    fn count(&self) -> usize {
+        match self {
+            Self::Arrow(batch) => batch.num_rows(),
+            // Searching more would hold up the async thread.
+            Self::Ndjson(text) => {
+                let lines = text.iter().take(SAMPLE_BYTES).filter(|byte| **byte == b'\n').count();
+                (lines + 1) * text.len().div_ceil(SAMPLE_BYTES)
+            }
         }
     }
 

@@ -2,17 +2,17 @@
 //!
 //! One command adds them to their view, and a tombstone with the same values to the view that held them.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanArray, RecordBatch, TimestampMicrosecondArray, new_null_array},
+    array::{ArrayRef, BooleanArray, RecordBatch, TimestampMicrosecondArray, new_null_array},
     compute::filter_record_batch,
-    datatypes::{DataType as ArrowType, TimestampMicrosecondType},
+    datatypes::DataType as ArrowType,
 };
 use lineate_bulk::{
-    Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target, copied::CopiedLoad, with_side_rows,
+    Doubt, Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target, copied::CopiedLoad, with_side_rows,
 };
-use lineate_intake::{CreatedTimeRule, Intake, Notice, NoticeKind};
+use lineate_intake::{Intake, Notice, NoticeKind};
 use lineate_replica::{
     Cancellation, ErasedEntities, Replica,
     rules::{self, Breaches, Rules},
@@ -26,7 +26,7 @@ use lineate_storage::blob::BlobStore;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
-use super::{CopyGuard, Versions, earlier_version::calendar_of, ingest::without_created_time, receivers};
+use super::{CopyGuard, Versions, receivers};
 use crate::{
     Error, Result,
     api::{FilledSource, OnProgress, Progress},
@@ -37,16 +37,13 @@ struct Release {
     versions: Versions,
     held: HeldRows,
     intake: Intake,
-    /// The intake lacks it, because it is among the names that the columns have in the data.
-    created_rule: Option<CreatedTimeRule>,
     rules: Option<Arc<Rules>>,
     erased: ErasedEntities,
     breaches: Breaches,
-    /// The numbers of held rows that are [`Fate::Replaced`] and [`Fate::Undecided`].
+    /// The number of held rows that are [`Fate::Replaced`].
     replaced: u64,
-    undecided: u64,
-    /// The number of events that are released without the created time that their view declares.
-    undated: u64,
+    /// The numbers of those that are [`Fate::Undecided`].
+    undecided: BTreeMap<Doubt, u64>,
 }
 
 /// Releases the rows that were held up to a commit time and are due, all or none.
@@ -105,6 +102,23 @@ fn earlier_versions(replica: &Replica, to: &ViewDefinition) -> Vec<Notice> {
     others.map(|other| other.view).filter(|view| view.history != to.history).map(notice).collect()
 }
 
+fn advice(doubt: Doubt) -> &'static str {
+    match doubt {
+        Doubt::Order => {
+            "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these"
+        }
+        Doubt::Delay => {
+            "rows stay held, because their created times may be stated, or follow from the delay of another version; write them to \
+             the newest version, and discard these"
+        }
+        Doubt::Revision => {
+            "events without a created time stay held, because they could hide later corrections while their view is read in \
+             revision 1; if they pass the rules, write them again, or upgrade all nodes, run `lineate apply --upgrade`, retire the \
+             earlier versions of its services, and repeat this"
+        }
+    }
+}
+
 fn held_notice(message: String, rows: u64) -> Notice {
     Notice { kind: NoticeKind::Held, file: String::new(), column: String::new(), message, rows }
 }
@@ -118,17 +132,14 @@ impl Release {
         erased: ErasedEntities,
     ) -> Result<Self> {
         let Versions { from, to } = &versions;
-        let calendar = calendar_of(&replica.meta(), to);
         Ok(Self {
             held: HeldRows::open(replica, from, to, up_to)?,
             intake: Intake::new(&ViewDefinition { sources: None, ..to.clone() }).with_rounding(false),
-            created_rule: CreatedTimeRule::of(to, calendar),
             rules: replica.rules_of(to)?,
             erased,
             breaches: Breaches::default(),
             replaced: 0,
-            undecided: 0,
-            undated: 0,
+            undecided: BTreeMap::new(),
             versions,
         })
     }
@@ -195,19 +206,14 @@ impl Release {
             let with = |wanted| {
                 filter_record_batch(&rows, &own().map(|it| Some(it.fate == wanted)).collect::<BooleanArray>())
             };
-            let (rule, events) = (self.created_rule, rows.column(schema.event_time()));
-            let events = events.as_primitive::<TimestampMicrosecondType>().values().iter();
-            let created = own().zip(events).filter(|(it, _)| it.fate == Fate::Due).map(|(it, event)| {
-                let derived = || rule.map(|rule| rule.created_time(TimestampUs(*event)));
-                it.created_time.or_else(derived).map(|time| time.0)
-            });
+            let created =
+                own().filter(|it| it.fate == Fate::Due).map(|it| it.created_time.map(|time| time.0));
             let created = Arc::new(created.collect::<TimestampMicrosecondArray>().with_timezone("UTC"));
             let ((released, marked), replaced) =
                 (self.judge(with(Fate::Due)?, created)?, with(Fate::Replaced)?);
             self.replaced += replaced.num_rows() as u64;
-            self.undecided += own().filter(|it| it.fate == Fate::Undecided).count() as u64;
-            if self.versions.to.identity.is_some() {
-                self.undated += without_created_time(self.intake.schema(), &released);
+            for doubt in own().filter_map(|it| it.doubt) {
+                *self.undecided.entry(doubt).or_default() += 1;
             }
             read += rows.num_rows();
             for rows in [replaced, marked].iter().filter(|rows| rows.num_rows() > 0) {
@@ -219,22 +225,11 @@ impl Release {
 
     /// What is still held, and what never will be released.
     fn notices(&self) -> Vec<Notice> {
-        let counted = [
-            (
-                "held rows are not released, because later rows with their keys and times have replaced them",
-                self.replaced,
-            ),
-            (
-                "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these",
-                self.undecided,
-            ),
-            (
-                "events without a created time count as created now, because their view is read in revision 1; a correction of one needs no created time, or a later one",
-                self.undated,
-            ),
-        ];
-        let own = counted
+        let replaced =
+            "held rows are not released, because later rows with their keys and times have replaced them";
+        let own = [(replaced, self.replaced)]
             .into_iter()
+            .chain(self.undecided.iter().map(|(doubt, rows)| (advice(*doubt), *rows)))
             .filter(|(_, rows)| *rows > 0)
             .map(|(what, rows)| held_notice(what.to_owned(), rows));
         self.rules.iter().flat_map(|rules| rules.notices(&self.breaches, "")).chain(own).collect()

@@ -244,26 +244,30 @@ impl Online {
         if entities > limits::LOOKUP_ENTITIES {
             return Err(Error::TooManyEntities { entities });
         }
+        let size = Size::default();
         // Absent values take room, too.
-        Size(entities.saturating_mul(plan.reply_bytes)).check()?;
+        size.reserve_reply(entities.saturating_mul(plan.reply_bytes))?;
         if !plan.is_plain {
-            return self.look_up_in_steps(plan, keys, moment, reply).await;
+            return self.look_up_in_steps(plan, keys, moment, size.shared(), reply).await;
         }
         let reply = match Effort::of(plan, &keys) {
-            Effort::Small if moment.is_now => match self.reply_from_memory(plan, &keys, &moment, reply) {
-                Ok(reply) => return Ok(reply),
-                Err(unused) => unused,
-            },
-            Effort::Medium if moment.is_now => match self.copy_from_memory(plan, &keys, &moment) {
+            Effort::Small if moment.is_now => {
+                match self.reply_from_memory(plan, &keys, &moment, &size, reply) {
+                    Ok(reply) => return reply,
+                    Err(unused) => unused,
+                }
+            }
+            Effort::Medium if moment.is_now => match self.copy_from_memory(plan, &keys, &moment, &size)? {
                 Some(copies) => return reply_of(plan, &keys, &moment, &copies, reply),
                 None => reply,
             },
             _ => reply,
         };
-        let mut found = Vec::new();
+        size.restart();
+        let (mut found, size) = (Vec::new(), size.shared());
         if moment.is_now && !self.nodes.has_all_ranges() {
             let views: Vec<_> = plan.views.iter().map(|view| (&view.rows, keys.built(view.keys))).collect();
-            found = self.find_on_nodes(&views, &moment).await?;
+            found = self.find_on_nodes(&views, &moment, &size).await?;
             let is_known = found.iter().all(|view| view.unknown.is_empty());
             let copies = found.iter().map(|view| &view.rows);
             if is_known
@@ -275,19 +279,22 @@ impl Online {
             }
         }
         let plan = plan.clone();
-        self.on_blocking_thread(move |online| online.reply_from_copies(&plan, &keys, &moment, found, reply))
-            .await
+        self.on_blocking_thread(&size, move |online, size| {
+            online.reply_from_copies(&plan, &keys, &moment, found, size, reply)
+        })
+        .await
     }
 
     /// Runs work that may read segments or take long.
     async fn on_blocking_thread<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
+        size: &Arc<Size>,
+        work: impl FnOnce(&Self, &Size) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let permit = self.permit_to_read().await?;
-        let online = self.clone();
+        let (online, size) = (self.clone(), size.clone());
         let working = tokio::task::spawn_blocking(move || {
-            let done = work(&online);
+            let done = work(&online, &size);
             // Released here, because the work continues even if the caller disconnects.
             drop(permit);
             done
@@ -366,25 +373,26 @@ impl Online {
         plan: &LookupPlan,
         keys: &LookupKeys,
         moment: &Moment,
+        size: &Size,
         reply: F,
-    ) -> std::result::Result<T, F> {
+    ) -> std::result::Result<Result<T>, F> {
         let tables: Vec<_> = plan.tables.iter().map(|history| history.read()).collect();
-        let mut size = Size::default();
+        let mut bytes = 0;
         let mut rows = FoundRows::new(plan, moment, keys.entities());
         for (view, of_view) in plan.views.iter().zip(&plan.service.views) {
             let Some(table) = view.table.and_then(|table| tables.get(table)) else { return Err(reply) };
             let visibility = moment.visibility(of_view);
             let has_all = table.find_all(keys.built(view.keys), moment.at, |row| {
-                size.add(row);
+                bytes += row.map_or(0, PackedRow::bytes);
                 rows.push(row, &visibility);
             });
-            if !has_all || !size.fits() {
+            if !has_all {
                 return Err(reply);
             }
         }
         let found = keys.entities() * plan.views.len();
         self.counts.hits.fetch_add(found as u64, Ordering::Relaxed);
-        Ok(reply(&rows))
+        Ok(size.reserve_reply(bytes).map(|()| reply(&rows)))
     }
 
     /// Copies the rows of a lookup of now, for a reply that is not made while the hot tables are locked. Returns `None` if the tables lack
@@ -394,27 +402,29 @@ impl Online {
         plan: &LookupPlan,
         keys: &LookupKeys,
         moment: &Moment,
-    ) -> Option<Vec<RowCopies>> {
-        let (mut copies, mut size) = (Vec::with_capacity(plan.views.len()), Size::default());
+        size: &Size,
+    ) -> Result<Option<Vec<RowCopies>>> {
+        let mut copies = Vec::with_capacity(plan.views.len());
         for view in &plan.views {
-            let table = plan.tables.get(view.table?)?.read();
-            let mut rows = Vec::with_capacity(keys.entities());
-            let has_all = table.find_all(keys.built(view.keys), moment.at, |row| {
-                if size.add(row) {
-                    rows.push(row.cloned());
+            let Some(table) = view.table.and_then(|table| plan.tables.get(table)) else { return Ok(None) };
+            let (mut rows, mut copied) = (Vec::with_capacity(keys.entities()), Result::Ok(()));
+            let has_all = table.read().find_all(keys.built(view.keys), moment.at, |row| {
+                if copied.is_ok() {
+                    copied = size.add(row).map(|()| rows.push(row.cloned()));
                 }
             });
-            if !has_all || !size.fits() {
-                return None;
+            copied?;
+            if !has_all {
+                return Ok(None);
             }
             copies.push(rows);
         }
         if !is_computed_quickly(plan, keys, &copies) {
-            return None;
+            return Ok(None);
         }
         let found = keys.entities() * plan.views.len();
         self.counts.hits.fetch_add(found as u64, Ordering::Relaxed);
-        Some(copies)
+        Ok(Some(copies))
     }
 
     /// Makes a reply from copies of the rows, so that the hot tables are not locked for long. Reads what they lack. `found` has what is
@@ -425,13 +435,12 @@ impl Online {
         keys: &LookupKeys,
         moment: &Moment,
         found: Vec<KnownRows>,
+        size: &Size,
         reply: impl FnOnce(&FoundRows<'_>) -> T,
     ) -> Result<T> {
-        let (mut found, mut size) = (found.into_iter(), Size::default());
-        let copies = (0..plan.views.len()).map(|view| {
-            let rows = self.copy_rows(plan, view, keys, moment, found.next())?;
-            size.add_all(&rows).map(|()| rows)
-        });
+        let mut found = found.into_iter();
+        let copies =
+            (0..plan.views.len()).map(|view| self.copy_rows(plan, view, keys, moment, found.next(), size));
         reply_of(plan, keys, moment, &copies.collect::<Result<Vec<_>>>()?, reply)
     }
 
@@ -443,35 +452,43 @@ impl Online {
         keys: &LookupKeys,
         moment: &Moment,
         found: Option<KnownRows>,
+        size: &Size,
     ) -> Result<RowCopies> {
         let missing = || Error::Internal(format!("`{}` has no view {view}", plan.name()));
         let planned = plan.views.get(view).ok_or_else(missing)?;
         let table = &planned.rows;
         let keys: Vec<(&[u8], u64)> = keys.built(planned.keys).iter().collect();
         if !moment.is_now {
-            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), moment);
+            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), moment, size);
         }
         if let Some(found) = found {
-            return self.read_unknown(table, &keys, found, moment);
+            return self.read_unknown(table, &keys, found, moment, size);
         }
-        let (mut found, mut size) = (KnownRows::default(), Size::default());
+        let mut found = KnownRows::default();
         for some in keys.chunks(KEYS_AT_ONCE) {
-            let known = self.find_known(table, some, moment);
-            size.add_all(&known.rows)?;
-            found.append(known);
+            found.append(self.find_known(table, some, moment, size)?);
         }
-        self.read_unknown(table, &keys, found, moment)
+        self.read_unknown(table, &keys, found, moment, size)
     }
 
     /// Copies those rows of some keys that are in a table, under one lock. Aggregates take longer, so each key has its own.
-    fn find_known(&self, table: &Table, keys: &[(&[u8], u64)], moment: &Moment) -> KnownRows {
+    fn find_known(
+        &self,
+        table: &Table,
+        keys: &[(&[u8], u64)],
+        moment: &Moment,
+        size: &Size,
+    ) -> Result<KnownRows> {
         let (mut rows, mut unknown) = (Vec::with_capacity(keys.len()), Vec::new());
         match table {
             Table::Rows(history) => {
                 let table = history.read();
                 for (position, (key, hash)) in keys.iter().enumerate() {
                     rows.push(match table.find(key, *hash, moment.at) {
-                        CachedRow::Row(row) => Some(row.clone()),
+                        CachedRow::Row(row) => {
+                            size.add(Some(row))?;
+                            Some(row.clone())
+                        }
                         CachedRow::Nothing => None,
                         CachedRow::Unknown => {
                             unknown.push(position);
@@ -487,12 +504,13 @@ impl Online {
                     if row.is_none() && !key.is_empty() {
                         unknown.push(position);
                     }
+                    size.add(row.as_ref())?;
                     rows.push(row);
                 }
             }
         }
         self.counts.hits.fetch_add((keys.len() - unknown.len()) as u64, Ordering::Relaxed);
-        KnownRows { rows, unknown }
+        Ok(KnownRows { rows, unknown })
     }
 
     /// Reads the unknown rows of some keys from runs and segments, and returns the rows of all.
@@ -502,6 +520,7 @@ impl Online {
         keys: &[(&[u8], u64)],
         found: KnownRows,
         moment: &Moment,
+        size: &Size,
     ) -> Result<RowCopies> {
         let KnownRows { mut rows, mut unknown } = found;
         if moment.is_now {
@@ -522,9 +541,9 @@ impl Online {
                     true => served,
                     false => Visibility { mode, snapshot: moment.as_of, ..served },
                 };
-                self.read_rows(history, &wanted, &visibility, moment)?
+                self.read_rows(history, &wanted, &visibility, moment, size)?
             }
-            Table::Events(table) => self.read_aggregates(table, &wanted, moment)?,
+            Table::Events(table) => self.read_aggregates(table, &wanted, moment, size)?,
         };
         for (position, read) in unknown.into_iter().zip(read) {
             if let Some(row) = rows.get_mut(position) {

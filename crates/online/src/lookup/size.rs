@@ -1,43 +1,72 @@
-//! Bounds the memory of one lookup. A short request can name a long row thousands of times.
+//! Bounds and reserves the memory of one lookup. A short request can name a long row thousands of times.
 
-use lineate_replica::{Error, Result};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use lineate_replica::{Error, RequestMemory, Result};
+use lineate_types::limits;
 
 use crate::row::PackedRow;
 
 /// The most bytes of the rows of one lookup.
 const MOST_BYTES: usize = 384 * 1024 * 1024;
+/// Memory is reserved in steps of so many bytes of rows. A smaller lookup reserves none.
+const STEP_BYTES: usize = 256 * 1024;
+/// A value is encoded as a column, which is copied into a message.
+const REPLY_COPIES: usize = 2;
 
-/// The bytes that a lookup has taken so far.
+/// The bytes of the rows that a lookup has found so far.
 #[derive(Default)]
-pub(super) struct Size(pub(super) usize);
+pub(super) struct Size {
+    bytes: AtomicUsize,
+    memory: OnceLock<RequestMemory>,
+}
 
 impl Size {
-    /// Counts a row. Returns whether all still fit.
-    #[inline]
-    pub(super) fn add(&mut self, row: Option<&PackedRow>) -> bool {
-        self.0 += row.map_or(0, PackedRow::bytes);
-        self.fits()
+    /// Prepares it for other threads, which do not know the current request.
+    pub(super) fn shared(self) -> Arc<Self> {
+        self.memory();
+        Arc::new(self)
     }
 
-    #[inline]
-    pub(super) fn fits(&self) -> bool {
-        self.0 <= MOST_BYTES
+    /// Counts rows from zero again, after those found so far were dropped.
+    pub(super) fn restart(&self) {
+        self.bytes.store(0, Ordering::Relaxed);
     }
 
-    /// Counts rows, and checks that all fit.
-    pub(super) fn add_all(&mut self, rows: &[Option<PackedRow>]) -> Result<()> {
-        self.0 += rows.iter().flatten().map(PackedRow::bytes).sum::<usize>();
-        self.check()
+    /// Reserves the memory for values that are encoded without a copy of their rows.
+    #[inline]
+    pub(super) fn reserve_reply(&self, bytes: usize) -> Result<()> {
+        if bytes < STEP_BYTES { Ok(()) } else { self.reserve(bytes, bytes.saturating_mul(REPLY_COPIES)) }
     }
 
+    /// Counts the copy of a row, and reserves the memory for it and for its values in the reply.
     #[inline]
-    pub(super) fn check(&self) -> Result<()> {
-        if self.fits() {
-            return Ok(());
+    pub(super) fn add(&self, row: Option<&PackedRow>) -> Result<()> {
+        let more = row.map_or(0, PackedRow::bytes);
+        let before = self.bytes.fetch_add(more, Ordering::Relaxed);
+        match (before + more) / STEP_BYTES - before / STEP_BYTES {
+            0 => Ok(()),
+            steps => self.reserve(before + more, steps * STEP_BYTES * (1 + REPLY_COPIES)),
         }
-        // Clients repeat a lookup in pieces if it is "too large".
-        Err(Error::ResourceExhausted(format!(
-            "the lookup is too large: its rows take more than {MOST_BYTES} bytes; send fewer entities"
-        )))
+    }
+
+    fn reserve(&self, total_bytes: usize, more_bytes: usize) -> Result<()> {
+        if total_bytes > MOST_BYTES {
+            // Clients repeat a lookup in pieces if it is "too large".
+            return Err(Error::ResourceExhausted(format!(
+                "the lookup is too large: its rows take more than {MOST_BYTES} bytes; send fewer entities"
+            )));
+        }
+        self.memory().try_reserve(more_bytes).map_err(|busy| match total_bytes > limits::MESSAGE_BYTES {
+            true => Error::ResourceExhausted(format!("the lookup is too large for now: {busy}")),
+            false => busy,
+        })
+    }
+
+    fn memory(&self) -> &RequestMemory {
+        self.memory.get_or_init(RequestMemory::current)
     }
 }

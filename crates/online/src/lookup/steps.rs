@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use lineate_replica::Result;
 
-use super::{Effort, KnownRows, Online, RowCopies, is_computed_quickly, reply_of};
+use super::{Effort, KnownRows, Online, RowCopies, Size, is_computed_quickly, reply_of};
 use crate::{
     found_rows::FoundRows, hashed_keys::HashedKeys, keys::LookupKeys, moment::Moment, plan::LookupPlan,
     table::Table,
@@ -20,20 +20,21 @@ impl Online {
         plan: &Arc<LookupPlan>,
         keys: LookupKeys,
         moment: Moment,
+        size: Arc<Size>,
         reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
     ) -> Result<T> {
         let sent = plan.views.iter().filter(|view| view.key_features.is_empty());
         let sent: Vec<_> = sent.map(|view| (&view.rows, keys.built(view.keys))).collect();
-        let mut copies = self.rows_in_views(&sent, &moment).await?;
+        let mut copies = self.rows_in_views(&sent, &moment, &size).await?;
         if sent.len() < plan.views.len() {
             // Boxed, so that the futures of other lookups stay small.
-            Box::pin(self.add_dependent_views(plan, &keys, &moment, &mut copies)).await?;
+            Box::pin(self.add_dependent_views(plan, &keys, &moment, &size, &mut copies)).await?;
         }
         if Effort::of(plan, &keys) != Effort::Large && is_computed_quickly(plan, &keys, &copies) {
             return reply_of(plan, &keys, &moment, &copies, reply);
         }
         let plan = plan.clone();
-        self.on_blocking_thread(move |_| reply_of(&plan, &keys, &moment, &copies, reply)).await
+        self.on_blocking_thread(&size, move |_, _| reply_of(&plan, &keys, &moment, &copies, reply)).await
     }
 
     /// Adds the rows of the views with keys from features to those of the other views, so that all are in the order of the plan.
@@ -42,6 +43,7 @@ impl Online {
         plan: &LookupPlan,
         keys: &LookupKeys,
         moment: &Moment,
+        size: &Arc<Size>,
         copies: &mut Vec<RowCopies>,
     ) -> Result<()> {
         let dependent = plan.views.iter().enumerate().filter(|(_, view)| !view.key_features.is_empty());
@@ -53,7 +55,7 @@ impl Online {
         let built = built.collect::<Result<Vec<HashedKeys>>>()?;
         let views: Vec<_> =
             dependent.iter().zip(&built).map(|((_, view), keys)| (&view.rows, keys)).collect();
-        for ((position, _), rows) in dependent.iter().zip(self.rows_in_views(&views, moment).await?) {
+        for ((position, _), rows) in dependent.iter().zip(self.rows_in_views(&views, moment, size).await?) {
             if let Some(place) = copies.get_mut(*position) {
                 *place = rows;
             }
@@ -66,9 +68,10 @@ impl Online {
         &self,
         views: &[(&Table, &HashedKeys)],
         moment: &Moment,
+        size: &Arc<Size>,
     ) -> Result<Vec<RowCopies>> {
         let found = match moment.is_now {
-            true => self.find_on_nodes(views, moment).await?,
+            true => self.find_on_nodes(views, moment, size).await?,
             false => views.iter().map(|(_, keys)| KnownRows::nothing(keys.len())).collect(),
         };
         if found.iter().all(|view| view.unknown.is_empty()) {
@@ -76,11 +79,9 @@ impl Online {
         }
         let views: Vec<_> = views.iter().map(|(table, keys)| ((*table).clone(), (*keys).clone())).collect();
         let moment = moment.clone();
-        self.on_blocking_thread(move |online| {
-            let mut size = super::Size::default();
+        self.on_blocking_thread(size, move |online, size| {
             let read = |((table, keys), found): (&(Table, HashedKeys), KnownRows)| {
-                let rows = online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment)?;
-                size.add_all(&rows).map(|()| rows)
+                online.read_unknown(table, &keys.iter().collect::<Vec<_>>(), found, &moment, size)
             };
             views.iter().zip(found).map(read).collect()
         })

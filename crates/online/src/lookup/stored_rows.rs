@@ -25,6 +25,11 @@ use crate::{
     table::{HotHistory, KeyRows, Winner},
 };
 
+/// The keys that are read first. Rows are only counted once they are read, so their size decides how many follow at a time.
+const FIRST_KEYS: usize = 128;
+/// The bytes of the rows that are read at a time, roughly.
+const READ_BYTES: usize = 16 * 1024 * 1024;
+
 /// The position of a row: the number of its run or segment, and the row.
 type Place = (usize, u32);
 
@@ -55,6 +60,7 @@ impl Online {
         keys: &[(&[u8], u64)],
         visibility: &Visibility,
         moment: &Moment,
+        size: &Size,
     ) -> Result<Vec<Option<PackedRow>>> {
         let wanted = keys.iter().map(|(key, hash)| WantedKey {
             key: KeyRef { bucket: Bucket::of_key(key), bytes: key },
@@ -64,18 +70,26 @@ impl Online {
         let mut distinct = wanted.clone();
         distinct.sort_unstable();
         distinct.dedup();
-        let (mut found, mut read, mut copied) =
-            (Vec::with_capacity(distinct.len()), Size::default(), Size::default());
-        for some in distinct.chunks(limits::LOAD_KEYS) {
+        // Each row, and whether it was returned already.
+        let mut found: Vec<(Option<PackedRow>, bool)> = Vec::with_capacity(distinct.len());
+        let (mut unread, mut at_once) = (distinct.as_slice(), FIRST_KEYS);
+        while !unread.is_empty() {
+            let (some, rest) = unread.split_at(at_once.min(unread.len()));
             let rows = self.read_distinct(history, some, visibility, moment)?;
-            read.add_all(&rows)?;
-            found.extend(rows);
+            rows.iter().try_for_each(|row| size.add(row.as_ref()))?;
+            let longest = rows.iter().flatten().map(PackedRow::bytes).fold(1, usize::max);
+            (unread, at_once) = (rest, (READ_BYTES / longest).clamp(FIRST_KEYS, limits::LOAD_KEYS));
+            found.extend(rows.into_iter().map(|row| (row, false)));
         }
-        let row = |key: &WantedKey<'_>| {
+        let row = |key: &WantedKey<'_>| -> Result<Option<PackedRow>> {
             let position = distinct.binary_search(key).ok();
-            let row = position.and_then(|position| found.get(position)).cloned();
-            copied.add_all(row.as_slice())?;
-            row.ok_or_else(|| Error::Internal("a key that was read has no result".into()))
+            let Some((row, is_repeated)) = position.and_then(|position| found.get_mut(position)) else {
+                return Err(Error::Internal("a key that was read has no result".into()));
+            };
+            if std::mem::replace(is_repeated, true) {
+                size.add(row.as_ref())?;
+            }
+            Ok(row.clone())
         };
         wanted.iter().map(row).collect()
     }

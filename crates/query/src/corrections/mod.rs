@@ -37,12 +37,31 @@ use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, type_limits::TypeLimits};
 
+/// Which corrections a statement gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rules {
+    /// Those of the revision of a derived view.
+    Stored(Revision),
+    /// Those of the latest revision, and those that would change its values and so wait for the next one.
+    AdHoc,
+}
+
+impl Rules {
+    fn revision(self) -> Revision {
+        match self {
+            Self::Stored(revision) => revision,
+            Self::AdHoc => Revision::LATEST,
+        }
+    }
+}
+
 /// An engine for statements, with these settings and functions.
 pub(crate) fn for_statements(
-    revision: Revision,
+    rules: Rules,
     config: SessionConfig,
     functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
+    let revision = rules.revision();
     let engine = for_expressions(revision, config, functions)
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions());
@@ -52,21 +71,28 @@ pub(crate) fn for_statements(
     let engine = engine
         .with_aggregate_functions(relational::aggregate_functions())
         .with_physical_optimizer_rules(relational::physical_rules());
-    let own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
+    let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),
         Arc::new(NullSubqueries),
         Arc::new(SeparateLists),
         Arc::new(scalar::LateLists),
     ];
-    let rules = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
-    engine.with_optimizer_rules(rules).with_analyzer_rules(vec![
+    let after_corrections = if rules == Rules::AdHoc {
+        own.insert(0, Arc::new(relational::SameNames));
+        relational::AFTER_CORRECTIONS_AD_HOC
+    } else {
+        relational::AFTER_CORRECTIONS
+    };
+    let optimizer = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
+    engine.with_optimizer_rules(optimizer).with_analyzer_rules(vec![
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(relational::BEFORE_COERCION),
         Arc::new(scalar::ChooseTypes),
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues),
-        Arc::new(relational::AFTER_CORRECTIONS),
+        Arc::new(after_corrections),
+        Arc::new(relational::PASS_KEYS),
     ])
 }
 
@@ -112,6 +138,11 @@ pub(crate) fn simplified(
     let separated =
         complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;
     Ok(simplifier.simplify(separated.data)?)
+}
+
+/// An error message of the planner, without the functions and tables that corrections have added.
+pub(crate) fn as_written(message: &str) -> String {
+    relational::without_added_tables(&scalar::without_added_calls(message))
 }
 
 /// Names the values for which an expression differs in two revisions, if it only differs for rare ones. `engine` is that of the first.

@@ -10,12 +10,17 @@ use datafusion::{
     error::Result as EngineResult,
     logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, utils::merge_schema},
 };
+use lineate_node::sql::WRONG_VALUES;
 
-use super::scalar::{chain_of, is_comparison};
+use super::{
+    relational::{confused_names, has_merged_keys},
+    scalar::{chain_of, is_comparison},
+};
 
 const DIVISION: &str =
     "`/` of two integers drops the fraction, so 3 / 12 is 0; write `CAST(a AS DOUBLE) / b` for 0.25";
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
+const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, a derived view computes only one of them; write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 
 /// The warnings about an expression whose types are coerced.
@@ -43,7 +48,15 @@ pub(crate) fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResul
 /// The warnings about an analyzed plan.
 pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
     let mut found = BTreeSet::new();
+    for name in confused_names(plan)? {
+        found.insert(format!(
+            "{WRONG_VALUES}: a subquery compares one of several columns named `{name}` with the outer query, and a derived view can take the wrong one; after `EXISTS`, write `SELECT 1`, or else rename it first, as in `JOIN (SELECT {name} AS other FROM …)`"
+        ));
+    }
     plan.apply_with_subqueries(|operator| {
+        if has_merged_keys(operator) {
+            found.insert(format!("{WRONG_VALUES}: {MERGED_KEYS}"));
+        }
         let schema = merge_schema(&operator.inputs());
         operator.apply_expressions(|expression| {
             found.extend(of_expression(expression, &schema)?);

@@ -37,6 +37,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     Error, Result,
+    corrections::Rules,
     error::without_panic,
     protocol::{self, Purpose, Task, ToHost},
     values,
@@ -129,9 +130,9 @@ impl Executor {
             let session =
                 Arc::new(Session::new(&self.host, &self.blobs, task, values::parameters(parameters)?));
             used = Arc::downgrade(&session);
+            let rules = if task.is_derived { Rules::Stored(task.revision) } else { Rules::AdHoc };
             self.runtime.block_on(async {
-                let planned =
-                    Planned::new(session, self.settings.state(task.revision), &task.statement).await?;
+                let planned = Planned::new(session, self.settings.state(rules), &task.statement).await?;
                 match task.purpose {
                     Purpose::Describe => result::describe(&self.host, planned).await,
                     Purpose::Run => {

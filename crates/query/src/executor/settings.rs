@@ -12,10 +12,13 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
-use lineate_types::Revision;
 
 use super::{Setup, asof, host::Host, memory::SharedPool};
-use crate::{Error, Result, corrections, statement};
+use crate::{
+    Error, Result,
+    corrections::{self, Rules},
+    statement,
+};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -31,6 +34,7 @@ pub(super) struct Settings {
     pub(super) runtime: Arc<RuntimeEnv>,
     first: OnceCell<SessionState>,
     latest: OnceCell<SessionState>,
+    ad_hoc: OnceCell<SessionState>,
 }
 
 /// Returns the settings of this process.
@@ -63,22 +67,32 @@ pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
     let shown = NonZeroUsize::MIN.saturating_add(2);
     let memory = TrackConsumersPool::new(SharedPool::new(host.clone(), memory_bytes), shown);
     let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).with_memory_pool(Arc::new(memory));
-    Ok(Settings { config, runtime: runtime.build_arc()?, first: OnceCell::new(), latest: OnceCell::new() })
+    Ok(Settings {
+        config,
+        runtime: runtime.build_arc()?,
+        first: OnceCell::new(),
+        latest: OnceCell::new(),
+        ad_hoc: OnceCell::new(),
+    })
 }
 
 impl Settings {
     /// Returns a state without tables. File formats are left out, so that no statement can name a file.
-    pub(super) fn state(&self, revision: Revision) -> SessionState {
+    pub(super) fn state(&self, rules: Rules) -> SessionState {
         let build = || {
             let mut functions = SessionStateDefaults::default_scalar_functions();
             functions.retain(|function| !LEFT_OUT.contains(&function.name()));
-            corrections::for_statements(revision, self.config.clone(), functions)
+            corrections::for_statements(rules, self.config.clone(), functions)
                 .with_runtime_env(self.runtime.clone())
                 .with_query_planner(Arc::new(asof::Planner))
                 .with_table_function_list(SessionStateDefaults::default_table_functions())
                 .build()
         };
-        let state = if revision.is_first() { &self.first } else { &self.latest };
+        let state = match rules {
+            Rules::Stored(revision) if revision.is_first() => &self.first,
+            Rules::Stored(_) => &self.latest,
+            Rules::AdHoc => &self.ad_hoc,
+        };
         state.get_or_init(build).clone()
     }
 }

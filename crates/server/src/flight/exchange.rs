@@ -26,7 +26,7 @@ use prost::Message;
 use tonic::{Request, Status, Streaming};
 
 use super::{get::encoded, named};
-use crate::cluster::Forwarder;
+use crate::{cluster::Forwarder, grpc::check_message};
 
 /// The service to look up, and the time.
 struct LookupStream {
@@ -98,6 +98,9 @@ fn lookups(app: App, stream: LookupStream, incoming: Incoming) -> Events<FlightD
         };
         match answer(&app, &mut stream, arrived, first).await {
             Ok(messages) => {
+                if let Err(refusal) = check_message(messages.last().map_or(0, |rows| rows.data_body.len())) {
+                    return Some((vec![Err(refusal)], None));
+                }
                 let messages = messages.into_iter().map(Ok).collect();
                 Some((messages, Some((app, stream, incoming, false))))
             }

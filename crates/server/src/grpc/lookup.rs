@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use axum::{body::Body, extract::Request, response::Response};
 use futures::{FutureExt, future::BoxFuture};
-use lineate_proto::v1::GetFeaturesRequest;
+use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest};
 use lineate_service::{App, lookup};
 use lineate_types::limits;
 use prost::Message;
-use tonic::server::{Grpc, UnaryService};
+use tonic::{
+    Status,
+    server::{Grpc, UnaryService},
+};
 
 use super::{encoded::EncodedReplies, macros::ReplyFuture};
 
@@ -22,11 +25,27 @@ impl UnaryService<GetFeaturesRequest> for GetFeatures {
     fn call(&mut self, request: tonic::Request<GetFeaturesRequest>) -> Self::Future {
         let (app, request) = (Arc::clone(&self.0), request.into_inner());
         let answering = async move {
-            let reply = lookup::get_features(&app, request).await?;
+            let reply = sendable(lookup::get_features(&app, request).await?)?;
             Ok(tonic::Response::new(reply.encode_to_vec()))
         };
         answering.boxed()
     }
+}
+
+/// Refuses features that exceed a message. Tonic does so with the same code, but only after it has copied them.
+pub(crate) fn check_message(bytes: usize) -> Result<(), Status> {
+    if bytes <= limits::MESSAGE_BYTES {
+        return Ok(());
+    }
+    Err(Status::out_of_range(format!(
+        "the answer is too large for one message of {} bytes; use `GetFeaturesInPieces`, or split the lookup",
+        limits::MESSAGE_BYTES
+    )))
+}
+
+/// Returns a reply that passes [`check_message`].
+pub(super) fn sendable(reply: GetFeaturesReply) -> Result<GetFeaturesReply, Status> {
+    check_message(reply.features.len()).map(|()| reply)
 }
 
 /// Answers a lookup of a caller that was admitted.

@@ -122,7 +122,7 @@ grpc_service! {
         type GetBatchStream = Events<GetBatchEvent>;
 
         fn get_features(GetFeaturesRequest) -> GetFeaturesReply =
-            lookup::get_features(app, request.into_inner()).await?;
+            super::lookup::sendable(lookup::get_features(app, request.into_inner()).await?)?;
         fn get_features_in_pieces(Streaming<Piece>) -> Events<Piece> =
             lookup::get_features_in_pieces(app, request.into_inner()).await?;
         fn get_batch(GetBatchRequest) -> Events<GetBatchEvent> =

@@ -21,7 +21,7 @@ use tonic::service::Routes;
 
 use crate::middleware::PerCaller;
 
-pub(crate) use lookup::look_up;
+pub(crate) use lookup::{check_message, look_up};
 pub(crate) use macros::grpc_service;
 
 /// Creates a new service for each request, with limits on the message size.

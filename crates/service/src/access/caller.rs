@@ -71,6 +71,12 @@ impl Caller {
         }
     }
 
+    /// The first project, by name, for which it was granted a role.
+    pub(crate) fn first_project_with(&self, role: AccessRole) -> Option<&Name> {
+        let Roles::Granted(_, access) = &self.roles else { return None };
+        access.projects.iter().find(|(_, granted)| **granted >= role).map(|(project, _)| project)
+    }
+
     /// Whether it has a role in all projects.
     pub(crate) fn has_everywhere(&self, role: AccessRole) -> bool {
         match &self.roles {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use lineate_node::Node;
 use lineate_proto::{peer::ReportReply, v1::status_reply::Member};
-use lineate_types::PeerId;
+use lineate_types::{PeerId, program_version};
 
 use crate::{
     App, Result, blocking,
@@ -40,7 +40,7 @@ pub async fn report(node: &Node) -> Result<ReportReply> {
             (node.cluster().state_hash(), node.health().file_status(), node.lookups().cache_stats());
         let supported_level = supported_level(&node);
         Ok(ReportReply {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: program_version::get().to_owned(),
             leads: log.leads,
             term: log.term,
             applied_index: log.applied,

@@ -10,7 +10,7 @@ use lineate_proto::v1::{
     HealthReply, RemoveNodeReply, RemoveNodeRequest, ReplaceNodeReply, ReplaceNodeRequest, StatusReply,
     status_reply::{Clock, Disk, Log},
 };
-use lineate_types::TimestampUs;
+use lineate_types::{TimestampUs, program_version};
 
 use crate::{
     App, Error, Result,
@@ -26,7 +26,7 @@ pub async fn status(app: &App) -> Result<StatusReply> {
     let level = app.node().meta().read().level().0;
     let objects = app.node().health().object_status();
     Ok(StatusReply {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: program_version::get().to_owned(),
         store_id: status.store,
         data_dir: status.data_dir.display().to_string(),
         started_us: app.started().0,

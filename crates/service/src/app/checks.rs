@@ -200,6 +200,13 @@ impl App {
         self.asking(Rule::Project(AccessRole::Operate))
     }
 
+    /// # Errors
+    /// The caller is no operator of a project. The message begins with `why` it must be.
+    pub(crate) fn check_operator(&self, project: &Name, why: &str) -> Result<()> {
+        let allowed = self.with_role(AccessRole::Operate).check_project(project);
+        allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))
+    }
+
     /// The same caller, asking for something with this rule.
     ///
     /// # Errors
@@ -218,7 +225,20 @@ impl App {
     fn missing_role(&self, place: Place<'_>) -> Error {
         let (caller, role): (_, AccessRole) = (&self.caller().principal, self.role());
         let (place, option) = match place {
-            Place::Project(project) => (format!("in project `{project}`"), format!(" --project {project}")),
+            Place::Project(project) => {
+                // A name without a project means the default one, which can be that of another team.
+                let own = self
+                    .caller()
+                    .first_project_with(role)
+                    .filter(|_| !self.caller().has_in(AccessRole::Read, project));
+                let advice = own.map(|own| {
+                    format!(" (if you mean project `{own}`, write `{own}/NAME`, or use `--project {own}`)")
+                });
+                (
+                    format!("in project `{project}`{}", advice.unwrap_or_default()),
+                    format!(" --project {project}"),
+                )
+            }
             Place::SomeProject => {
                 ("in the project that this is about".to_owned(), " --project PROJECT".to_owned())
             }

@@ -88,6 +88,8 @@ struct Shared {
     differing_nodes: AtomicU64,
     /// Whether this node of a cluster was ready since the store was opened.
     was_ready: AtomicBool,
+    /// The setting `protect_records`.
+    protects_records: AtomicBool,
     /// Not set if clients connect in plain text.
     tls: OnceLock<Acceptor>,
 }
@@ -154,6 +156,7 @@ impl App {
             commit_times: CommitTimes::default(),
             differing_nodes: AtomicU64::new(0),
             was_ready: AtomicBool::new(false),
+            protects_records: AtomicBool::new(true),
             tls: OnceLock::new(),
         });
         let app =
@@ -161,6 +164,17 @@ impl App {
         let exported = app.downgrade();
         app.metrics().export(move || exported.upgrade().map(|app| app.shared.metrics_snapshot()));
         app
+    }
+
+    /// Applies the setting `protect_records`.
+    #[doc(hidden)]
+    pub fn set_protect_records(&self, protect: bool) {
+        self.shared.protects_records.store(protect, Ordering::Relaxed);
+    }
+
+    /// Whether gates refuse versions made from withdrawn rows and cover all of MLflow's routes, and only the store writes check results.
+    pub(crate) fn protects_records(&self) -> bool {
+        self.shared.protects_records.load(Ordering::Relaxed)
     }
 
     /// Sets the certificates of the server. Returns false if they were set before.

@@ -82,8 +82,9 @@ impl Drop for RunningQuery {
 }
 
 impl App {
-    /// Whether this program has an engine for queries and on-demand features.
-    pub(crate) fn has_sql(&self) -> bool {
+    /// Whether this program has an engine for queries and on-demand features. Internal.
+    #[doc(hidden)]
+    pub fn has_sql(&self) -> bool {
         self.sql().start.is_some()
     }
 

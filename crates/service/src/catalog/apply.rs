@@ -16,7 +16,7 @@ use lineate_types::{Name, Requester};
 
 use super::{
     first_project::{self, SecondProject},
-    watches, yaml,
+    results, watches, yaml,
 };
 use crate::{
     App, Result, blocking,
@@ -83,6 +83,7 @@ impl Prepared {
         let read = blocking(move || yaml::read(&files)).await?;
         app.check_project(&read.project)?;
         read.check_counts()?;
+        results::check_definitions(app, &read)?;
         watches::check(app, &read).await?;
         let revising = app.node().definitions().revising(upgrade).await?;
         let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {

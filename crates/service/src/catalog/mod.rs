@@ -5,6 +5,7 @@ mod apply;
 mod events;
 mod first_project;
 mod resolve;
+pub(crate) mod results;
 pub mod search;
 mod watches;
 mod yaml;

@@ -26,10 +26,7 @@ pub(super) async fn check(app: &App, file: &Definitions) -> Result<()> {
         let present =
             named.and_then(|(model, alias)| catalog.monitor(&file.project, &model, &alias)?.gate.as_ref());
         if present.is_some_and(|present| !monitor.gate.as_ref().is_some_and(|gate| is_same(present, gate))) {
-            let allowed = app.for_operating().and_then(|operator| operator.check_project(&file.project));
-            allowed.map_err(|error| {
-                Error::Forbidden(format!("this changes the gate of {}: {error}", monitor.model))
-            })?;
+            app.check_operator(&file.project, &format!("this changes the gate of {}", monitor.model))?;
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use lineate_state::{
 use lineate_types::{Hash, Name};
 use lineate_watch::{
     State,
-    gate::{self, EvaluationRequest, Trial},
+    gate::{self, EvaluationRequest, OnWithdrawnRows, Trial},
 };
 
 use super::message;
@@ -79,7 +79,26 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
 
 async fn try_one(app: &App, model: ModelState, alias: Name, gate: Gate) -> Result<Trial> {
     let node = app.node().clone();
-    blocking(move || Ok(gate::try_gate(&node, &model, &alias, &gate)?)).await
+    let on_withdrawn = if app.protects_records() { OnWithdrawnRows::Refuse } else { OnWithdrawnRows::Warn };
+    blocking(move || Ok(gate::try_gate_with(&node, &model, &alias, &gate, on_withdrawn)?)).await
+}
+
+/// Whether an alias has a gate that also covers its other spellings, and the deletion of its version, in the protocols of other tools.
+#[doc(hidden)]
+pub fn is_protected(app: &App, project: &Name, model: &Name, alias: &Name) -> bool {
+    app.protects_records()
+        && app.catalog().monitor(project, model, alias).is_some_and(|monitor| monitor.gate.is_some())
+}
+
+/// Checks that the caller may take away the version that clients of a gated alias get.
+///
+/// # Errors
+/// It lacks the role `operate` in the project.
+#[doc(hidden)]
+pub fn check_removal(app: &App, project: &Name, model: &Name, alias: &Name) -> Result<()> {
+    let why =
+        format!("{model}@{alias} has a gate, so promote another version first; to take its version away");
+    app.check_operator(project, &why)
 }
 
 /// Tries the gate that a promotion must pass, if there is one. An operator can overrule it with a reason.

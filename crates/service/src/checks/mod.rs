@@ -10,7 +10,7 @@ use lineate_proto::v1::{
 };
 use lineate_state::catalog::watches::{DefinedWatch, Watch};
 use lineate_types::{Name, NodeKind, NodeRef, TimestampUs};
-use lineate_watch::{CheckResult, Finding, State, Store, views_read};
+use lineate_watch::{CheckResult, Distributions, Finding, State, Store, views_read};
 
 use crate::{
     App, Error, Result, catalog,
@@ -161,6 +161,34 @@ pub async fn by_window(app: &App, project: &str, check: &str, windows: u32) -> R
     results.reverse();
     results.dedup_by_key(|result| result.summary.window);
     Ok(results.into_iter().rev().filter(|result| result.summary.window.is_some()).map(message).collect())
+}
+
+/// A column in the training set, and in the window that a monitor judges at a time. `None` if there is nothing to compare. Internal.
+///
+/// # Errors
+/// The caller lacks the role in the project of the monitor or of the training set, too much is being read, or the rows cannot be read.
+#[doc(hidden)]
+pub async fn distributions(
+    app: &App,
+    project: &str,
+    check: &str,
+    column: &str,
+    at: TimestampUs,
+) -> Result<Option<Distributions>> {
+    let project = parse::reference("project", project)?.name.name;
+    app.check_project(&project)?;
+    let Some(defined) = app.catalog().watch(&project, check).cloned() else { return Ok(None) };
+    let (permit, reader, column) = (app.stream_permit()?, app.clone(), column.to_owned());
+    // The permit is held until the reading ends, also if the caller leaves.
+    let reading = tokio::spawn(async move {
+        let _permit = permit;
+        reader.watcher().distributions(reader.node(), &defined, &column, at).await
+    });
+    let found = reading.await.map_err(lineate_node::Error::from)??;
+    if let Some(found) = &found {
+        app.check_project(&found.project)?;
+    }
+    Ok(found)
 }
 
 /// Runs and records the checks that are due, one at a time, if this node leads. Returns whether it could tell which are due.

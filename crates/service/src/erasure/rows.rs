@@ -143,8 +143,10 @@ fn place(reported: &Reported) -> String {
 }
 
 fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
-    let ErasureReport { rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, .. } =
-        report;
+    let ErasureReport {
+        rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, copies, ..
+    } = report;
+    left.extend(copies);
     left.extend(unsearched.into_iter().map(|record| {
         format!("{record} is damaged, perhaps with a query that has such a key; repeat the command after it is repaired")
     }));

@@ -11,7 +11,7 @@ use lineate_ledger::{
     graph::{At, Diff, Differ, Direction, Graph, Node},
     record::{Input, Kind, Role, Spine},
 };
-use lineate_node::{OpenedText, api::Progress};
+use lineate_node::{OpenedText, api::Progress, impact};
 use lineate_proto::v1::{
     DiffEvent, DiffReply, DiffRequest,
     diff_event::Event,
@@ -66,6 +66,7 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
     })?;
     let mut diff = differ.finish();
     pair_views(&mut diff);
+    pair_nearest(app, &mut diff);
     let named = |node: &Node| lineage::message(node, lineage::note(app, node.id));
     // The differences of a run are reported with its model, so do not report them twice.
     let told: BTreeSet<Hash> = diff
@@ -125,6 +126,39 @@ fn pair_views(diff: &mut Diff) {
     }
     shared.retain(|node| !paired.contains(&node.id));
     changed.sort_by_key(|(left, _)| Reverse(left.seq));
+}
+
+/// Compares the versions that each side has used most directly, even if one is also an ancestor of the other side: a base model, or a training
+/// set that labels were taken from, and its service.
+fn pair_nearest(app: &App, diff: &mut Diff) {
+    const KINDS: [Kind; 3] = [Kind::Model, Kind::Dataset, Kind::Service];
+    let name = |node: &Node| (node.kind, node.project.clone(), node.name.clone());
+    let nearest = |side: &Node| {
+        let inputs = impact::upstream(app.node().meta(), side.id);
+        let mut found: Vec<_> = KINDS.into_iter().flat_map(|kind| inputs.of_kind(kind)).collect();
+        // The last one of each name remains.
+        found.sort_by_key(|one| (Reverse(one.depth), one.node.seq));
+        found.into_iter().map(|one| (name(&one.node), one.node.clone())).collect::<BTreeMap<_, _>>()
+    };
+    if !diff.shared.iter().filter_map(|node| node.kind).any(|kind| KINDS.contains(&kind)) {
+        return;
+    }
+    let (of_left, mut of_right) = (nearest(&diff.a), nearest(&diff.b));
+    for (key, left) in of_left {
+        let Some(right) = of_right.remove(&key).filter(|right| right.id != left.id) else { continue };
+        let is_compared = |(a, b): &(Node, Node)| match left.kind {
+            Some(Kind::Service) => (a.id, b.id) == (left.id, right.id),
+            _ => name(a) == key,
+        };
+        if diff.changed.iter().any(is_compared) {
+            continue;
+        }
+        for nodes in [&mut diff.only_a, &mut diff.only_b, &mut diff.shared] {
+            nodes.retain(|node| node.id != left.id && node.id != right.id);
+        }
+        diff.changed.push((left, right));
+    }
+    diff.changed.sort_by_key(|(left, _)| Reverse(left.seq));
 }
 
 /// The run that made a model.

@@ -6,6 +6,8 @@ use lineate_ledger::{
 };
 use lineate_node::{Approved, api};
 use lineate_proto::v1::{Approval, ApproveRequest, Link, LinkRequest};
+use lineate_state::level::Level;
+use lineate_types::{Fingerprint, Hash, NodeRef, Requester, SessionPosition};
 
 use super::{message, note};
 use crate::{
@@ -76,7 +78,36 @@ pub async fn approve(app: &App, request: ApproveRequest) -> Result<Approval> {
     let ApproveRequest { node, note, position } = request;
     let (requester, node) =
         (parse::requester(app.principal(), position)?, app.own_node(&parse::node(&node)?)?);
-    let Approved { node, record } = app.node().records().approve(requester, &node, &note).await?;
+    record_approval(app, requester, &node, &note).await
+}
+
+/// A random idempotency key for [`approve_once`].
+#[doc(hidden)]
+pub fn new_approval_key() -> String {
+    uuid::Uuid::new_v4().to_string()
+}
+
+/// Like [`approve`], for a form, which has no session. A repetition with the same key, node and note returns the first approval.
+///
+/// # Errors
+/// Those of [`approve`].
+#[doc(hidden)]
+pub async fn approve_once(app: &App, node: &str, note: &str, key: &str) -> Result<Approval> {
+    let wanted = app.own_node(&parse::node(node)?)?;
+    let mut requester = Requester::from(app.principal());
+    let has_keyed_sessions = app.node().meta().read().level() >= Level::KEYED_SESSIONS;
+    if has_keyed_sessions && !key.is_empty() {
+        // The key is not stored, so the fingerprint says nothing about the note.
+        let secret = Hash::of(format!("approval {node}\n{key}").as_bytes());
+        let fingerprint = Fingerprint::of(secret.as_bytes(), note.as_bytes());
+        let (session, epoch) = app.node().writes().keyed_session(app.principal(), fingerprint).await?;
+        requester.position = Some(SessionPosition { session, epoch, sequence: 1, fingerprint });
+    }
+    record_approval(app, requester, &wanted, note).await
+}
+
+async fn record_approval(app: &App, requester: Requester, node: &NodeRef, note: &str) -> Result<Approval> {
+    let Approved { node, record } = app.node().records().approve(requester, node, note).await?;
     let app = app.clone();
     let approved = move || {
         let note = super::note(&app, node);

@@ -7,7 +7,8 @@ pub mod links;
 pub mod readers;
 pub mod recall;
 pub mod show;
-pub(crate) mod withdrawn;
+#[doc(hidden)]
+pub mod withdrawn;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ use lineate_ledger::{
     record::Kind,
     render::{self, RenderContext, RunDetails},
 };
+use lineate_node::impact::Dependencies;
 use lineate_proto::v1::{Direction, Drawing, Edge, Node, TraceReply, TraceRequest, Unsealed};
 use lineate_state::meta::LedgerState;
 use lineate_types::{Hash, NodeRef, TimestampUs, limits};
@@ -106,7 +108,11 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         };
         walker.starting_at(graph, |start| app.may_see(start))?
     };
-    in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?;
+    match request.drawing() {
+        // These events repeat what runs have reported, and cannot mark an input as inferred.
+        Drawing::Openlineage => in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?,
+        _ => fill_page(app, &mut Dependencies::at(walker.size()), &mut walker),
+    }
     let walk = walker.page();
     let unsealed = runs.beside(&walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
@@ -198,6 +204,11 @@ pub(crate) fn run_details(app: &App, id: Hash, size: u64) -> Option<RunDetails> 
 pub(crate) fn in_slices(app: &App, mut advance: impl FnMut(&Graph, usize) -> Result<bool>) -> Result<()> {
     while !advance(app.node().meta().read().ledger().graph(), GRAPH_SLICE)? {}
     Ok(())
+}
+
+/// Advances a trace along all dependencies to the end of its page, in slices.
+fn fill_page(app: &App, dependencies: &mut Dependencies, walker: &mut Walker) {
+    while !dependencies.advance(&app.node().meta().read(), walker, GRAPH_SLICE) {}
 }
 
 /// The erasable text that describes a node: the path of a source, the name of an agent, the text of an assertion. None if the caller may not

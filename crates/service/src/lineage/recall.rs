@@ -1,17 +1,24 @@
 //! Finds what late rows would change: training sets, their columns, and the models that were made with them.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_ledger::{Record, record};
-use lineate_node::api::{Freshness, OnProgress};
+use lineate_ledger::{
+    Record,
+    graph::Node,
+    record::{self, Kind},
+};
+use lineate_node::{
+    api::{Freshness, OnProgress},
+    impact::{self, Origin},
+};
 use lineate_proto::v1::{
     RecallEvent, RecallReply, RecallRequest,
     recall_event::Event,
-    recall_reply::{ChangedColumn, ChangedDataset},
+    recall_reply::{ChangedColumn, ChangedDataset, PossibleChange},
 };
-use lineate_state::meta::DatasetState;
-use lineate_training::{Corrections, Recall};
-use lineate_types::{TimestampUs, VersionedName};
+use lineate_state::{LoadId, meta::DatasetState};
+use lineate_training::{Corrections, Recall, Uncompared};
+use lineate_types::{Hash, TimestampUs, VersionedName};
 
 use crate::{
     App, Error, Result, blocking, lineage,
@@ -45,7 +52,7 @@ pub fn with_progress(app: &App, request: RecallRequest) -> Result<Events<RecallE
 async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Result<RecallReply> {
     let now = app.node().lookups().lookup_time(None, Freshness::default()).await?.read_point();
     let asking = app.clone();
-    let (corrections, datasets) = blocking(move || {
+    let ((corrections, records), datasets) = blocking(move || {
         let corrections = corrections(&asking, &request, now)?;
         let meta = asking.node().meta().read();
         let readable = meta.datasets().filter(|state| asking.may_use(&state.draft.project));
@@ -53,13 +60,15 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     })
     .await?;
     let view = format!("{}/{}", corrections.project, corrections.view);
-    let recall = lineate_training::recall(app.node(), corrections, datasets, progress).await?;
+    let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
+    let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
+    let uncompared = lineate_training::uncompared(app.node(), corrections, records, changed).await?;
     let app = app.clone();
-    blocking(move || Ok(reply(&app, view, recall))).await
+    blocking(move || Ok(reply(&app, view, recall, uncompared))).await
 }
 
-/// The rows that a request is about. `now` is a time up to which all rows can be read.
-fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<Corrections> {
+/// The rows that a request is about, and their records unless it names a view. `now` is a time up to which all rows can be read.
+fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(Corrections, Vec<Hash>)> {
     let wanted = lineage::checked_node(app, &request.node)?;
     let since = parse::time(request.since_us);
     let clock_corrections = app.node().time().clock_corrections();
@@ -67,16 +76,19 @@ fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<C
     let ledger = meta.ledger();
     let node = meta.resolve(&wanted)?;
     let before = |time: TimestampUs| TimestampUs(time.0 - 1);
-    let (view, after, up_to) = match ledger.record(&node.id)? {
+    let (view, after, up_to, records) = match ledger.record(&node.id)? {
         Some(Record::View(_)) => {
             let after = since.map_or(TimestampUs::MIN, |since| clock_corrections.commit_time_at(since));
-            (node.id, after, now)
+            (node.id, after, now, Vec::new())
         }
         Some(Record::Load(load)) if since.is_none() => {
-            (load.view, before(load.commit_time), load.commit_time)
+            // Its command can also have written to earlier versions, and held some rows.
+            let together = meta.loads_with(LoadId(load.load_id)).into_iter().flatten();
+            let records = together.map(|(_, load)| load.record).chain([node.id]).collect();
+            (load.view, before(load.commit_time), load.commit_time, records)
         }
         Some(Record::Seal(seal)) if since.is_none() => {
-            (seal.view, before(seal.first_commit), seal.last_commit)
+            (seal.view, before(seal.first_commit), seal.last_commit, vec![node.id])
         }
         _ => {
             return Err(Error::Invalid(format!(
@@ -96,29 +108,73 @@ fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<C
             events.name
         )));
     }
-    Ok(Corrections { project, view: name, after, up_to })
+    Ok((Corrections { project, view: name, after, up_to }, records))
 }
 
-fn reply(app: &App, view: String, recall: Recall) -> RecallReply {
+fn reply(app: &App, view: String, recall: Recall, uncompared: Uncompared) -> RecallReply {
     let Recall { rows, checked, changed } = recall;
     let datasets = changed.into_iter().map(|changed| {
         let DatasetState { version, record, draft, .. } = changed.dataset;
-        let models =
-            app.node().records().made_with(record).into_iter().filter(|title| title.starts_with("model:"));
         let column = |(name, changed)| ChangedColumn { name, changed };
         ChangedDataset {
             dataset: format!("dataset:{}/{}@v{version}", draft.project, draft.name),
             rows: draft.rows,
             changed: changed.labels,
             columns: changed.columns.into_iter().map(column).collect(),
-            models: models.collect(),
+            models: models_of(app, record),
         }
     });
+    let datasets: Vec<ChangedDataset> = datasets.collect();
+    let (possibly_changed, incomplete) = possible_changes(app, uncompared, &datasets);
     RecallReply {
         view,
         rows,
         compared: checked,
-        datasets: datasets.collect(),
+        datasets,
+        possibly_changed,
+        incomplete,
         checkpoint: Some(messages::newest_checkpoint(app.node().meta().read().ledger())),
     }
+}
+
+/// What may change, oldest first, and why that may not be all. A model has its own entry only if it is not named with a training set.
+fn possible_changes(
+    app: &App,
+    uncompared: Uncompared,
+    changed: &[ChangedDataset],
+) -> (Vec<PossibleChange>, String) {
+    let kept = uncompared.reasons.into_iter().filter_map(|(record, reason)| {
+        let meta = app.node().meta().read();
+        let node = meta.ledger().graph().node(record)?;
+        meta.ledger().removed_at(&record).is_none().then_some((node, reason))
+    });
+    let (mut readable, hidden): (Vec<(Node, String)>, Vec<_>) =
+        kept.partition(|(node, _)| is_readable(app, node));
+    readable.sort_by_key(|(node, _)| node.seq);
+    let entry = |(node, reason): (Node, String)| {
+        let models = if node.kind == Some(Kind::Dataset) { models_of(app, node.id) } else { Vec::new() };
+        PossibleChange { node: node.title(), reason, models }
+    };
+    let mut possible: Vec<PossibleChange> = readable.into_iter().map(entry).collect();
+    let models = changed.iter().map(|one| &one.models).chain(possible.iter().map(|one| &one.models));
+    let named: BTreeSet<String> = models.flatten().cloned().collect();
+    possible.retain(|one| !named.contains(&one.node));
+    let incomplete = match uncompared.incomplete {
+        Some(doubt) => doubt.to_string(),
+        None if hidden.is_empty() => String::new(),
+        None => "the rows may reach a project that you cannot read".to_owned(),
+    };
+    (possible, incomplete)
+}
+
+fn models_of(app: &App, dataset: Hash) -> Vec<String> {
+    let made = impact::downstream(app.node().meta(), Origin::Records(&[dataset]));
+    let meta = app.node().meta().read();
+    let models = made.of_kind(Kind::Model).into_iter().map(|one| &one.node);
+    let kept = models.filter(|node| is_readable(app, node) && meta.ledger().removed_at(&node.id).is_none());
+    kept.map(Node::title).collect()
+}
+
+fn is_readable(app: &App, node: &Node) -> bool {
+    node.project.as_ref().is_some_and(|project| app.may_use(project))
 }

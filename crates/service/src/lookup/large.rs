@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt};
-use lineate_node::{EncodedFeatures, Error as NodeError, FoundRows};
+use lineate_node::{EncodedFeatures, Error as NodeError, FoundRows, RequestMemory};
 use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest, Piece};
 use lineate_types::{ErrorKind, HasKind, limits};
 use prost::{Message, Name};
@@ -61,9 +61,10 @@ pub async fn get_features_in_pieces(
                 ..without_features(&planned, rows, found.statuses)
             };
             let looking_up = super::encoded(&reader, &plan, plan.keys_of(&part)?, time.clone(), reply);
-            let found = match runtime.block_on(looking_up) {
+            let memory = RequestMemory::default();
+            let found = match runtime.block_on(memory.clone().scope(looking_up)) {
                 // These entities can have far longer values than those before.
-                Err(error) if error.kind() == ErrorKind::ResourceExhausted && part.num_rows() > 1 => {
+                Err(error) if lacks_memory(&error) && part.num_rows() > 1 => {
                     at_once = part.num_rows() / 2;
                     continue;
                 }
@@ -72,6 +73,8 @@ pub async fn get_features_in_pieces(
             let mut reply = PastLookup::new(&reader, &plan, &time).add_to(found);
             reply.notices.append(&mut notices);
             let encoded = Bytes::from(reply.encode_to_vec());
+            drop(reply);
+            memory.shrink_to(encoded.len());
             at_once = (part.num_rows() * PART_BYTES / encoded.len().max(1)).clamp(1, limits::LOAD_KEYS);
             pieces::cut(encoded).try_for_each(&mut *send)?;
             done += part.num_rows();
@@ -80,6 +83,12 @@ pub async fn get_features_in_pieces(
             }
         }
     }))
+}
+
+/// Whether a part exceeds the limit of one lookup, or the memory that other requests have left.
+fn lacks_memory(error: &Error) -> bool {
+    error.kind() == ErrorKind::ResourceExhausted
+        || matches!(error, Error::Node(NodeError::Query { kind: ErrorKind::Unavailable, .. }))
 }
 
 /// Joins the pieces of a request.

@@ -1,13 +1,14 @@
-//! Profiles one column in one pass and in bounded memory. Counts, range and mean are of all values, and the histogram is of a sample.
+//! Profiles one column in one pass and in bounded memory. Counts, range and mean are those of SQL's `profile`, from
+//! `lineate-statistics`. Only the histogram is made here, from a sample.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray},
-    compute::cast,
-    datatypes::{DataType, Field, Float64Type},
+    array::{Array, ArrayRef},
+    datatypes::{DataType, Field},
 };
 use lineate_intake::values;
+use lineate_statistics::{Kind, Summary};
 use lineate_types::TimestampUs;
 
 /// The most values in the sample.
@@ -24,9 +25,9 @@ const TEXT_CHARACTERS: usize = 200;
 pub struct Profile {
     /// The number of rows.
     pub rows: u64,
-    /// The rows with a null or a NaN.
+    /// The rows with a null, a NaN or an infinity.
     pub missing: u64,
-    /// The least and the greatest number or time, as values are written.
+    /// The least and the greatest number or time.
     pub range: Option<(String, String)>,
     /// The mean of numbers.
     pub mean: Option<f64>,
@@ -62,10 +63,7 @@ enum Scale {
 pub(super) struct Profiler {
     field: Field,
     scale: Scale,
-    profile: Profile,
-    mean: f64,
-    least: Option<(f64, String)>,
-    greatest: Option<(f64, String)>,
+    summary: Summary,
     numbers: Sample<f64>,
     texts: Sample<String>,
 }
@@ -87,13 +85,12 @@ impl Profiler {
             text if text.is_string() => Scale::Texts,
             _ => Scale::Other,
         };
-        let (profile, numbers, texts) = (Profile::default(), Sample::new(), Sample::new());
-        Self { field: field.clone(), scale, profile, mean: 0.0, least: None, greatest: None, numbers, texts }
+        let summary = Summary::new(Kind::of(field.data_type()));
+        Self { field: field.clone(), scale, summary, numbers: Sample::new(), texts: Sample::new() }
     }
 
-    pub(super) fn add(&mut self, column: &ArrayRef) {
-        self.profile.rows += column.len() as u64;
-        self.profile.missing += column.logical_null_count() as u64;
+    pub(super) fn add(&mut self, column: &ArrayRef) -> lineate_node::Result<()> {
+        let numbers = self.summary.add(column)?;
         match self.scale {
             Scale::Other => {}
             Scale::Texts => {
@@ -103,53 +100,28 @@ impl Profiler {
                     });
                 }
             }
-            Scale::Integers | Scale::Floats | Scale::Times => self.add_numbers(column),
-        }
-    }
-
-    fn add_numbers(&mut self, column: &ArrayRef) {
-        let steps = match self.scale {
-            Scale::Times => {
-                &[DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, None), DataType::Int64][..]
+            Scale::Integers | Scale::Floats | Scale::Times => {
+                let unit = if *column.data_type() == DataType::Date32 { 86_400e6 } else { 1.0 };
+                numbers.into_iter().for_each(|number| self.numbers.add(|| number * unit));
             }
-            _ => &[],
-        };
-        let converted =
-            steps.iter().chain([&DataType::Float64]).try_fold(column.clone(), |from, to| cast(&from, to));
-        let Ok(numbers) = converted else { return };
-        let (mut least, mut greatest) = (None::<(f64, usize)>, None::<(f64, usize)>);
-        for (row, number) in numbers.as_primitive::<Float64Type>().iter().enumerate() {
-            let Some(number) = number else { continue };
-            if number.is_nan() {
-                self.profile.missing += 1;
-                continue;
-            }
-            self.numbers.add(|| number);
-            let seen = self.numbers.seen as f64;
-            self.mean += number / seen - self.mean / seen;
-            least = least.filter(|(least, _)| *least <= number).or(Some((number, row)));
-            greatest = greatest.filter(|(greatest, _)| *greatest >= number).or(Some((number, row)));
         }
-        let written = |(number, row)| (number, values::text(&self.field, column, row));
-        let by_number = |left: &(f64, String), right: &(f64, String)| left.0.total_cmp(&right.0);
-        self.least = self.least.take().into_iter().chain(least.map(written)).min_by(by_number);
-        self.greatest = self.greatest.take().into_iter().chain(greatest.map(written)).max_by(by_number);
+        Ok(())
     }
 
     pub(super) fn finish(self) -> Profile {
-        let Self { scale, profile, mean, least, greatest, numbers, texts, .. } = self;
-        let has_mean = numbers.seen > 0 && scale != Scale::Times && mean.is_finite();
+        let Self { scale, summary, numbers, texts, .. } = self;
         let bins = match scale {
             Scale::Texts => categories(texts.into_values()),
             _ => histogram(numbers.into_values(), scale),
         };
         Profile {
-            range: least.zip(greatest).map(|((_, least), (_, greatest))| (least, greatest)),
-            mean: has_mean.then_some(mean),
+            rows: summary.rows,
+            missing: summary.missing,
+            range: summary.range(),
+            mean: summary.mean,
             sampled: bins.iter().map(|bin| bin.count).sum(),
             is_categorical: scale == Scale::Texts,
             bins,
-            ..profile
         }
     }
 }
@@ -194,12 +166,11 @@ fn categories(texts: Vec<String>) -> Vec<Bin> {
     bins
 }
 
-/// Bins of one round width. Values far from all others, and infinities, get a bin without an end.
+/// Bins of one round width. Values far from all others get a bin without an end.
 fn histogram(mut numbers: Vec<f64>, scale: Scale) -> Vec<Bin> {
     numbers.sort_unstable_by(f64::total_cmp);
-    let finite: Vec<f64> = numbers.iter().copied().filter(|number| number.is_finite()).collect();
     let quantile =
-        |share: f64| finite.get((finite.len().saturating_sub(1) as f64 * share).round() as usize).copied();
+        |share: f64| numbers.get((numbers.len().saturating_sub(1) as f64 * share).round() as usize).copied();
     let [Some(least), Some(low), Some(high), Some(greatest)] = [0.0, 0.01, 0.99, 1.0].map(quantile) else {
         return Vec::new();
     };
@@ -277,8 +248,8 @@ mod tests {
         let mut profiler = Profiler::new(&Field::new("x", column.data_type().clone(), true));
         let column: ArrayRef = Arc::new(column);
         let half = column.len() / 2;
-        profiler.add(&column.slice(0, half));
-        profiler.add(&column.slice(half, column.len() - half));
+        profiler.add(&column.slice(0, half)).unwrap();
+        profiler.add(&column.slice(half, column.len() - half)).unwrap();
         profiler.finish()
     }
 
@@ -294,7 +265,7 @@ mod tests {
             filled(&floats),
             [("0.0 to below 0.1", 1), ("0.3 to below 0.4", 1), ("2.1 to below 2.2", 1)]
         );
-        assert_eq!((floats.rows, floats.missing, floats.range), (5, 2, Some(("0.0".into(), "2.1".into()))));
+        assert_eq!((floats.rows, floats.missing, floats.range), (5, 2, Some(("0".into(), "2.1".into()))));
         assert!(floats.mean.is_some_and(|mean| (mean - 0.8).abs() < 1e-12));
         assert_eq!(filled(&profile(Int64Array::from(vec![3, 1, 3]))), [("1", 1), ("3", 2)]);
         let days =
@@ -312,7 +283,7 @@ mod tests {
             &[f64::MIN, f64::MAX][..],
             &[5e-324, 0.0],
             &[7.0, 7.0],
-            &[0.0, f64::INFINITY],
+            &[0.0, 1.0, f64::INFINITY],
             &[1e18, 1e18 + 256.0],
         ] {
             let odd = profile(Float64Array::from(numbers.to_vec()));

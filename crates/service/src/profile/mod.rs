@@ -55,8 +55,7 @@ pub async fn of_feature(app: &App, view: &ViewDefinition, feature: &Name) -> Res
         let _permit = permit;
         rows.read_share(0..buckets, &columns, limits::BATCH_ROWS, &Default::default(), &mut |batch| {
             let kept = not(batch.column(1).as_boolean()).and_then(|kept| filter(batch.column(0), &kept));
-            profiler.add(&kept.map_err(lineate_segment::Error::from)?);
-            Ok(())
+            profiler.add(&kept.map_err(lineate_segment::Error::from)?)
         })?;
         Ok(Profiles { columns: vec![(name, profiler.finish())], is_partial: buckets < limits::BUCKETS })
     })
@@ -79,7 +78,10 @@ pub async fn of_dataset(app: &App, dataset: &str, columns: Vec<String>) -> Resul
         let schema = rows.schema().clone();
         let mut profilers: Vec<Profiler> = schema.fields().iter().map(|field| Profiler::new(field)).collect();
         for batch in rows {
-            profilers.iter_mut().zip(batch?.columns()).for_each(|(profiler, column)| profiler.add(column));
+            profilers
+                .iter_mut()
+                .zip(batch?.columns())
+                .try_for_each(|(profiler, column)| profiler.add(column))?;
         }
         let names = schema.fields().iter().map(|field| field.name().clone());
         let columns = names.zip(profilers.into_iter().map(Profiler::finish)).collect();

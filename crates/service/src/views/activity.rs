@@ -107,15 +107,33 @@ pub async fn newest_event(app: &App, view: &ViewDefinition) -> Result<Option<Tim
 /// The views that a service reads, and in which nothing is as recent as their time to live or longest window. It reads no rows, so it can
 /// miss a view that has just got old ones.
 pub fn expired(app: &App) -> Vec<ViewDefinition> {
-    let (catalog, now) = (app.catalog(), app.now());
-    let services = catalog.services().filter(|one| app.may_use(&one.project) && !catalog.is_retired(one));
-    let read = services.flat_map(|service| &service.features).filter_map(|one| catalog.view_by_id(one.view));
-    let read: BTreeMap<_, _> = read.map(|view| (view.id, view)).collect();
-    let is_expired = |view: &&ViewDefinition| {
+    let now = app.now();
+    let is_expired = |view: &ViewDefinition| {
         let Some(oldest) = view.reach().map(|reach| now.saturating_sub(reach)) else { return false };
         stored(app, view.recorded_history()).newest_at_most.is_some_and(|newest| newest < oldest)
     };
-    read.into_values().filter(is_expired).cloned().collect()
+    served(app).into_iter().filter(is_expired).collect()
+}
+
+/// The views that a service reads, and that answer with values computed from withdrawn rows, each with a message. Blocks.
+///
+/// # Errors
+/// A withdrawn load is missing.
+#[doc(hidden)]
+pub fn serving_withdrawn(app: &App) -> Result<Vec<(ViewDefinition, String)>> {
+    let (marks, now) = (WithdrawalMarks::at(app, u64::MAX)?, app.now());
+    let marked =
+        |view: ViewDefinition| marks.of_answers(app, &view, now, TimestampUs::MAX).map(|why| (view, why));
+    Ok(served(app).into_iter().filter_map(marked).collect())
+}
+
+/// The view versions that live services read, in the projects of the caller.
+fn served(app: &App) -> Vec<ViewDefinition> {
+    let catalog = app.catalog();
+    let services = catalog.services().filter(|one| app.may_use(&one.project) && !catalog.is_retired(one));
+    let read = services.flat_map(|service| &service.features).filter_map(|one| catalog.view_by_id(one.view));
+    let read: BTreeMap<_, _> = read.map(|view| (view.id, view)).collect();
+    read.into_values().cloned().collect()
 }
 
 /// Whether rows that a view had at some time were withdrawn later.

@@ -16,7 +16,7 @@ use lineate_segment::{
     versions::RowOrder,
 };
 use lineate_types::{
-    ClockCorrections, DurationUs, EntityKey, MatchMode, TimestampUs, ViewDefinition, limits,
+    ClockCorrections, DurationUs, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits,
 };
 
 use super::activity::{LoadedFile, file_of};
@@ -52,6 +52,14 @@ pub struct KeyRow {
     pub load: Option<graph::Node>,
     /// The file of that load.
     pub file: Option<LoadedFile>,
+}
+
+/// A row as it was committed.
+pub(crate) struct CommittedRow {
+    /// Its values, as a batch of one row.
+    pub(crate) values: RecordBatch,
+    pub(crate) committed: TimestampUs,
+    pub(crate) is_withdrawn: bool,
 }
 
 /// What a lookup made of a row.
@@ -135,6 +143,61 @@ pub async fn read(
         Ok(KeyRows { schema: ranked_history_schema(&stored), view: stored, rows, has_more })
     })
     .await
+}
+
+/// Reads the rows of a key in the order of their commits, with tombstones and withdrawn rows. Returns the first ones and the last one, and
+/// how many are between them.
+pub(crate) async fn as_committed(
+    app: &App,
+    view: &ViewDefinition,
+    key: &[String],
+) -> Result<(Vec<CommittedRow>, u64)> {
+    app.check_project(&view.project)?;
+    let permit = app.stream_permit()?;
+    let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
+    let wanted = WantedRows { keys: Some(vec![encode(view, key)?]), ..WantedRows::EVERYTHING };
+    let present = app.node().reads().open_rows(Arc::new(view.clone()), up_to, wanted, Arc::default()).await?;
+    let columns: Vec<usize> = (0..ranked_history_schema(view).fields().len()).collect();
+    blocking(move || {
+        let _permit = permit;
+        let (mut rows, mut left_out) = (BTreeMap::new(), 0);
+        present.clone().without(Withdrawals::default()).read(
+            0..limits::BUCKETS,
+            &columns,
+            None,
+            &mut |batch| {
+                for ((committed, ordinal), row) in commit_positions(&batch).zip(0_u32..) {
+                    let values = take_record_batch(&batch, &arrow::array::UInt32Array::from(vec![row]));
+                    let values = values.map_err(lineate_segment::Error::from)?;
+                    rows.insert((committed, ordinal), CommittedRow { values, committed, is_withdrawn: true });
+                    if rows.len() > MOST_ROWS {
+                        let last = rows.pop_last();
+                        rows.pop_last();
+                        rows.extend(last);
+                        left_out += 1;
+                    }
+                }
+                Ok(())
+            },
+        )?;
+        present.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+            for position in commit_positions(&batch) {
+                if let Some(row) = rows.get_mut(&position) {
+                    row.is_withdrawn = false;
+                }
+            }
+            Ok(())
+        })?;
+        Ok((rows.into_values().collect(), left_out))
+    })
+    .await
+}
+
+/// The commit time and the ordinal of each row, which are the last two columns.
+fn commit_positions(batch: &RecordBatch) -> impl Iterator<Item = (TimestampUs, i64)> {
+    let times = batch.column(batch.num_columns() - 2).as_primitive::<TimestampMicrosecondType>().values();
+    let ordinals = batch.column(batch.num_columns() - 1).as_primitive::<Int64Type>().values();
+    times.iter().copied().map(TimestampUs).zip(ordinals.iter().copied())
 }
 
 /// The window of a feature, or the longest one. None unless the view has aggregates.

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     App, Error, Result,
+    catalog::results,
     messages::{
         notices,
         parse::{self, upload_id},
@@ -156,6 +157,7 @@ pub fn fill(app: &App, request: FillRequest) -> Result<Events<FillEvent>> {
     let reference = parse::reference("view", &view)?;
     trace::about("view", &view);
     let (project, view) = (app.project(reference.project)?, reference.name);
+    results::check_write(app, project.as_ref(), &view.name)?;
     let from = match from_view.as_str() {
         "" => {
             (from_version > 0).then(|| VersionedName { name: view.name.clone(), version: Some(from_version) })
@@ -189,6 +191,7 @@ fn load_request(
     trace::about("view", view);
     let files = files.iter().map(load_file).collect::<Result<Vec<_>>>()?;
     let (project, view, run) = (app.project(reference.project)?, reference.name, app.checked_run(run)?);
+    results::check_write(app, project.as_ref(), &view.name)?;
     Ok(LoadRequest { project, view, files, again: false, run, reading })
 }
 

@@ -61,6 +61,7 @@ pub fn open_view(
     reading: &api::Reading,
 ) -> Result<Pusher> {
     let project = app.for_writing()?.project(project)?;
+    catalog::results::check_write(app, project.as_ref(), &view.name)?;
     Ok(app.node().writes().pusher_named(app.principal(), project.as_ref(), view, reading)?)
 }
 

@@ -89,7 +89,7 @@ pub(super) fn shorter(
 }
 
 /// Adds what callers of a service notice if rows of a history are removed. This affects all versions of a service. The newest one
-/// stands for them.
+/// stands for them, unless only earlier ones read the rows through a derived view.
 pub(super) fn add_changed_answers(
     before: &Catalog,
     after: &Catalog,
@@ -99,15 +99,20 @@ pub(super) fn add_changed_answers(
     let ShorterRetention { view, history, kept_for } = shorter;
     let newest: BTreeMap<_, _> =
         before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
-    for service in newest.into_values() {
-        if before.inputs_of(service).all(|read| read.recorded_history() != *history) {
+    let queries = |read: &&ViewDefinition| {
+        read.derived().is_some()
+            && read.history != *history
+            && before.with_inputs(read).iter().any(|input| input.history == *history)
+    };
+    let is_derived = |service: &ServiceDefinition| before.views_of(service).any(|read| queries(&read));
+    for service in before.live_services() {
+        let newer =
+            newest.get(&(&service.project, &service.name)).filter(|other| other.version != service.version);
+        if newer.is_some_and(|newer| is_derived(newer) || !is_derived(service))
+            || before.inputs_of(service).all(|read| read.recorded_history() != *history)
+        {
             continue;
         }
-        let queries = |read: &&ViewDefinition| {
-            read.derived().is_some()
-                && read.history != *history
-                && before.with_inputs(read).iter().any(|input| input.history == *history)
-        };
         let lacking = match before.views_of(service).find(queries) {
             Some(derived) => format!("later refreshes of {derived}"),
             None => "answers about earlier times".to_owned(),
@@ -119,7 +124,7 @@ pub(super) fn add_changed_answers(
             known.histories.insert(*history);
             continue;
         }
-        let name = VersionedName { name: service.name.clone(), version: None };
+        let name = VersionedName { name: service.name.clone(), version: newer.map(|_| service.version) };
         let to = after.service(&service.project, &name).map_or_else(|_| from.clone(), ToString::to_string);
         let (differences, histories) = (vec![difference], [*history].into());
         changed.push(ChangedAnswers { from, to, differences, histories });

@@ -135,7 +135,7 @@ impl Reviewer<'_> {
     }
 
     /// The features of a view that could have other values in the latest revision.
-    pub(super) fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
+    pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
         if !view.revision.is_first() {
             return BTreeSet::new();
         }
@@ -159,7 +159,7 @@ impl Reviewer<'_> {
     }
 
     /// The on-demand features of a service that could have other values in the latest revision.
-    pub(super) fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
+    pub fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
         if !service.revision.is_first() || service.on_demand.is_none() {
             return BTreeSet::new();
         }

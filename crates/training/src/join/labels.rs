@@ -105,7 +105,7 @@ impl SortedLabels {
 }
 
 /// Returns the time of each label.
-pub(super) fn times_of(labels: &[RecordBatch], time: &str) -> Result<Vec<TimestampUs>> {
+pub(crate) fn times_of(labels: &[RecordBatch], time: &str) -> Result<Vec<TimestampUs>> {
     let mut times = Vec::new();
     for batch in labels {
         let column = batch.column_by_name(time);

@@ -21,6 +21,7 @@ use lineate_node::{
 use lineate_types::{EntityDefinition, ErrorKind, HasKind, Hash, KeyType, Name};
 use serde_json::Value;
 
+pub use self::query::is_query;
 use self::query::{Literals, Query};
 use crate::Result;
 

@@ -201,6 +201,12 @@ fn completes<'v>(
     })
 }
 
+/// Whether the name of a source is a query, and not a path.
+#[doc(hidden)]
+pub fn is_query(text: &str) -> bool {
+    is_statement(Tokens::new(text, Backslash::Ordinary))
+}
+
 /// Whether tokens are those of a statement, and not of a path or of another text.
 fn is_statement(tokens: Tokens<'_>) -> bool {
     let mut tokens = tokens.filter(|token| !matches!(token, Token::Comment(_) | Token::Symbol('(')));

@@ -1,35 +1,46 @@
-//! Compares aggregates, and views with keys from features. No single row decides their values, so the labels are joined again, with and
-//! without the late rows.
+//! Compares aggregates, views with keys from features, and on-demand features. No single row decides their values, so the labels are joined
+//! again, with and without the late rows.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
-    array::{Array, ArrayRef, RecordBatch, make_comparator},
-    compute::SortOptions,
+    array::{Array, RecordBatch, UInt32Array, make_comparator},
+    compute::{SortOptions, concat_batches, take_record_batch},
 };
 use lineate_node::{Node, ServicePlan, ViewPlan};
-use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::meta::DatasetState;
-use lineate_types::TimestampUs;
+use lineate_types::{TimestampUs, Withdrawals, WithdrawnSpan};
 
-use super::stored_values::StoredValues;
+use super::{late_rows::outside_of, stored_values::StoredValues};
 use crate::{
     Result,
-    join::{LabelJoin, labels_at_once, visibility_in, withdrawn},
+    join::{KeySets, LabelJoin, labels_at_once, visibility_in, withdrawn},
+    spine::{StoredSpine, Window},
 };
+
+/// A row and a column.
+pub(super) type Cell = (usize, usize);
 
 /// The joins of one training set.
 pub(super) struct JoinedAgain {
     /// With all views.
-    pub(super) service: Arc<ServicePlan>,
+    service: Arc<ServicePlan>,
     /// The views to compare.
     pub(super) views: Vec<ViewPlan>,
-    before: LabelJoin,
+    /// With the rows of all views up to the last late one.
     after: LabelJoin,
+    /// The same without the late rows.
+    before: LabelJoin,
+    /// At the snapshot, without and with only the late rows. These can repeat what other rows since the snapshot have changed. `None` if no
+    /// other rows matter.
+    alone: Option<(LabelJoin, LabelJoin)>,
 }
 
 impl JoinedAgain {
-    /// Opens the rows of a service. The late rows are those that the corrected views got in a period.
+    /// Opens the rows of a service. The late rows are those that the corrected views got or lost in a period.
     ///
     /// # Errors
     /// A segment is missing or damaged.
@@ -39,7 +50,7 @@ impl JoinedAgain {
         service: Arc<ServicePlan>,
         views: Vec<ViewPlan>,
         is_corrected: impl Fn(&ViewPlan) -> bool,
-        (before, up_to): (TimestampUs, TimestampUs),
+        (from, up_to): (TimestampUs, TimestampUs),
     ) -> Result<Self> {
         let draft = &dataset.draft;
         let corrections = node.time().clock_corrections().recorded_by(dataset.created);
@@ -47,14 +58,40 @@ impl JoinedAgain {
             LabelJoin::open(node, service.clone(), &draft.spine.time_column, up_to, &Arc::default()).await?;
         let withdrawn: BTreeMap<_, _> =
             service.views.iter().map(|plan| (plan.alias.clone(), withdrawn(node, plan))).collect();
-        let until = |time: TimestampUs| {
+        // `rows` gets whether a view is corrected, and its withdrawals. It returns a snapshot, and the rows to leave out of it.
+        let seeing = |rows: &dyn Fn(bool, Withdrawals) -> (TimestampUs, Withdrawals)| {
             join.seeing(|plan| {
-                let withdrawals = withdrawn.get(&plan.alias).cloned().unwrap_or_default();
-                let snapshot = if is_corrected(plan) { time } else { draft.snapshot };
+                let all = withdrawn.get(&plan.alias).cloned().unwrap_or_default();
+                let (snapshot, withdrawals) = rows(is_corrected(plan), all);
                 visibility_in(plan, draft.mode, snapshot, &corrections, withdrawals)
             })
         };
-        Ok(Self { before: until(before)?, after: until(up_to)?, service, views })
+        let after = seeing(&|_, all| (up_to, all))?;
+        let before = seeing(&|is_late, all| {
+            if is_late { (from, outside_of(&all, (from, up_to))) } else { (up_to, all) }
+        })?;
+        let pinned = seeing(&|_, all| (draft.snapshot, all.until(draft.snapshot)))?;
+        let only_late = seeing(&|is_late, all| match is_late {
+            true => (up_to, since_snapshot(&all, draft.snapshot, (from, up_to))),
+            false => (draft.snapshot, all.until(draft.snapshot)),
+        })?;
+        let others_matter = draft.snapshot < from || views.iter().any(|view| !view.key_features.is_empty());
+        Ok(Self { service, views, after, before, alone: others_matter.then_some((pinned, only_late)) })
+    }
+
+    /// Reads the columns of a window that the joins need.
+    ///
+    /// # Errors
+    /// The spine is damaged.
+    pub(super) fn labels(&self, spine: &StoredSpine, window: &Window, time: &str) -> Result<RecordBatch> {
+        let mut columns = KeySets::of(&self.service).columns(spine.schema(), time);
+        for (name, _) in self.service.request_columns() {
+            columns.push(spine.schema().index_of(name.as_str())?);
+        }
+        columns.sort_unstable();
+        columns.dedup();
+        let labels = spine.read(window, &columns)?.collect::<Result<Vec<RecordBatch>>>()?;
+        Ok(concat_batches(&Arc::new(spine.schema().project(&columns)?), &labels)?)
     }
 
     /// Calls `changed` with each label of a window and each position in the output where the late rows change the value, to another one
@@ -68,46 +105,117 @@ impl JoinedAgain {
         stored: &mut [StoredValues<'_>],
         mut changed: impl FnMut(usize, usize),
     ) -> Result<()> {
-        let at_once = labels_at_once(&self.service);
         for (view, stored) in self.views.iter().zip(stored) {
-            let wanted: Vec<usize> =
-                view.columns.iter().map(|column| labels.num_columns() + column).collect();
-            let mut first = 0;
-            while first < labels.num_rows() {
-                let part = labels.slice(first, at_once.min(labels.num_rows() - first));
-                // Each join chooses the sizes of its batches.
-                self.after.join_converted(&part, &wanted, &mut |after| {
-                    let (part, mut done) = (labels.slice(first, after.num_rows()), 0);
-                    self.before.join_converted(&part, &wanted, &mut |before| {
-                        let after = after.slice(done, before.num_rows());
-                        done += before.num_rows();
-                        for (row, feature) in differences(before.columns(), after.columns())? {
-                            let mut hasher = ColumnHasher::new(view.features.field(feature))?;
-                            hasher.update(&after.column(feature).slice(row, 1))?;
-                            if hasher.finish() != stored.value(first + row, feature)? {
-                                changed(
-                                    first + row,
-                                    *view.columns.get(feature).expect("invariant: it was wanted"),
-                                );
-                            }
-                        }
-                        first += before.num_rows();
+            self.join(&self.after, labels, &view.columns, |first, after| {
+                let part = labels.slice(first, after.num_rows());
+                let mut cells = self.differences(&self.before, &part, &view.columns, after)?;
+                if let Some((pinned, only_late)) = &self.alone {
+                    self.join(only_late, &part, &view.columns, |start, values| {
+                        let found = self.differences(
+                            pinned,
+                            &part.slice(start, values.num_rows()),
+                            &view.columns,
+                            values,
+                        )?;
+                        cells.extend(found.into_iter().map(|(row, feature)| (start + row, feature)));
                         Ok(())
-                    })
-                })?;
+                    })?;
+                }
+                for (row, feature) in cells {
+                    if stored.differs(first + row, feature, &after.column(feature).slice(row, 1))? {
+                        changed(first + row, *view.columns.get(feature).expect("invariant: it was wanted"));
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Computes some on-demand values of a window, given by label and position in the output. Calls `changed` with the position of each that
+    /// differs from the training set. `stored` has all on-demand features.
+    ///
+    /// # Errors
+    /// A segment or a file of the training set is damaged.
+    pub(super) fn compare_on_demand(
+        &self,
+        labels: &RecordBatch,
+        cells: &BTreeSet<Cell>,
+        stored: &mut StoredValues<'_>,
+        mut changed: impl FnMut(usize),
+    ) -> Result<()> {
+        let mut rows: Vec<usize> = cells.iter().map(|(label, _)| *label).collect();
+        rows.dedup();
+        let chosen =
+            take_record_batch(labels, &UInt32Array::from_iter_values(rows.iter().map(|row| *row as u32)))?;
+        let columns: Vec<usize> =
+            (self.service.stored_features()..self.service.output.fields().len()).collect();
+        self.join(&self.after, &chosen, &columns, |first, values| {
+            for (row, label) in rows.iter().skip(first).take(values.num_rows()).enumerate() {
+                for (feature, column) in columns.iter().enumerate() {
+                    if cells.contains(&(*label, *column))
+                        && stored.differs(*label, feature, &values.column(feature).slice(row, 1))?
+                    {
+                        changed(*column);
+                    }
+                }
             }
+            Ok(())
+        })
+    }
+
+    /// The cells in which a join differs from `values`.
+    fn differences(
+        &self,
+        join: &LabelJoin,
+        labels: &RecordBatch,
+        columns: &[usize],
+        values: &RecordBatch,
+    ) -> Result<BTreeSet<Cell>> {
+        let mut found = BTreeSet::new();
+        self.join(join, labels, columns, |first, joined| {
+            for (column, (left, right)) in joined.columns().iter().zip(values.columns()).enumerate() {
+                let order = make_comparator(left, right, SortOptions::default())?;
+                let rows = (0..left.len()).filter(|row| order(*row, first + *row).is_ne());
+                found.extend(rows.map(|row| (first + row, column)));
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Calls `take` with each batch of some columns of the output, and the number of labels before it. Each join chooses its own batches.
+    fn join(
+        &self,
+        join: &LabelJoin,
+        labels: &RecordBatch,
+        columns: &[usize],
+        mut take: impl FnMut(usize, &RecordBatch) -> Result<()>,
+    ) -> Result<()> {
+        let wanted: Vec<usize> = columns.iter().map(|column| labels.num_columns() + column).collect();
+        let mut first = 0;
+        while first < labels.num_rows() {
+            let part = labels.slice(first, labels_at_once(&self.service).min(labels.num_rows() - first));
+            join.join_converted(&part, &wanted, &mut |values| {
+                take(first, &values)?;
+                first += values.num_rows();
+                Ok(())
+            })?;
         }
         Ok(())
     }
 }
 
-/// Returns the rows and columns in which two batches differ, in ascending order.
-fn differences(before: &[ArrayRef], after: &[ArrayRef]) -> Result<Vec<(usize, usize)>> {
-    let mut found = Vec::new();
-    for (column, (before, after)) in before.iter().zip(after).enumerate() {
-        let order = make_comparator(before, after, SortOptions::default())?;
-        found.extend((0..before.len()).filter(|row| order(*row, *row).is_ne()).map(|row| (row, column)));
-    }
-    found.sort_unstable();
-    Ok(found)
+/// The rows to leave out, so that only the changes of a period are added to a snapshot. Late rows that were withdrawn later stay out.
+fn since_snapshot(
+    all: &Withdrawals,
+    snapshot: TimestampUs,
+    (from, up_to): (TimestampUs, TimestampUs),
+) -> Withdrawals {
+    let counts = |span: &WithdrawnSpan| {
+        span.at <= snapshot || from < span.last || (from < span.at && span.at <= up_to)
+    };
+    let kept = Withdrawals::default().with(all.spans().iter().copied().filter(counts));
+    // Withdrawn from before their commit, so that no mode sees them.
+    kept.with(kept.rest_of(WithdrawnSpan { first: TimestampUs(snapshot.0 + 1), last: from, at: snapshot }))
 }

@@ -1,4 +1,4 @@
-//! The rows of all entities that got late rows, for comparing answers without reading segments again.
+//! The rows of all entities that got late rows or lost rows, for comparing answers without reading segments again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,16 +9,24 @@ use arrow::{
     array::{Array, ArrayRef, new_null_array},
     datatypes::{FieldRef, Schema, SchemaRef},
 };
-use lineate_node::{Cancellation, ViewPlan, ViewRows, api::OnProgress};
+use lineate_node::{Cancellation, Node, ViewPlan, ViewRows, api::OnProgress};
 use lineate_segment::{
+    Rank,
     logical_hash::ColumnHasher,
     matcher::{Outcome, Spine, Winner},
     run::{KeyRef, RowSource, RunKeys, WantedTimes},
 };
-use lineate_types::{BucketRange, EntityKey, Hash, KeyError, TimestampUs, limits};
+use lineate_types::{BucketRange, EntityKey, Hash, HistoryId, KeyError, TimestampUs, Withdrawals, limits};
 
-use super::phase::Phase;
+use super::{arrivals::Arrivals, phase::Phase};
 use crate::{Error, Result};
+
+/// The rows of one history that were committed or withdrawn in a period: after its first time, up to the second one.
+pub(super) struct Changes {
+    rows: ViewRows,
+    period: (TimestampUs, TimestampUs),
+    withdrawn: Withdrawals,
+}
 
 /// The rows of one history, all versions of each.
 pub(super) struct LateRows {
@@ -40,23 +48,114 @@ struct Values {
     of_runs: Vec<Vec<Hash>>,
 }
 
+impl Changes {
+    pub(super) fn new(
+        node: &Node,
+        history: HistoryId,
+        rows: ViewRows,
+        period: (TimestampUs, TimestampUs),
+    ) -> Self {
+        Self { rows, period, withdrawn: node.meta().read().withdrawn(history) }
+    }
+
+    /// Returns the entities of the rows, and the number of rows that were committed in the period.
+    ///
+    /// # Errors
+    /// There are too many entities, or a segment is damaged.
+    pub(super) fn entities(
+        &self,
+        progress: &OnProgress,
+        cancellation: &Cancellation,
+    ) -> Result<(BTreeSet<EntityKey>, u64)> {
+        let (mut entities, mut count, runs) = (BTreeSet::new(), 0, self.runs());
+        let searched = Phase::begin(progress, "finding late rows", runs.len() as u64, "segments");
+        let damaged = |cause: KeyError| lineate_node::Error::Corrupt(format!("a stored key: {cause}"));
+        for run in runs {
+            self.visit(run.as_ref(), cancellation, |key, ranks| {
+                count += ranks.filter(|rank| self.is_in_period(rank.commit_time)).count() as u64;
+                entities.insert(EntityKey::from_bytes(key.bytes.to_vec()).map_err(damaged)?);
+                check_room(entities.len())
+            })?;
+            searched.add(1);
+        }
+        Ok((entities, count))
+    }
+
+    /// A withdrawal counts as an arrival. Rows that were withdrawn after the period are left out.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub(super) fn arrivals(&self, cancellation: &Cancellation) -> Result<Arrivals> {
+        let mut arrivals = Arrivals::default();
+        for run in self.runs() {
+            self.visit(run.as_ref(), cancellation, |_, ranks| {
+                for rank in ranks {
+                    let changed_at = self.withdrawn.at(rank.commit_time).unwrap_or(rank.commit_time);
+                    if self.is_in_period(changed_at) {
+                        arrivals.add(changed_at, rank.event_time);
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(arrivals)
+    }
+
+    /// The runs that may have the rows.
+    fn runs(&self) -> Vec<Arc<dyn RowSource>> {
+        let spans = self.withdrawn.spans().iter().filter(|span| self.is_in_period(span.at));
+        let before_spans = spans.map(|span| TimestampUs(span.first.0.saturating_sub(1)));
+        self.rows.runs_after(before_spans.fold(self.period.0, Ord::min))
+    }
+
+    /// Calls `take` with each key of a run that has such rows, and with their ranks.
+    fn visit(
+        &self,
+        run: &dyn RowSource,
+        cancellation: &Cancellation,
+        mut take: impl FnMut(KeyRef<'_>, &mut dyn Iterator<Item = Rank>) -> Result<()>,
+    ) -> Result<()> {
+        // The keys and times of one range are in memory.
+        for range in BucketRange::all() {
+            cancellation.check()?;
+            let keys = run.keys_in(range.buckets())?;
+            let is_change = |entry: &usize| {
+                let committed = keys.commit_time(*entry);
+                self.is_in_period(committed)
+                    || self.withdrawn.at(committed).is_some_and(|at| self.is_in_period(at))
+            };
+            for (position, key) in keys.keys().iter().enumerate() {
+                let mut ranks =
+                    keys.rows_of(position).filter(is_change).map(|entry| keys.rank(entry)).peekable();
+                // A run in memory returns all keys each time.
+                if range.buckets().contains(&key.bucket.0) && ranks.peek().is_some() {
+                    take(key, &mut ranks)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_in_period(&self, time: TimestampUs) -> bool {
+        self.period.0 < time && time <= self.period.1
+    }
+}
+
 impl LateRows {
-    /// Reads the rows of all entities that got rows in a period: after the first time, up to the second one. `plans` have the features to
-    /// compare.
+    /// Reads the rows of all entities with changes. `plans` have the features to compare.
     ///
     /// # Errors
     /// There are too many rows, or a segment is damaged.
     pub(super) fn read(
-        rows: &ViewRows,
-        period: (TimestampUs, TimestampUs),
+        changes: &Changes,
         plans: &[ViewPlan],
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<Self> {
-        let (entities, count) = late_entities(rows, period, progress, cancellation)?;
+        let (entities, count) = changes.entities(progress, cancellation)?;
         let times = vec![TimestampUs::MAX; entities.len()];
         let spine = Spine::new(&entities.into_iter().map(Some).collect::<Vec<_>>(), &times)?;
-        let runs: &[Arc<dyn RowSource>] = if spine.is_empty() { &[] } else { rows.runs() };
+        let runs: &[Arc<dyn RowSource>] = if spine.is_empty() { &[] } else { changes.rows.runs() };
         let wanted: Vec<KeyRef<'_>> = spine.keys().iter().collect();
         let searched = Phase::begin(progress, "finding rows of the same keys", runs.len() as u64, "segments");
         let mut keys: Vec<Arc<RunKeys>> = Vec::with_capacity(runs.len());
@@ -149,44 +248,10 @@ fn gather(
     }
 }
 
-/// Returns the entities that got rows in a period, and the number of these rows.
-pub(super) fn late_entities(
-    rows: &ViewRows,
-    (after, up_to): (TimestampUs, TimestampUs),
-    progress: &OnProgress,
-    cancellation: &Cancellation,
-) -> Result<(BTreeSet<EntityKey>, u64)> {
-    let (mut entities, mut count) = (BTreeSet::new(), 0);
-    let runs = rows.runs_after(after);
-    let searched = Phase::begin(progress, "finding late rows", runs.len() as u64, "segments");
-    for run in runs {
-        // The keys and times of one range are in memory.
-        for range in BucketRange::all() {
-            cancellation.check()?;
-            let keys = run.keys_in(range.buckets())?;
-            for (position, key) in keys.keys().iter().enumerate() {
-                // A run in memory returns all keys each time.
-                if !range.buckets().contains(&key.bucket.0) {
-                    continue;
-                }
-                let is_late = |entry: &usize| {
-                    let committed = keys.commit_time(*entry);
-                    after < committed && committed <= up_to
-                };
-                let late = keys.rows_of(position).filter(is_late).count() as u64;
-                if late > 0 {
-                    count += late;
-                    let key = EntityKey::from_bytes(key.bytes.to_vec());
-                    let damaged =
-                        |cause: KeyError| lineate_node::Error::Corrupt(format!("a stored key: {cause}"));
-                    entities.insert(key.map_err(damaged)?);
-                }
-            }
-            check_room(entities.len())?;
-        }
-        searched.add(1);
-    }
-    Ok((entities, count))
+/// The withdrawals that were not made in a period.
+pub(super) fn outside_of(all: &Withdrawals, (after, up_to): (TimestampUs, TimestampUs)) -> Withdrawals {
+    Withdrawals::default()
+        .with(all.spans().iter().copied().filter(|span| span.at <= after || up_to < span.at))
 }
 
 /// Returns the numbers of the rows of some entities in a run.

@@ -5,25 +5,28 @@
 //! up to the last of them is compared with the value that the training set has.
 //!
 //! Invariant: a stored feature is named if and only if one of the late rows wins for a label, with another value than the training set has.
-//! So it does not matter whether a load before them had the same value. An on-demand feature is named if one of its inputs is.
+//! So it does not matter whether a load before them had the same value. Rows that were withdrawn in the same period count like late ones,
+//! because another row wins in their place. An on-demand feature is named if one of its inputs is, and its result differs.
 //!
-//! The values of a training set follow from its snapshot. They are only read from its files if the retention of the view removed rows since.
-//! Aggregates and keys from features are compared in another way (`joined_again`).
+//! The values of a training set follow from its snapshot. They are only read from its files if rows were withdrawn, erased or removed since.
+//! Aggregates and keys from features are compared in another way (`joined_again`). `uncompared` finds what the rows may reach otherwise.
 
+mod arrivals;
 mod joined_again;
 mod late_rows;
 mod phase;
 mod stored_values;
+mod uncompared;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use arrow::{array::RecordBatch, compute::concat_batches};
+use arrow::array::RecordBatch;
 use lineate_node::{Cancellation, Node, OnDemandInput, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::{
-    matcher::{SpinePart, Visibility, Winner, match_runs_in},
+    matcher::{SpinePart, Winner, match_runs_in},
     versions::RowOrder,
 };
 use lineate_state::meta::DatasetState;
@@ -31,15 +34,16 @@ use lineate_types::{
     ClockCorrections, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition, ViewId, Withdrawals,
 };
 
+pub use self::uncompared::{Uncompared, uncompared};
 use self::{
-    joined_again::JoinedAgain,
-    late_rows::{LateRows, late_entities},
+    joined_again::{Cell, JoinedAgain},
+    late_rows::{Changes, LateRows, outside_of},
     phase::Phase,
     stored_values::StoredValues,
 };
 use crate::{
     Result,
-    join::KeySets,
+    join::{KeySets, visibility_in},
     spine::{StoredSpine, Window},
     threads,
     verify::check_contract,
@@ -85,7 +89,7 @@ struct Pinned {
     dataset: DatasetState,
     /// Its service, with only the corrected views whose keys and rows are looked up directly.
     plan: ServicePlan,
-    /// The other views that the corrections concern, if there are any.
+    /// The other views that the corrections concern, and the on-demand features, if there are any.
     joined_again: Option<JoinedAgain>,
     /// The corrected view versions that only these read.
     read_again: Vec<Arc<ViewDefinition>>,
@@ -93,8 +97,16 @@ struct Pinned {
     before: TimestampUs,
     /// How commit times were read when it was made.
     clock_corrections: ClockCorrections,
-    /// The withdrawn rows of each view. They are left out with and without the late rows, so that only these make a difference.
+    /// The withdrawn rows of each view.
     withdrawn: BTreeMap<ViewId, Withdrawals>,
+}
+
+/// The values in the files of a training set.
+struct StoredColumns<'a> {
+    /// For each view of [`Pinned::plan`], unless they follow from its rows.
+    direct: Vec<Option<StoredValues<'a>>>,
+    joined_again: Vec<StoredValues<'a>>,
+    on_demand: StoredValues<'a>,
 }
 
 /// A label for which a late row wins.
@@ -116,7 +128,8 @@ struct Comparison {
     cancellation: Cancellation,
 }
 
-/// Finds which of the given training sets the corrections of a view would change. Nothing is stored or recorded.
+/// Finds which of the given training sets the corrections of a view would change, if they read it without a derived view or a
+/// query in between. Nothing is stored or recorded.
 ///
 /// # Errors
 /// The corrections concern too many rows, a segment or a spine is damaged, or a training set uses an unsupported version of the contract.
@@ -158,7 +171,7 @@ async fn find(
                 WantedRows::EVERYTHING,
                 Arc::default(),
             );
-            counted.insert(view.history, opening.await?);
+            counted.insert(view.history, Changes::new(&node, view.history, opening.await?, period));
         }
     }
     let mut opened = Vec::new();
@@ -166,16 +179,16 @@ async fn find(
         let Some(view) = plans.first().map(|plan| plan.view.clone()) else { continue };
         let rows =
             node.reads().open_rows(view, corrections.up_to, WantedRows::EVERYTHING, Arc::default()).await?;
-        opened.push((history, rows, plans));
+        opened.push((history, Changes::new(&node, history, rows, period), plans));
     }
     tokio::task::spawn_blocking(move || {
         let mut late_rows = BTreeMap::new();
-        for (history, rows, plans) in opened {
-            late_rows.insert(history, LateRows::read(&rows, period, &plans, &progress, &cancellation)?);
+        for (history, changes, plans) in opened {
+            late_rows.insert(history, LateRows::read(&changes, &plans, &progress, &cancellation)?);
         }
         let mut rows = late_rows.values().map(LateRows::count).sum();
         for of_history in counted.values() {
-            rows += late_entities(of_history, period, &progress, &cancellation)?.1;
+            rows += of_history.entities(&progress, &cancellation)?.1;
         }
         let labels = pinned.iter().map(|pinned| pinned.dataset.draft.rows).sum();
         let compared = Phase::begin(&progress, "comparing labels", labels, "rows");
@@ -214,7 +227,7 @@ async fn pin(node: &Node, corrections: &Corrections, dataset: DatasetState) -> R
     check_contract(&dataset)?;
     let before = draft.snapshot.max(corrections.after);
     let read_again = others.iter().flat_map(ViewPlan::with_key_sources).filter_map(corrected).collect();
-    let joined_again = match others.is_empty() {
+    let joined_again = match others.is_empty() && plan.on_demand.is_none() {
         true => None,
         false => {
             let (is_corrected, period) =
@@ -241,24 +254,20 @@ impl Comparison {
         let spine =
             StoredSpine::open(self.node.files().blobs().as_ref(), &pinned.dataset.draft.spine.physical)?;
         let (mut labels, mut columns) = (0, BTreeMap::new());
-        let mut stored: Vec<Option<StoredValues<'_>>> = pinned
-            .plan
-            .views
-            .iter()
-            .map(|plan| StoredValues::if_rows_are_removed(&self.node, &pinned.dataset, &pinned.plan, plan))
-            .collect();
+        let (node, dataset, plan) = (&self.node, &pinned.dataset, &pinned.plan);
         let again = pinned.joined_again.iter().flat_map(|again| &again.views);
-        let mut stored_again: Vec<StoredValues<'_>> =
-            again.map(|view| StoredValues::new(&self.node, &pinned.dataset, &pinned.plan, view)).collect();
+        let direct =
+            plan.views.iter().map(|view| StoredValues::if_rows_are_removed(node, dataset, plan, view));
+        let mut stored = StoredColumns {
+            direct: direct.collect(),
+            joined_again: again.map(|view| StoredValues::of_view(node, dataset, plan, view)).collect(),
+            on_demand: StoredValues::on_demand(node, dataset, plan),
+        };
         for window in spine.windows() {
             self.cancellation.check()?;
-            labels +=
-                self.changed_labels(pinned, &spine, &window, &mut stored, &mut stored_again, &mut columns)?;
-            stored
-                .iter_mut()
-                .flatten()
-                .chain(&mut stored_again)
-                .for_each(|stored| stored.end_window(window.len()));
+            labels += self.changed_labels(pinned, &spine, &window, &mut stored, &mut columns)?;
+            let of_views = stored.direct.iter_mut().flatten().chain(&mut stored.joined_again);
+            of_views.chain([&mut stored.on_demand]).for_each(|values| values.end_window(window.len()));
             self.compared.add(window.len());
         }
         if labels == 0 {
@@ -275,8 +284,7 @@ impl Comparison {
         pinned: &Pinned,
         spine: &StoredSpine,
         window: &Window,
-        stored: &mut [Option<StoredValues<'_>>],
-        stored_again: &mut [StoredValues<'_>],
+        stored: &mut StoredColumns<'_>,
         columns: &mut BTreeMap<usize, u64>,
     ) -> Result<u64> {
         let time = &pinned.dataset.draft.spine.time_column;
@@ -284,19 +292,21 @@ impl Comparison {
         let labels = spine.read(window, &keys.columns(spine.schema(), time))?;
         let sorted = keys.sort(&labels.collect::<Result<Vec<RecordBatch>>>()?, time)?;
         let mut is_changed = vec![false; window.len()];
-        let mut computed: BTreeSet<(usize, usize)> = BTreeSet::new();
+        let mut computed: BTreeSet<Cell> = BTreeSet::new();
         let mut changed = |label: usize, column: usize| {
             *columns.entry(column).or_default() += 1;
             computed.extend(computed_from(&pinned.plan, column).map(|column| (label, column)));
             *is_changed.get_mut(label).expect("invariant: labels are in the window") = true;
         };
-        if let Some(again) = &pinned.joined_again {
-            let wanted = KeySets::of(&again.service).columns(spine.schema(), time);
-            let labels = spine.read(window, &wanted)?.collect::<Result<Vec<RecordBatch>>>()?;
-            let labels = concat_batches(&Arc::new(spine.schema().project(&wanted)?), &labels)?;
-            again.compare(&labels, stored_again, &mut changed)?;
+        let again = pinned
+            .joined_again
+            .as_ref()
+            .map(|again| again.labels(spine, window, time).map(|labels| (again, labels)));
+        let again = again.transpose()?;
+        if let Some((again, labels)) = &again {
+            again.compare(labels, &mut stored.joined_again, &mut changed)?;
         }
-        for (view, (plan, stored)) in pinned.plan.views.iter().zip(stored).enumerate() {
+        for (view, (plan, stored)) in pinned.plan.views.iter().zip(&mut stored.direct).enumerate() {
             let late_rows = self.late_rows.get(&plan.view.history);
             let late_rows = late_rows.expect("invariant: the rows of every view were read");
             let part = sorted.of_view(view).whole();
@@ -315,7 +325,10 @@ impl Comparison {
                 }
             }
         }
-        computed.into_iter().for_each(|(_, column)| *columns.entry(column).or_default() += 1);
+        if let Some((again, labels)) = &again {
+            let count = |column: usize| *columns.entry(column).or_default() += 1;
+            again.compare_on_demand(labels, &computed, &mut stored.on_demand, count)?;
+        }
         Ok(is_changed.iter().filter(|is_changed| **is_changed).count() as u64)
     }
 
@@ -327,7 +340,13 @@ impl Comparison {
         pinned: &Pinned,
         plan: &ViewPlan,
     ) -> Vec<LateAnswer> {
-        let winners = |snapshot| self.winners(late_rows, labels, pinned, plan, snapshot);
+        let withdrawn = pinned.withdrawn.get(&plan.view.id).cloned().unwrap_or_default();
+        let winners = |snapshot| {
+            let (mode, withdrawals) =
+                (pinned.dataset.draft.mode, outside_of(&withdrawn, (snapshot, self.up_to)));
+            let visibility = visibility_in(plan, mode, snapshot, &pinned.clock_corrections, withdrawals);
+            match_runs_in(RowOrder::of(&plan.view), late_rows.keys(), labels, &visibility)
+        };
         let (before, after) = (winners(pinned.before), winners(self.up_to));
         if before == after {
             return Vec::new();
@@ -342,27 +361,6 @@ impl Comparison {
             .collect();
         answers.sort_unstable_by_key(|answer| answer.label);
         answers
-    }
-
-    /// Returns the row that answers each label at a snapshot.
-    fn winners(
-        &self,
-        late_rows: &LateRows,
-        labels: &SpinePart<'_>,
-        pinned: &Pinned,
-        plan: &ViewPlan,
-        snapshot: TimestampUs,
-    ) -> Vec<Option<Winner>> {
-        let default_mode = plan.view.default_mode();
-        let visibility = Visibility {
-            mode: pinned.dataset.draft.mode.unwrap_or(default_mode),
-            default_mode,
-            snapshot,
-            ttl: plan.view.ttl,
-            corrections: pinned.clock_corrections.clone(),
-            withdrawals: pinned.withdrawn.get(&plan.view.id).cloned().unwrap_or_default(),
-        };
-        match_runs_in(RowOrder::of(&plan.view), late_rows.keys(), labels, &visibility)
     }
 }
 

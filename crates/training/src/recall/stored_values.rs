@@ -1,19 +1,25 @@
-//! The values that a training set has of one view, read from its files. They are needed if the rows that it was made from may be gone.
+//! The values that a training set has in some columns, read from its files. They are needed if the rows that it was made from may be gone.
 
-use arrow::array::RecordBatch;
+use arrow::{
+    array::{ArrayRef, RecordBatch},
+    datatypes::Fields,
+};
 use lineate_node::{Node, ServicePlan, ViewPlan};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::meta::DatasetState;
 use lineate_types::Hash;
 
-use crate::{DatasetRows, Error, Result};
+use crate::{DatasetRows, Error, Result, join::withdrawn};
 
 /// Reads the values of labels in ascending order. The files are opened for the first one.
 pub(super) struct StoredValues<'a> {
     node: &'a Node,
     dataset: &'a DatasetState,
     service: &'a ServicePlan,
-    view: &'a ViewPlan,
+    /// The features, as their values are hashed.
+    features: Fields,
+    /// Their positions in the output of the service.
+    columns: Vec<usize>,
     rows: Option<DatasetRows>,
     /// The batch that was read last.
     batch: Option<RecordBatch>,
@@ -31,17 +37,54 @@ impl<'a> StoredValues<'a> {
         service: &'a ServicePlan,
         view: &'a ViewPlan,
     ) -> Option<Self> {
-        let removal = node.rows().read().history(view.view.history)?.removal?;
-        (removal.at > dataset.draft.snapshot).then(|| Self::new(node, dataset, service, view))
+        let snapshot = dataset.draft.snapshot;
+        let is_withdrawn = withdrawn(node, view).spans().iter().any(|span| span.at > snapshot);
+        let rows = node.rows().read();
+        let removal = rows.history(view.view.history).and_then(|history| history.removal);
+        let mut erasures = (0..=rows.erasures().begun()).filter_map(|number| rows.erasures().get(number));
+        let is_erased = erasures.any(|erasure| erasure.rows_gone.is_none_or(|gone| gone > snapshot));
+        (is_withdrawn || is_erased || removal.is_some_and(|removal| removal.at > snapshot))
+            .then(|| Self::of_view(node, dataset, service, view))
     }
 
-    pub(super) const fn new(
+    pub(super) fn of_view(
         node: &'a Node,
         dataset: &'a DatasetState,
         service: &'a ServicePlan,
-        view: &'a ViewPlan,
+        view: &ViewPlan,
     ) -> Self {
-        Self { node, dataset, service, view, rows: None, batch: None, batch_start: 0, window_start: 0 }
+        Self::new(node, dataset, service, view.features.fields().clone(), view.columns.clone())
+    }
+
+    pub(super) fn on_demand(node: &'a Node, dataset: &'a DatasetState, service: &'a ServicePlan) -> Self {
+        let (first, all) = (service.stored_features(), service.output.fields());
+        Self::new(
+            node,
+            dataset,
+            service,
+            all.iter().skip(first).cloned().collect(),
+            (first..all.len()).collect(),
+        )
+    }
+
+    fn new(
+        node: &'a Node,
+        dataset: &'a DatasetState,
+        service: &'a ServicePlan,
+        features: Fields,
+        columns: Vec<usize>,
+    ) -> Self {
+        Self {
+            node,
+            dataset,
+            service,
+            features,
+            columns,
+            rows: None,
+            batch: None,
+            batch_start: 0,
+            window_start: 0,
+        }
     }
 
     /// Continues with the next window, after one with so many labels.
@@ -49,7 +92,7 @@ impl<'a> StoredValues<'a> {
         self.window_start += labels;
     }
 
-    /// Returns the hash of a value. `label` is a position in the window, and `feature` one among the features of the view.
+    /// Returns the hash of a value. `label` is a position in the window, and `feature` one among the features.
     ///
     /// # Errors
     /// A file of the training set is missing or damaged.
@@ -58,14 +101,27 @@ impl<'a> StoredValues<'a> {
         loop {
             if let Some(batch) = &self.batch {
                 if row < self.batch_start + batch.num_rows() {
-                    let mut hasher = ColumnHasher::new(self.view.features.field(feature))?;
-                    hasher.update(&batch.column(feature).slice(row - self.batch_start, 1))?;
-                    return Ok(hasher.finish());
+                    return self.hash(feature, &batch.column(feature).slice(row - self.batch_start, 1));
                 }
                 self.batch_start += batch.num_rows();
             }
             self.batch = Some(self.next_batch()?);
         }
+    }
+
+    /// Whether a value differs from the only one of an array.
+    ///
+    /// # Errors
+    /// Those of [`Self::value`].
+    pub(super) fn differs(&mut self, label: usize, feature: usize, other: &ArrayRef) -> Result<bool> {
+        Ok(self.value(label, feature)? != self.hash(feature, other)?)
+    }
+
+    fn hash(&self, feature: usize, value: &ArrayRef) -> Result<Hash> {
+        let mut hasher =
+            ColumnHasher::new(self.features.get(feature).expect("invariant: each column has a feature"))?;
+        hasher.update(value)?;
+        Ok(hasher.finish())
     }
 
     fn next_batch(&mut self) -> Result<RecordBatch> {
@@ -81,7 +137,7 @@ impl<'a> StoredValues<'a> {
     fn open(&self) -> Result<DatasetRows> {
         let rows = DatasetRows::new(self.node, self.dataset)?;
         let in_files = |column: &usize| rows.schema().index_of(self.service.output.field(*column).name());
-        let columns = self.view.columns.iter().map(in_files).collect::<std::result::Result<Vec<usize>, _>>();
+        let columns = self.columns.iter().map(in_files).collect::<std::result::Result<Vec<usize>, _>>();
         rows.select(columns.map_err(|cause| Error::Output(cause.to_string()))?)
     }
 }

@@ -108,7 +108,8 @@ async fn recall_follows_late_events_and_late_keys() {
     assert_eq!(recalled(&node, "payments").await, by_events);
     ingest(&node, "cards", &home("a", Some(2), 2)).await.expect("loads");
     assert_eq!(recalled(&node, "cards").await, r#"1: 1 [("home__spent_1d", 1)]"#);
-    assert_eq!(recalled(&node, "payments").await, by_events, "other views stay at the snapshot");
+    let by_both = r#"3: 3 [("by_card__spent_1d", 1), ("home__spent_1d", 1), ("liked__spent_1d", 2)]"#;
+    assert_eq!(recalled(&node, "payments").await, by_both, "the late key leads to the late event");
     assert!(verify(&node, None, &name(), quiet()).await.expect("repeats the join").verified);
     node.shutdown().await.expect("stops");
 }

@@ -6,7 +6,10 @@ mod scored;
 use std::collections::BTreeSet;
 
 use lineate_ledger::{Commitment, Record};
-use lineate_node::Node;
+use lineate_node::{
+    Node,
+    impact::{WithdrawnInput, withdrawals_behind},
+};
 use lineate_state::{
     catalog::watches::{Expectation, Gate},
     meta::{DatasetState, EvaluationState, ModelState},
@@ -21,6 +24,22 @@ use crate::{CheckResult, Finding, Result, State, models};
 
 /// The most findings of a report. Those that have passed are left out first.
 const FINDINGS: usize = 200;
+/// The most bytes of reasons in a refusal, which must fit into a status of gRPC.
+const REFUSAL_BYTES: usize = 1_800;
+/// The most warnings in a summary.
+const WARNINGS: usize = 5;
+const USES: &str = "(uses)";
+const WITHDRAWN: &str = "(withdrawn rows)";
+
+/// What a gate does with a version that learned from withdrawn rows.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnWithdrawnRows {
+    /// The version fails.
+    Refuse,
+    /// The report mentions them.
+    Warn,
+}
 
 /// What a gate says about a version.
 #[derive(Debug, Clone)]
@@ -30,6 +49,20 @@ pub struct Trial {
     pub result: CheckResult,
     /// The record of the version that had the alias last.
     pub current: Option<Hash>,
+    /// Every reason why it has not passed.
+    reasons: Vec<String>,
+}
+
+/// What a trial has found so far. It goes on after an obstacle, so that one refusal has all reasons.
+#[derive(Default)]
+struct Judgement {
+    findings: Vec<Finding>,
+    /// Why a part of the gate cannot be tried.
+    obstacles: Vec<String>,
+    /// What to say if the version passes.
+    passed: String,
+    /// What to say in any case.
+    warnings: Vec<String>,
 }
 
 /// A report as it is recorded with a promotion.
@@ -46,14 +79,32 @@ struct Recorded {
 /// # Errors
 /// A record is damaged. Any other error makes the result unknown.
 pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> Result<Trial> {
+    try_gate_with(node, model, alias, gate, OnWithdrawnRows::Refuse)
+}
+
+/// Like [`try_gate`], with a choice about withdrawn rows.
+///
+/// # Errors
+/// Those of [`try_gate`].
+#[doc(hidden)]
+pub fn try_gate_with(
+    node: &Node,
+    model: &ModelState,
+    alias: &Name,
+    gate: &Gate,
+    on_withdrawn: OnWithdrawnRows,
+) -> Result<Trial> {
     let (project, name) = (&model.draft.project, &model.draft.name);
     let holders = node.meta().read().holders(project, name, alias).map_err(lineate_node::Error::from)?;
     let current = holders.first().copied();
-    let (mut summary, mut findings) =
-        match judge(node, model, current.filter(|current| *current != model.record), gate) {
-            Ok((findings, passed)) => (Finding::summary(&findings, passed), findings),
-            Err(error) => (Finding::new("", State::Unknown, error.to_string()), Vec::new()),
-        };
+    let mut judgement = Judgement::default();
+    judge_lineage(node, model, on_withdrawn, &mut judgement);
+    let rival = current.filter(|current| *current != model.record);
+    if let Err(error) = judge_outputs(node, model, rival, gate, &mut judgement) {
+        judgement.obstacles.insert(0, error.to_string());
+    }
+    let (mut summary, reasons) = (judgement.summary(), judgement.reasons());
+    let mut findings = judgement.findings;
     if let Some(detail) = summary.detail.as_mut().filter(|_| holders.contains(&model.record)) {
         *detail += "; it has had the alias, so it may always get it again";
     }
@@ -63,19 +114,48 @@ pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> R
     }
     findings.truncate(FINDINGS);
     let result = CheckResult::new(project, format!("gate:{name}@{alias}"), node.time().now(), summary);
-    Ok(Trial { result: CheckResult { findings, models: vec![models::title(model)], ..result }, current })
+    Ok(Trial {
+        result: CheckResult { findings, models: vec![models::title(model)], ..result },
+        current,
+        reasons,
+    })
 }
 
-/// Returns the findings, and what to say if all have passed.
-fn judge(
+/// Judges whether the version learned from withdrawn rows. If it only may have, that is a warning.
+fn judge_lineage(node: &Node, model: &ModelState, on_withdrawn: OnWithdrawnRows, judgement: &mut Judgement) {
+    for input in withdrawals_behind(node.meta(), model.record) {
+        let detail = format!("it was {}", made_from(&input));
+        match (input.verdict.doubt(), on_withdrawn) {
+            (None, OnWithdrawnRows::Refuse) => {
+                let detail = format!("{detail}, so train it again on a new training set");
+                judgement.findings.push(Finding::new(WITHDRAWN, State::Failed, detail));
+            }
+            _ => judgement.warnings.push(detail),
+        }
+    }
+}
+
+fn made_from(input: &WithdrawnInput) -> String {
+    match input.verdict.doubt() {
+        None => format!("made from withdrawn {}", input.title),
+        Some(doubt) => format!("possibly made from withdrawn {} ({doubt})", input.title),
+    }
+}
+
+/// Judges the outputs of the version on the test set. Returns the obstacle that ends this.
+fn judge_outputs(
     node: &Node,
     model: &ModelState,
     rival: Option<Hash>,
     gate: &Gate,
-) -> Result<(Vec<Finding>, String)> {
+    judgement: &mut Judgement,
+) -> Result<()> {
+    let Judgement { findings, obstacles, passed, warnings } = judgement;
     let wanted = VersionedName { name: gate.test.clone(), version: Some(gate.test_version) };
     let test = node.records().dataset(&model.draft.project, &wanted)?;
     position_of(&test, &gate.label)?;
+    let withdrawn = withdrawals_behind(node.meta(), test.record);
+    warnings.extend(withdrawn.iter().map(|input| format!("the test set was {}", made_from(input))));
     let evaluations = node.meta().read().evaluations().to_vec();
     let scored = |model: &ModelState| {
         let is_it = |one: &&EvaluationState| {
@@ -95,47 +175,52 @@ fn judge(
         })?;
         Scored::read(node, &outputs, &gate.label, &gate.slices)
     };
-    let own = scored(model)?;
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
     let scored_rival = |record: Hash| {
         let rival = node.meta().read().models().find(|other| other.record == record).cloned();
         let why = "the version that had the alias was removed, so there is no `current`; `--despite REASON` promotes this one";
         scored(&rival.ok_or_else(|| crate::invalid(why.to_owned()))?)
     };
-    let current = rival.filter(|_| is_needed).map(scored_rival).transpose()?;
-    let mut findings = Vec::new();
+    let current = rival.filter(|_| is_needed).map(scored_rival).transpose().unwrap_or_else(|error| {
+        obstacles.push(error.to_string());
+        None
+    });
+    let uses = uses(node, &evaluations, &test, &gate.label);
+    let is_left = gate.uses.is_none_or(|most| uses <= most);
+    let of_uses = |detail: &str| {
+        Finding::new(USES, State::of(is_left), detail).measured(
+            "versions",
+            uses.into(),
+            gate.uses.map(f64::from),
+        )
+    };
+    if !is_left {
+        findings.push(of_uses("too many versions were evaluated on these labels; choose a new test set"));
+    }
+    let own = scored(model)?;
     for slice in own.slices() {
         // The first version has none to be compared with.
         let expect =
             gate.expect.iter().filter(|expectation| expectation.current.is_none() || current.is_some());
         findings.extend(expect.map(|expectation| finding(expectation, slice, &own, current.as_ref())));
     }
-    let uses = uses(node, &evaluations, &test, &gate.label);
-    let (rows, is_left) = (own.rows(), gate.uses.is_none_or(|most| uses <= most));
-    let detail = match is_left {
-        true => format!(
-            "a difference of accuracies is certain to ±{:.3}",
-            tolerance(rows, gate.uses.unwrap_or(uses))
-        ),
-        false => "too many versions were evaluated on these labels; choose a new test set".to_owned(),
-    };
-    findings.push(Finding::new("(uses)", State::of(is_left), detail).measured(
-        "versions",
-        uses.into(),
-        gate.uses.map(f64::from),
-    ));
-    let mut passed = match own.slices().count() - 1 {
+    let rows = own.rows();
+    if is_left {
+        let tolerance = tolerance(rows, gate.uses.unwrap_or(uses));
+        findings.push(of_uses(&format!("a difference of accuracies is certain to ±{tolerance:.3}")));
+    }
+    *passed = match own.slices().count() - 1 {
         0 if gate.slices.is_empty() => format!("{rows} rows of {wanted}"),
         0 => format!("{rows} rows of {wanted}; no slice was judged, because none has 100 rows"),
         slices => format!("{rows} rows of {wanted}, and {slices} slices"),
     };
     if is_needed && current.is_none() {
-        passed += "; no other version has the alias, so expectations with `current` do not apply";
+        *passed += "; no other version has the alias, so expectations with `current` do not apply";
     }
     if models::training_sets(&node.meta().read(), model).contains(&test.record) {
-        passed += "; the version was trained on this set, so its metrics flatter it";
+        *passed += "; the version was trained on this set, so its metrics flatter it";
     }
-    Ok((findings, passed))
+    Ok(())
 }
 
 fn finding(expectation: &Expectation, slice: &str, own: &Scored, current: Option<&Scored>) -> Finding {
@@ -195,20 +280,50 @@ impl Trial {
         serde_json::to_string(&recorded).expect("invariant: texts and numbers are JSON")
     }
 
-    /// Why the version is refused, in one line.
+    /// Why the version is refused, in one line. Reasons that do not fit are counted.
     pub fn refusal(&self) -> String {
-        let CheckResult { summary, findings, .. } = &self.result;
-        let bad = findings.iter().filter(|finding| finding.state != State::Passed);
-        let reason = |finding: &Finding| {
-            let place = if finding.column == ALL_ROWS || finding.column == "(uses)" {
-                String::new()
-            } else {
-                format!("in {}, ", finding.column)
-            };
-            format!("{place}{}", finding.detail.as_deref().unwrap_or_default())
+        let Some((first, others)) = self.reasons.split_first() else {
+            return self.result.summary.detail.clone().unwrap_or_default();
         };
-        let reasons: Vec<String> = bad.take(3).map(reason).collect();
-        if reasons.is_empty() { summary.detail.clone().unwrap_or_default() } else { reasons.join("; ") }
+        let mut line = first.clone();
+        for (listed, reason) in others.iter().enumerate() {
+            if line.len() + reason.len() > REFUSAL_BYTES {
+                return format!("{line}; and {} more", others.len() - listed);
+            }
+            line.extend(["; ", reason.as_str()]);
+        }
+        line
+    }
+}
+
+impl Judgement {
+    fn summary(&self) -> Finding {
+        let (least, passed) = match self.obstacles.is_empty() {
+            true => (State::Passed, self.passed.clone()),
+            false => (State::Unknown, String::new()),
+        };
+        let Finding { state, detail, .. } = Finding::summary(&self.findings, passed);
+        let more = self.warnings.len().saturating_sub(WARNINGS);
+        let mut parts = Vec::from_iter(detail.filter(|_| !self.findings.is_empty()));
+        parts.extend(self.obstacles.iter().chain(self.warnings.iter().take(WARNINGS)).cloned());
+        parts.extend((more > 0).then(|| format!("and {more} more")));
+        Finding::new("", state.max(least), parts.join("; "))
+    }
+
+    /// One reason of each kind comes first, so that many slices do not hide another expectation.
+    fn reasons(&self) -> Vec<String> {
+        let mut kinds = BTreeSet::new();
+        let bad = self.findings.iter().filter(|finding| finding.state != State::Passed);
+        let (first, further): (Vec<_>, Vec<_>) =
+            bad.partition(|finding| kinds.insert(finding.statistic.clone()));
+        let reason = |finding: &Finding| {
+            let detail = finding.detail.as_deref().unwrap_or_default();
+            match finding.column.as_str() {
+                ALL_ROWS | USES | WITHDRAWN => detail.to_owned(),
+                slice => format!("in {slice}, {detail}"),
+            }
+        };
+        self.obstacles.iter().cloned().chain(first.into_iter().chain(further).map(reason)).collect()
     }
 }
 

@@ -8,7 +8,10 @@ use std::{
 use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
 use lineate_node::Node;
 use lineate_state::meta::DatasetState;
-use lineate_statistics::{Bins, Counts, Drift, Kind, Profile, Values, usual};
+use lineate_statistics::{
+    Values,
+    reference::{Aspect, Learner, Reference, Windows},
+};
 use lineate_training::DatasetRows;
 use lineate_types::{DurationUs, Hash, VersionedName};
 
@@ -16,27 +19,22 @@ use crate::{Result, invalid, unreadable};
 
 /// The values of one column of so many rows take 800 MB.
 const MOST_ROWS: u64 = 100_000_000;
-/// The counts of so many windows take 160 MB.
+/// The counts of so many windows take up to 180 MB.
 const MOST_WINDOWS: usize = 100_000;
 /// The baselines that are kept.
 const KEPT: usize = 256;
 
-/// The statistics that raise alerts.
-pub(super) const STATISTICS: [&str; 3] = ["distance", "missing", "outside"];
-
 /// The features of a training set, for windows of one length.
+#[derive(Default)]
 pub(super) struct Baseline {
-    pub(super) columns: Vec<Reference>,
+    pub(super) features: Vec<Arc<Feature>>,
     pub(super) windows: usize,
 }
 
 /// One feature.
-pub(super) struct Reference {
+pub(super) struct Feature {
     pub(super) name: String,
-    pub(super) bins: Bins,
-    pub(super) counts: Counts,
-    /// For each of [`STATISTICS`]; `None` if too few windows have it.
-    pub(super) usual: [Option<f64>; 3],
+    pub(super) aspects: Vec<(Aspect, Reference)>,
 }
 
 /// The baselines in memory. They contain values, so they are dropped after any erasure. Clones share them.
@@ -127,45 +125,40 @@ impl Baseline {
         let keys = plan.key_columns().unwrap_or_default();
         let sent = plan.request_columns().iter().map(|(name, _)| name.as_str());
         let sent = sent.filter(|name| keys.iter().all(|(key, _)| key.as_str() != *name)).filter_map(position);
-        let mut columns = Vec::new();
+        let (windows, mut features) = (in_order(numbers, of_rows), Vec::new());
         for position in (draft.spine.columns as usize..draft.columns.len()).chain(sent) {
-            columns.push(Reference::of(|| read(position), &of_rows, numbers.len())?);
+            features.push(Arc::new(Feature::of(|| read(position), &windows)?));
         }
-        Ok(Self { columns, windows: numbers.len() })
+        Ok(Self { features, windows: windows.numbers.len() })
     }
 }
 
-impl Reference {
-    fn of(read: impl Fn() -> Result<DatasetRows>, of_rows: &[u32], windows: usize) -> Result<Self> {
-        let rows = read()?;
-        let field = rows.schema().field(0).clone();
-        // Times move on by themselves, so only their absence says something.
-        let kind = Some(Kind::of(field.data_type())).filter(|kind| !matches!(kind, Kind::Time | Kind::Date));
-        let mut values = Values::new(kind.unwrap_or(Kind::Nested));
-        values.reserve(of_rows.len());
-        for batch in rows {
-            values.add(batch?.column(0)).map_err(unreadable)?;
+impl Feature {
+    fn of(read: impl Fn() -> Result<DatasetRows>, windows: &Windows) -> Result<Self> {
+        let field = read()?.schema().field(0).clone();
+        let mut aspects = Vec::new();
+        for (aspect, kind) in Aspect::all_of(field.data_type()) {
+            let mut values = Values::new(kind);
+            values.reserve(windows.of_rows.len());
+            for batch in read()? {
+                aspect.read(batch?.column(0)).and_then(|column| values.add(&column)).map_err(unreadable)?;
+            }
+            let mut learner = Learner::new(values.finish(), windows);
+            for batch in read()? {
+                aspect.read(batch?.column(0)).and_then(|column| learner.add(&column)).map_err(unreadable)?;
+            }
+            aspects.push((aspect, learner.finish()));
         }
-        let Profile { bins, counts, .. } = values.finish();
-        let (mut of_windows, mut next) = (vec![bins.no_rows(); windows], of_rows.iter());
-        for batch in read()? {
-            let counted = bins.visit(batch?.column(0), |bin| {
-                next.next()
-                    .and_then(|window| of_windows.get_mut(*window as usize))
-                    .into_iter()
-                    .for_each(|counts| counts.add(bin));
-            });
-            counted.map_err(unreadable)?;
-        }
-        let drifts: Vec<_> = of_windows.iter().map(|window| statistics(&bins, &counts, window)).collect();
-        let usual = [0, 1, 2]
-            .map(|statistic| usual(drifts.iter().filter_map(|drift| *drift.get(statistic)?).collect()));
-        Ok(Self { name: field.name().clone(), bins, counts, usual })
+        Ok(Self { name: field.name().clone(), aspects })
     }
 }
 
-/// The value of each of [`STATISTICS`].
-pub(super) fn statistics(bins: &Bins, reference: &Counts, current: &Counts) -> [Option<f64>; 3] {
-    let Drift { distance, missing, outside, .. } = Drift::watched(bins, reference, current);
-    [distance, missing, outside]
+/// Sorts windows by time. They come with their positions in the order of their first rows.
+fn in_order(numbers: BTreeMap<i64, u32>, mut of_rows: Vec<u32>) -> Windows {
+    let mut moves: Vec<(u32, u32)> = numbers.values().copied().zip(0..).collect();
+    moves.sort_unstable();
+    for window in &mut of_rows {
+        *window = moves.get(*window as usize).map_or(u32::MAX, |(_, sorted)| *sorted);
+    }
+    Windows { numbers: numbers.into_keys().collect(), of_rows }
 }

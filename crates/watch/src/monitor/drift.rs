@@ -1,23 +1,26 @@
-//! Compares the last two windows of predictions with the training set. A column fails if it is above a limit in both.
+//! Judges a window of predictions. A failure begins when a column is above a limit in two windows in a row, and ends with a window that is
+//! within all limits. Earlier windows are read from the log, so a result does not depend on which checks have run.
 
-use arrow::{
-    array::{Array, ArrayRef, AsArray},
-    compute::cast,
-    datatypes::{DataType, Float64Type},
-};
+use std::sync::Arc;
+
 use lineate_node::Node;
 use lineate_state::{catalog::watches::Monitor, meta::DatasetState};
-use lineate_statistics::{Counts, Kind, limit};
-use lineate_types::{Name, TimestampUs};
+use lineate_statistics::reference::Aspect;
+use lineate_types::{Name, ServiceDefinition, TimestampUs};
 
 use super::{
     Baselines,
-    baseline::{Reference, STATISTICS, statistics},
-    log::{Log, Logged, Window},
+    baseline::{Baseline, Feature},
+    is_ignored, listed,
+    log::{Log, Window},
+    names_column,
+    served::{Served, ServedColumn},
 };
 use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking};
 
 const FIRST_TIME: &str = "above its limit for the first time";
+/// The most windows that are read to find the start of a failure. If none of them is within all limits, that is a failure, too.
+const MOST_WINDOWS: usize = 14;
 
 /// What is compared.
 pub(super) struct Compared<'a> {
@@ -26,205 +29,174 @@ pub(super) struct Compared<'a> {
     pub(super) monitor: &'a Monitor,
     pub(super) log: &'a Log,
     pub(super) window: Window,
+    pub(super) present: Present,
 }
 
-/// What was served of a column in the window before the last one, and in that.
-struct Served<'a> {
-    reference: &'a Reference,
-    counts: [Counts; 2],
-    /// Whether all values could be compared with the reference.
-    is_comparable: bool,
+/// What a comparison has found.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub(super) findings: Vec<Finding>,
+    /// What to say if all have passed.
+    pub(super) passed: String,
+    /// What to say in any case.
+    pub(super) caveats: Vec<String>,
+    /// The services that were looked up in the window.
+    pub(super) services: Vec<ServiceDefinition>,
 }
 
-/// A statistic of a window, and its limit.
-struct Measure {
-    statistic: &'static str,
-    value: f64,
-    limit: f64,
+/// The windows before the one that is judged.
+#[derive(Default)]
+struct Earlier {
+    /// Whether each column was above a limit in the last of them. Empty if that has too few predictions.
+    above: Vec<bool>,
+    /// Whether a failure began in them, and has not ended.
+    is_failing: bool,
 }
 
 impl Compared<'_> {
-    /// Returns the findings, what to say if all have passed, and why no limits were learned.
-    pub(super) async fn run(
-        &self,
-        reference: Option<DatasetState>,
-        present: Present,
-    ) -> Result<(Vec<Finding>, String, Option<String>)> {
-        let (window, monitor) = (self.window, self.monitor.clone());
-        let both = Window { start: window.start.saturating_sub(monitor.window), ..window };
-        let predictions = self.log.open(self.node, present, both).await?;
-        let (node, baselines) = (self.node.clone(), self.baselines.clone());
-        blocking(move || {
-            let baseline =
-                reference.as_ref().map(|set| baselines.of(&node, set, monitor.window)).transpose()?;
-            let references = baseline.iter().flat_map(|baseline| &baseline.columns);
-            let watched = references
-                .clone()
-                .filter(|column| !monitor.ignore.iter().any(|name| names_column(name, &column.name)));
-            let mut served: Vec<Served<'_>> = watched.map(Served::new).collect();
-            let (mut rows, mut bad_outputs) = (0, 0);
-            predictions.read(|logged| {
-                let is_last: Vec<bool> = logged.times().iter().map(|time| *time >= window.start.0).collect();
-                rows += is_last.iter().filter(|is_last| **is_last).count() as u64;
-                let has_output = finite_outputs(&logged)?;
-                bad_outputs +=
-                    is_last.iter().zip(has_output).filter(|(is_last, has)| **is_last && !has).count();
-                served
-                    .iter_mut()
-                    .try_for_each(|column| column.add(logged.column(&column.reference.name), &is_last))
-            })?;
-            let mut findings = match &reference {
-                None => vec![Finding::new(
-                    "(predictions)",
-                    State::Unknown,
-                    "the version has no training set to compare them with",
-                )],
-                Some(set) if set.draft.rows < LEAST_ROWS => {
-                    vec![Finding::new(
-                        "(predictions)",
-                        State::Unknown,
-                        format!("its training set has fewer than {LEAST_ROWS} rows"),
-                    )]
-                }
-                Some(_) if rows < LEAST_ROWS => vec![too_few(rows, window.start)],
-                Some(_) => served
-                    .iter()
-                    .map(|column| column.finding(monitor.limits.get(&column.reference.name)))
-                    .collect(),
-            };
-            findings.extend((rows > 0).then(|| outputs(bad_outputs)));
-            let names: Vec<&str> = references.map(|column| column.name.as_str()).collect();
-            let unknown =
-                monitor.limits.keys().filter(|name| reference.is_some() && !names.contains(&name.as_str()));
-            let project = reference.as_ref().map(|set| &set.draft.project);
-            let is_view = |name: &str| {
-                node.meta()
-                    .read()
-                    .catalog()
-                    .views()
-                    .any(|view| Some(&view.project) == project && view.name.as_str() == name)
-            };
-            let is_known =
-                |name: &str| is_view(name) || names.iter().any(|column| names_column(name, column));
-            let unknown =
-                unknown.chain(monitor.ignore.iter().filter(|name| project.is_some() && !is_known(name)));
-            findings.extend(unknown.map(|name| unknown_column(name, &names)));
-            findings.iter_mut().for_each(|finding| finding.window = Some(window.start));
-            let windows = baseline.as_ref().map_or(0, |baseline| baseline.windows);
-            let counted =
-                match findings.iter().filter(|finding| finding.detail.as_deref() == Some(FIRST_TIME)).count()
-                {
-                    0 => format!("{rows} predictions from {}", window.start),
-                    above => format!(
-                        "{rows} predictions from {}; columns above their limits for the first time: {above}",
-                        window.start
-                    ),
-                };
-            if windows >= 14 {
-                return Ok((
-                    findings,
-                    format!("{counted}; limits from {windows} windows of the training set"),
-                    None,
-                ));
-            }
-            let unlearned =
-                format!("the training set has only {windows} windows, too few to learn what is usual");
-            Ok((findings, counted, Some(unlearned).filter(|_| baseline.is_some() && rows >= LEAST_ROWS)))
-        })
-        .await
-    }
-}
-
-/// Whether a name is that of a column, or of the view that it is from.
-fn names_column(name: &str, column: &str) -> bool {
-    column.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("__"))
-}
-
-impl<'a> Served<'a> {
-    fn new(reference: &'a Reference) -> Self {
-        Self { reference, counts: [reference.bins.no_rows(), reference.bins.no_rows()], is_comparable: true }
-    }
-
-    /// A column that the service lacks is missing.
-    fn add(&mut self, column: Option<&ArrayRef>, is_last: &[bool]) -> lineate_node::Result<()> {
-        let (bins, [before, last], mut windows) = (&self.reference.bins, &mut self.counts, is_last.iter());
-        let mut add = |bin| if windows.next() == Some(&true) { last.add(bin) } else { before.add(bin) };
-        let fits = |column: &ArrayRef| {
-            bins.kind() == Kind::Nested
-                || bins.kind().common(Kind::of(column.data_type())) == Some(bins.kind())
+    pub(super) async fn run(&self, reference: Option<DatasetState>) -> Result<Comparison> {
+        let baseline = match &reference {
+            Some(set) => self.baseline(set.clone()).await?,
+            None => Arc::default(),
         };
-        match column {
-            Some(column) if fits(column) => bins.visit(column, add)?,
-            Some(_) => self.is_comparable = false,
-            None => is_last.iter().for_each(|_| add(None)),
+        let (ignored, watched): (Vec<_>, Vec<_>) = baseline
+            .features
+            .iter()
+            .cloned()
+            .partition(|feature| is_ignored(&self.monitor.ignore, &feature.name));
+        let (served, start) = (self.served(&watched, self.window).await?, self.window.start);
+        let unknown = |why: &str| vec![Finding::new("(predictions)", State::Unknown, why)];
+        let mut findings = match &reference {
+            None => unknown("the version has no training set to compare them with"),
+            Some(set) if set.draft.rows < LEAST_ROWS => {
+                unknown(&format!("its training set has fewer than {LEAST_ROWS} rows"))
+            }
+            Some(_) if served.rows < LEAST_ROWS => vec![too_few(served.rows, start)],
+            Some(_) => {
+                let earlier = self.earlier(&watched, served.above()).await?;
+                served
+                    .columns
+                    .iter()
+                    .enumerate()
+                    .map(|(place, column)| earlier.judge(place, column))
+                    .collect()
+            }
+        };
+        findings.extend((served.rows > 0).then(|| outputs(served.bad_outputs)));
+        findings
+            .extend(reference.iter().flat_map(|set| self.unknown_settings(&set.draft.project, &baseline)));
+        findings.iter_mut().for_each(|finding| finding.window = Some(start));
+
+        let (mut passed, mut caveats) = (format!("{} predictions from {start}", served.rows), Vec::new());
+        let above = findings.iter().filter(|finding| finding.detail.as_deref() == Some(FIRST_TIME)).count();
+        if above > 0 {
+            passed += &format!("; columns above their limits for the first time: {above}");
         }
-        Ok(())
+        let (windows, is_compared) = (baseline.windows, reference.is_some() && served.rows >= LEAST_ROWS);
+        if windows >= 14 {
+            passed += &format!("; limits from {windows} windows of the training set");
+        } else if is_compared {
+            caveats
+                .push(format!("the training set has only {windows} windows, too few to learn what is usual"));
+        }
+        let skipped = served.columns.iter().filter(|column| column.why_not_compared().is_some());
+        let skipped =
+            listed(skipped.map(|column| &column.feature).chain(&ignored).map(|feature| &feature.name));
+        if is_compared && !skipped.is_empty() {
+            caveats.push(format!("not compared: {skipped}"));
+        }
+        Ok(Comparison { findings, passed, caveats, services: served.services })
     }
 
-    /// `stated` is the limit of the definition, in millionths.
-    fn finding(&self, stated: Option<&u32>) -> Finding {
-        let name = &self.reference.name;
-        let [before, last] = self.counts.each_ref().map(|counts| self.worst(counts, stated));
-        let Some(last) = last.filter(|_| self.is_comparable) else {
+    pub(super) async fn baseline(&self, set: DatasetState) -> Result<Arc<Baseline>> {
+        let (node, baselines, length) = (self.node.clone(), self.baselines.clone(), self.monitor.window);
+        blocking(move || baselines.of(&node, &set, length)).await
+    }
+
+    pub(super) async fn served(&self, features: &[Arc<Feature>], window: Window) -> Result<Served> {
+        let predictions = self.log.open(self.node, self.present, window).await?;
+        let (number, mut columns) = (window.start.0.div_euclid(self.monitor.window.0), Vec::new());
+        for feature in features {
+            let stated =
+                self.monitor.limits.get(&feature.name).map(|millionths| f64::from(*millionths) / 1e6);
+            columns.push(ServedColumn::new(feature.clone(), stated, number));
+        }
+        blocking(move || Served::count(&predictions, columns)).await
+    }
+
+    /// Reads back as far as the outcome depends on it. `later` says which columns are above a limit in the judged window.
+    async fn earlier(&self, features: &[Arc<Feature>], mut later: Vec<bool>) -> Result<Earlier> {
+        let (mut earlier, mut window) = (Earlier::default(), self.window);
+        for back in 1..MOST_WINDOWS {
+            if !later.contains(&true) {
+                break;
+            }
+            window = Window::before(window.start, self.monitor.window);
+            let served = self.served(features, window).await?;
+            let above = if served.rows < LEAST_ROWS { Vec::new() } else { served.above() };
+            if back == 1 {
+                earlier.above.clone_from(&above);
+            }
+            if above.iter().zip(&later).any(|(first, second)| *first && *second) {
+                // If a column fails by itself, the result names no others.
+                return Ok(Earlier { is_failing: back > 1, ..earlier });
+            }
+            later = above;
+        }
+        Ok(Earlier { is_failing: later.contains(&true), ..earlier })
+    }
+
+    /// A finding for each name in `limits` and `ignore` that means nothing.
+    fn unknown_settings(&self, project: &Name, baseline: &Baseline) -> Vec<Finding> {
+        let catalog = self.node.catalog();
+        let names: Vec<&str> = baseline.features.iter().map(|feature| feature.name.as_str()).collect();
+        let is_view =
+            |name: &str| catalog.views().any(|view| view.project == *project && view.name.as_str() == name);
+        let is_known = |name: &str| is_view(name) || names.iter().any(|column| names_column(name, column));
+        let limited = self.monitor.limits.keys().filter(|name| !names.contains(&name.as_str()));
+        let ignored = self.monitor.ignore.iter().filter(|name| !is_known(name));
+        limited.chain(ignored).map(|name| unknown_column(name, &names)).collect()
+    }
+}
+
+impl Earlier {
+    fn judge(&self, place: usize, column: &ServedColumn) -> Finding {
+        let name = &column.feature.name;
+        let Some((aspect, worst)) = column.worst() else {
             return Finding::new(
                 name,
                 State::Unknown,
                 "it is served with another type than the training set has",
             );
         };
-        let (state, detail) = match before {
-            _ if last.value <= last.limit => (State::Passed, ""),
-            Some(before) if before.value > before.limit => {
-                (State::Failed, "above its limit in two windows in a row")
+        let remark = remark(column);
+        let (state, detail) = match self.above.get(place) {
+            _ if !worst.is_above() => (State::Passed, remark.as_str()),
+            Some(true) => (State::Failed, "above its limit in two windows in a row"),
+            Some(false) if self.is_failing => {
+                (State::Failed, "above its limit, and the windows before were not within all limits either")
             }
-            Some(_) => (State::Passed, FIRST_TIME),
+            Some(false) => (State::Passed, FIRST_TIME),
             None => (State::Unknown, "above its limit, and the window before has too few predictions"),
         };
-        Finding::new(name, state, detail).measured(last.statistic, last.value, Some(last.limit))
-    }
-
-    /// The statistic that is highest for its limit. `None` if there are too few rows.
-    fn worst(&self, current: &Counts, stated: Option<&u32>) -> Option<Measure> {
-        let Reference { bins, counts, usual, .. } = self.reference;
-        let values = STATISTICS.into_iter().zip(statistics(bins, counts, current)).zip(usual);
-        let measures = values.filter_map(|((statistic, value), usual)| {
-            let size = |counts: &Counts| if statistic == "missing" { counts.rows() } else { counts.values() };
-            let learned = || limit(usual.unwrap_or(0.0), size(counts), size(current));
-            Some(Measure {
-                statistic,
-                value: value?,
-                limit: stated.map_or_else(learned, |limit| f64::from(*limit) / 1e6),
-            })
-        });
-        let excess = |measure: &Measure| measure.value / measure.limit.max(f64::MIN_POSITIVE);
-        let worst =
-            measures.reduce(|worst, other| if excess(&other) > excess(&worst) { other } else { worst });
-        worst.filter(|_| current.rows() >= LEAST_ROWS)
+        let statistic = match (aspect, worst.statistic) {
+            (Aspect::Value, statistic) | (_, statistic @ "missing") => statistic.to_owned(),
+            (_, statistic) => format!("{statistic} ({})", aspect.as_str()),
+        };
+        Finding::new(name, state, detail).measured(&statistic, worst.value, Some(worst.limit))
     }
 }
 
-/// For each prediction, whether it has an output that is not NaN or infinite.
-fn finite_outputs(logged: &Logged<'_>) -> lineate_node::Result<Vec<bool>> {
-    let mut has_output = vec![false; logged.rows.num_rows()];
-    for column in logged.outputs() {
-        for (row, has) in has_output.iter_mut().enumerate() {
-            *has |= column.is_valid(row) && is_finite(&column.slice(row, 1))?;
+/// What to know about a column that is within its limits.
+fn remark(column: &ServedColumn) -> String {
+    let has_trend = column.feature.aspects.iter().any(|(_, reference)| reference.has_trend());
+    match column.why_not_compared() {
+        Some(why) => format!("not compared: {why}"),
+        None if has_trend && column.stated.is_none() => {
+            "its limits follow its trend in the training set".to_owned()
         }
+        None => String::new(),
     }
-    Ok(has_output)
-}
-
-fn is_finite(values: &ArrayRef) -> lineate_node::Result<bool> {
-    Ok(match values.data_type() {
-        DataType::List(_) => is_finite(&values.as_list::<i32>().value(0))?,
-        DataType::FixedSizeList(..) => is_finite(&values.as_fixed_size_list().value(0))?,
-        floats if floats.is_floating() => cast(values, &DataType::Float64)?
-            .as_primitive::<Float64Type>()
-            .iter()
-            .flatten()
-            .all(f64::is_finite),
-        _ => true,
-    })
 }
 
 fn too_few(rows: u64, start: TimestampUs) -> Finding {

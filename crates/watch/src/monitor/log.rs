@@ -10,7 +10,7 @@ use arrow::{
 use lineate_node::{Node, PredictionLog, ViewRows, WantedRows, history_schema};
 use lineate_segment::{schema::DELETED_COLUMN, segment::TimeRange};
 use lineate_state::{catalog::Catalog, meta::ModelState};
-use lineate_types::{DurationUs, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs, ViewDefinition, limits};
 
 use crate::{Present, Result, models};
 
@@ -80,8 +80,11 @@ impl Log {
 }
 
 impl Predictions {
-    /// Reads them. Blocks.
-    pub(super) fn read(&self, mut take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>) -> Result<()> {
+    /// Reads them, and returns the services that they name. Blocks.
+    pub(super) fn read(
+        &self,
+        mut take: impl FnMut(Logged<'_>) -> lineate_node::Result<()>,
+    ) -> Result<Vec<ServiceDefinition>> {
         let (view, Window { start, end }) = (self.log.view.as_ref(), self.window);
         let full_title = format!("{}/{}", view.project, self.log.model);
         let columns: Vec<usize> = (0..history_schema(view).fields().len() - 1).collect();
@@ -113,7 +116,12 @@ impl Predictions {
                 Ok(())
             },
         )?;
-        Ok(())
+        let named =
+            services.keys().filter_map(|title| PredictionLog::of(view)?.service(&self.catalog, title));
+        // A title may or may not have the project.
+        let distinct: BTreeMap<_, _> =
+            named.map(|(service, _)| ((&service.project, &service.name, service.version), service)).collect();
+        Ok(distinct.into_values().cloned().collect())
     }
 
     /// A service that does not exist has no columns.
@@ -143,10 +151,6 @@ impl Logged<'_> {
         columns
             .filter(move |(field, column)| is_output(field.name()) && column.null_count() < column.len())
             .map(|(_, column)| column)
-    }
-
-    pub(super) fn times(&self) -> &[i64] {
-        times_of(&self.rows)
     }
 }
 

@@ -1,29 +1,60 @@
-//! Monitors: what the version with an alias was served, against its training set; its metrics, its age, and the views under it.
+//! Monitors: what the version with an alias was served, against its training set; its metrics, its age, and its definitions.
 
 mod baseline;
+mod definitions;
 mod drift;
 mod labels;
 mod log;
+mod select_list;
+mod served;
 
-use std::collections::BTreeSet;
-
+use lineate_ledger::{
+    Record,
+    graph::{At, Direction},
+    record::Role,
+};
+use lineate_node::Node;
 use lineate_state::{
-    catalog::watches::Monitor,
+    catalog::{Reviewer, watches::Monitor},
     meta::{DatasetState, Meta, ModelState},
 };
-use lineate_types::{DurationUs, Name, TimestampUs};
+use lineate_statistics::reference::Bar;
+use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs};
 
 pub(crate) use self::baseline::Baselines;
-use self::log::{Log, Window};
+use self::{
+    definitions::Definitions,
+    drift::{Compared, Comparison},
+    log::{Log, Window},
+    served::ServedColumn,
+};
 use crate::{CheckResult, Finding, Present, Result, State, Store, blocking, models};
 
+/// How many columns a detail names.
+const NAMED: usize = 10;
 const DAY_US: f64 = 86_400e6;
+
+/// A column in the training set and in a window of predictions. It has values of rows, so it is never recorded. Internal.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Distributions {
+    /// The project of the training set.
+    pub project: Name,
+    /// The start of the window.
+    pub window: TimestampUs,
+    /// What is counted of each row, such as `value` or `norm`.
+    pub aspect: &'static str,
+    /// The counts.
+    pub bars: Vec<Bar>,
+}
 
 /// The version that a monitor watches.
 struct Watched {
     model: ModelState,
     /// The largest of its training sets.
     reference: Option<DatasetState>,
+    /// The services of all of them.
+    trained: Vec<ServiceDefinition>,
     log: Option<Log>,
     /// What follows from the records alone.
     findings: Vec<Finding>,
@@ -37,18 +68,21 @@ pub(crate) async fn run(
     (present, at): (Present, TimestampUs),
     result: &mut CheckResult,
 ) -> Result<()> {
-    let (node, project, own) = (store.node.clone(), result.project.clone(), monitor.clone());
-    let watched = blocking(move || Ok(Watched::find(&node.meta().read(), &project, &own, at))).await?;
-    let Some(Watched { model, reference, log, mut findings }) = watched else {
+    let watched = Watched::read(&store.node, &result.project, monitor, (present, at)).await?;
+    let Some(Watched { model, reference, trained, log, mut findings }) = watched else {
         let Monitor { model, alias, .. } = monitor;
-        let why =
-            format!("no version has the alias; `lineate model promote {model}@vN {alias}` gives it to one");
+        let why = match at < present.now {
+            true => format!("no version had the alias at {at}"),
+            false => format!(
+                "no version has the alias; `lineate model promote {model}@vN {alias}` gives it to one"
+            ),
+        };
         result.summary = Finding::new("", State::Unknown, why);
         return Ok(());
     };
     let (title, window) = (models::title(&model), Window::before(at, monitor.window));
     result.models = vec![title.clone()];
-    let (mut passed, mut unlearned) = (String::new(), None);
+    let mut comparison = Comparison::default();
     match &log {
         None => {
             let why = format!("{title} has no log; `store.log_predictions` in Python writes one");
@@ -56,12 +90,9 @@ pub(crate) async fn run(
         }
         Some(log) => {
             result.query = log.query(window);
-            let compared = drift::Compared { node: &store.node, baselines, monitor, log, window };
-            match compared.run(reference, present).await {
-                Ok((of_columns, summary, caveat)) => {
-                    findings.splice(0..0, of_columns);
-                    (passed, unlearned) = (summary, caveat);
-                }
+            let compared = Compared { node: &store.node, baselines, monitor, log, window, present };
+            match compared.run(reference).await {
+                Ok(found) => comparison = found,
                 Err(error) => {
                     result.cause = error.to_string();
                     findings.push(Finding::new(
@@ -84,34 +115,109 @@ pub(crate) async fn run(
             }
         }
     }
-    result.summary = Finding { window: Some(window.start), ..Finding::summary(&findings, passed) };
-    if let (Some(detail), Some(unlearned)) =
-        (&mut result.summary.detail, unlearned.filter(|_| result.cause.is_empty()))
+    let Comparison { findings: of_columns, passed, caveats, services } = comparison;
+    let (node, ignore) = (store.node.clone(), monitor.ignore.clone());
+    let changed = blocking(move || Ok(changed_definitions(&node, &trained, &services, &ignore))).await?;
+    result.findings = [of_columns, changed, findings].concat();
+    result.summary = Finding { window: Some(window.start), ..Finding::summary(&result.findings, passed) };
+    if let Some(detail) = &mut result.summary.detail
+        && result.cause.is_empty()
     {
-        *detail += &format!("; {unlearned}");
+        detail.extend(caveats.iter().map(|caveat| format!("; {caveat}")));
     }
-    result.findings = findings;
     Ok(())
 }
 
+/// Counts a column as [`run`] does. Returns `None` if there is nothing to compare.
+pub(crate) async fn distributions(
+    node: &Node,
+    baselines: &Baselines,
+    project: &Name,
+    monitor: &Monitor,
+    column: &str,
+    at: TimestampUs,
+) -> Result<Option<Distributions>> {
+    let (present, window) = (Present::of(node).await?, Window::before(at, monitor.window));
+    let watched = Watched::read(node, project, monitor, (present, at)).await?;
+    let Some(Watched { reference: Some(set), log: Some(log), .. }) = watched else { return Ok(None) };
+    let compared = Compared { node, baselines, monitor, log: &log, window, present };
+    let mut features = compared.baseline(set.clone()).await?.features.clone();
+    features.retain(|feature| feature.name == column);
+    let served = compared.served(&features, window).await?;
+    let Some((aspect, bars)) = served.columns.first().and_then(ServedColumn::bars) else { return Ok(None) };
+    Ok(Some(Distributions {
+        project: set.draft.project.clone(),
+        window: window.start,
+        aspect: aspect.as_str(),
+        bars,
+    }))
+}
+
 impl Watched {
-    fn find(meta: &Meta, project: &Name, monitor: &Monitor, at: TimestampUs) -> Option<Self> {
-        let model = meta
-            .model_versions(project, &monitor.model)
-            .iter()
-            .find(|model| model.aliases.contains(&monitor.alias))?;
+    /// The version that had the alias at a time.
+    async fn read(
+        node: &Node,
+        project: &Name,
+        monitor: &Monitor,
+        (present, at): (Present, TimestampUs),
+    ) -> Result<Option<Self>> {
+        let (node, project, monitor) = (node.clone(), project.clone(), monitor.clone());
+        blocking(move || {
+            let meta = node.meta().read();
+            let versions = meta.model_versions(&project, &monitor.model);
+            let model = match at < present.now {
+                true => promoted_at(&meta, versions, &monitor.alias, at)?,
+                false => versions.iter().find(|model| model.aliases.contains(&monitor.alias)),
+            };
+            Ok(model.map(|model| Self::of(&meta, model, &monitor, at)))
+        })
+        .await
+    }
+
+    fn of(meta: &Meta, model: &ModelState, monitor: &Monitor, at: TimestampUs) -> Self {
         let records = models::training_sets(meta, model);
         let sets: Vec<&DatasetState> =
             records.iter().filter_map(|record| models::dataset(meta, record)).collect();
         let created = meta.clock_corrections().time_of(model.created);
         let age = monitor.max_age.map(|most| age(DurationUs(at.0.saturating_sub(created.0).max(0)), most));
-        Some(Self {
+        let is_trained = |service: &&ServiceDefinition| {
+            let own = (&service.project, &service.name, service.version);
+            sets.iter().any(|set| (&set.draft.project, &set.draft.service, set.draft.service_version) == own)
+        };
+        Self {
+            trained: meta.catalog().every_service().filter(is_trained).cloned().collect(),
             reference: sets.iter().max_by_key(|set| set.draft.rows).map(|set| (*set).clone()),
             log: Log::of(meta.catalog(), model),
-            findings: age.into_iter().chain(new_versions(meta, &sets, &monitor.ignore)).collect(),
+            findings: Vec::from_iter(age),
             model: model.clone(),
-        })
+        }
     }
+}
+
+/// The version that had an alias at a past time. Before the first promotion it is the first one, so that an imported log can be checked.
+fn promoted_at<'m>(
+    meta: &Meta,
+    versions: &'m [ModelState],
+    alias: &Name,
+    at: TimestampUs,
+) -> lineate_node::Result<Option<&'m ModelState>> {
+    let (ledger, mut promotions) = (meta.ledger(), Vec::new());
+    for model in versions {
+        for edge in ledger.graph().edges(model.record, Direction::Down, At::Newest) {
+            if edge.role == Role::Used
+                && let Some(Record::Promotion(promotion)) = ledger.record(&edge.target)?
+                && promotion.alias == *alias
+                && let Some(entry) = ledger.entry(&edge.target)
+            {
+                promotions.push((entry, model));
+            }
+        }
+    }
+    promotions.sort_by_key(|(entry, _)| entry.seq);
+    let has_happened = |commit_time: TimestampUs| meta.clock_corrections().time_of(commit_time) <= at;
+    let last = promotions.iter().rfind(|(entry, _)| has_happened(entry.commit_time)).or(promotions.first());
+    let kept = last.filter(|(entry, _)| ledger.removed_at(&entry.record).is_none_or(|removed| removed > at));
+    Ok(kept.map(|(_, model)| *model))
 }
 
 fn age(age: DurationUs, most: DurationUs) -> Finding {
@@ -124,22 +230,36 @@ fn age(age: DurationUs, most: DurationUs) -> Finding {
     )
 }
 
-/// A failure for each view that has got a new version since the training sets read it.
-fn new_versions(meta: &Meta, sets: &[&DatasetState], ignore: &[String]) -> Vec<Finding> {
-    let catalog = meta.catalog();
-    let read =
-        sets.iter().flat_map(|set| models::views_of(meta, set)).flat_map(|view| catalog.with_inputs(view));
-    let mut seen = BTreeSet::new();
-    let outdated =
-        read.filter(|view| !ignore.iter().any(|name| name == view.name.as_str())).filter_map(|view| {
-            let newest = catalog.view_versions(&view.project, &view.name).pop()?;
-            (newest.version > view.version && seen.insert(&view.name)).then(|| {
-                let why = format!(
-                    "it was trained on {view}, and there is v{} now; train it again, or `ignore` the view",
-                    newest.version
-                );
-                Finding::new(&format!("(view {})", view.name), State::Failed, why)
-            })
-        });
-    outdated.collect()
+/// Blocks.
+fn changed_definitions(
+    node: &Node,
+    trained: &[ServiceDefinition],
+    served: &[ServiceDefinition],
+    ignore: &[String],
+) -> Vec<Finding> {
+    let (catalog, engine) = (node.catalog(), node.definitions().expression_engine());
+    let mut definitions = Definitions::new(Reviewer { catalog: &catalog, engine: &engine }, trained, ignore);
+    let mut findings: Vec<Finding> =
+        served.iter().filter_map(|service| definitions.of_served(service)).collect();
+    findings.extend(definitions.of_views());
+    findings
+}
+
+/// Whether a name is that of a column, or of the view that it is from.
+fn names_column(name: &str, column: &str) -> bool {
+    column.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("__"))
+}
+
+fn is_ignored(ignore: &[String], column: &str) -> bool {
+    ignore.iter().any(|name| names_column(name, column))
+}
+
+/// The first few names, and how many more there are.
+fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names = names.into_iter().map(String::as_str);
+    let named = names.by_ref().take(NAMED).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }

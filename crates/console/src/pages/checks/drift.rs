@@ -1,4 +1,4 @@
-//! What a monitor has found: each column in each of the last windows, against its limit.
+//! What a monitor has found: each column in each of the last windows, against its limit, and the distributions of those that fail.
 
 use lineate_proto::v1::{CheckFinding, CheckResult};
 use lineate_service::{App, checks};
@@ -7,11 +7,13 @@ use lineate_types::TimestampUs;
 use super::{in_time, results};
 use crate::{
     failure::Result,
-    html::{Block, Cell, Gauge, Table, words},
+    html::{Block, Cell, Deferred, Gauge, PairedChart, Table, links, words},
 };
 
 const WINDOWS: u32 = 10;
 const LISTED_COLUMNS: usize = 40;
+/// The failed columns whose distributions are shown at once. Each reads the predictions of the window.
+const DRAWN_COLUMNS: usize = 3;
 const MINUTE_US: i64 = 60_000_000;
 const DAY_US: i64 = 24 * 60 * MINUTE_US;
 
@@ -34,11 +36,25 @@ impl Monitor {
         Ok(Self { last, windows })
     }
 
-    /// The picture of the columns, and a table of the other findings.
+    /// The picture of the columns, the distributions of the first failed ones, and a table of the other findings.
     pub(in crate::pages) fn blocks(&self) -> Vec<Block> {
         let others = self.last.findings.iter().filter(|finding| !is_column(finding));
         let others = results::findings("Also watched", others).map(Block::from);
-        self.picture().into_iter().flatten().chain(others).collect()
+        let failed =
+            self.last.findings.iter().filter(|finding| is_column(finding) && finding.state == "failed");
+        let charts = failed.take(DRAWN_COLUMNS).map(|finding| {
+            Block::from(Deferred {
+                address: self.address_of(&finding.column),
+                text: "Show the distributions of a failed column",
+            })
+        });
+        self.picture().into_iter().flatten().chain(charts).chain(others).collect()
+    }
+
+    /// The page with the distributions of a column.
+    fn address_of(&self, column: &str) -> String {
+        let (project, name) = (self.last.project.as_str(), self.last.check.as_str());
+        links::page("check", &[("project", project), ("name", name), ("column", column)])
     }
 
     /// None if no column was compared in any window.
@@ -54,7 +70,8 @@ impl Monitor {
             let limit =
                 last.and_then(|last| Some(Cell::from(figure(last.limit?)).and(Cell::quiet(&last.statistic))));
             let values = self.windows.iter().map(|(start, findings)| value(*start, find(findings, column)));
-            [results::badge(last.map_or("unknown", |last| &last.state)), words::cut(column, 200).into()]
+            let name = Cell::link(&words::cut(column, 200), self.address_of(column));
+            [results::badge(last.map_or("unknown", |last| &last.state)), name]
                 .into_iter()
                 .chain(values)
                 .chain([limit.into()])
@@ -78,6 +95,26 @@ impl Monitor {
         columns.sort_by_key(|one| (results::rank(&one.state), one.value <= one.limit));
         columns.into_iter().map(|one| one.column.as_str()).collect()
     }
+}
+
+/// A column in the training set and in the window of a result.
+pub(super) async fn distributions(app: &App, result: &CheckResult, column: &str) -> Result<Vec<Block>> {
+    let at = result.checked_at_us.map_or_else(|| app.now(), TimestampUs);
+    let Some(found) = checks::distributions(app, &result.project, &result.check, column, at).await? else {
+        return Ok(vec![Block::quiet(
+            "The last window has no values of this column to compare with a training set.",
+        )]);
+    };
+    let label = |text: &str| if text.is_empty() { "(empty)".to_owned() } else { words::cut(text, 80) };
+    let bars: Vec<_> = found.bars.iter().map(|bar| (label(&bar.label), bar.trained, bar.served)).collect();
+    let caption = format!(
+        "The {} of {column} in {} of the training set (upper bars), and in {} from {} (lower bars).",
+        found.aspect,
+        words::counted(found.bars.iter().map(|bar| bar.trained).sum::<u64>(), "row"),
+        words::counted(found.bars.iter().map(|bar| bar.served).sum::<u64>(), "prediction"),
+        words::time(found.window),
+    );
+    Ok(vec![PairedChart::new(column, &bars).into(), Block::quiet(&caption)])
 }
 
 fn is_column(finding: &CheckFinding) -> bool {

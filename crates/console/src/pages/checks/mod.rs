@@ -99,7 +99,7 @@ fn last_elsewhere() -> Section {
     Section::commands("lineate check --last", "")
 }
 
-/// One check, with the parts of its last result.
+/// One check, with the parts of its last result; or one column of a monitor.
 pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let (app, project, name) = (&visit.app, visit.field("project"), visit.field("name"));
     if project.is_empty() || name.is_empty() {
@@ -113,6 +113,16 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
             "project {project} has no check `{name}`; `lineate check --last` lists all"
         ))
     })?;
+    let column = visit.field("column");
+    if !column.is_empty() {
+        let blocks = drift::distributions(app, &result, column).await?;
+        if visit.wants_part() {
+            return Ok(Reply::Part(blocks));
+        }
+        let page = Page::new(column)
+            .about(Cell::from("Column of").and(Cell::link(name, links::check(project, name))));
+        return Ok(Reply::Page(page.wide(Section::of("Training and serving", blocks))));
+    }
     let monitor = match name.starts_with("model:") {
         true => Some(drift::Monitor::read(app, result.clone()).await?),
         false => None,

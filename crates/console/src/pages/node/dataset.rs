@@ -40,7 +40,7 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
     );
     Ok(subject
         .page(versions.newest(), Cell::default())
-        .action("Query its rows", links::sql(&table))
+        .query(app.has_sql().then_some(table))
         .action("Lineage", links::lineage(&subject.title))
         .notices(detail.withdrawal())
         .notices(dataset.warnings.iter().map(|warning| Notice::warning(Cell::message(warning))))
@@ -77,7 +77,7 @@ fn matches(subject: &Subject, dataset: &Dataset) -> Section {
 
 fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)]) -> Section {
     let row = |(model, roles): &(Summary, Vec<InputRole>)| {
-        let roles = Cell::joined(roles.iter().map(|role| role.to_string().into()), ", ");
+        let roles = Cell::joined(roles.iter().map(|role| role.to_string().into()), ", ").or("indirectly");
         vec![Cell::node(&model.title).and(parts::aliases(&model.aliases)), roles, parts::metrics(app, model)]
     };
     let tests = models.iter().filter(|(_, roles)| roles.contains(&InputRole::Test)).count() as u64;

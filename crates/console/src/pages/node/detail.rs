@@ -2,7 +2,10 @@
 
 use lineate_ledger::{Commitment, Record, graph, record::Assertion, render};
 use lineate_proto::v1::{self, NodeDetail, sealed_text::State};
-use lineate_service::{App, lineage::show};
+use lineate_service::{
+    App,
+    lineage::{links::new_approval_key, show},
+};
 use lineate_types::TimestampUs;
 use serde_json::Value;
 
@@ -76,12 +79,10 @@ impl Detail {
             }
             _ => None,
         });
-        let form = Form::post("approve", "Approve").hidden("name", &self.id).line(
-            "note",
-            "Note",
-            "",
-            "what you checked",
-        );
+        let form = Form::post("approve", "Approve")
+            .hidden("name", &self.id)
+            .hidden("key", &new_approval_key())
+            .line("note", "Note", "", "what you checked");
         let table =
             Table::new(&["By", "When"]).or("none yet; an approval stays in the ledger for good").at_most(50);
         Section::new("Approvals", table.rows(rows)).and_all(may_write.then(|| form.into()))

@@ -6,14 +6,17 @@ use lineate_ledger::{
     render::{self, RecordContext},
 };
 use lineate_proto::v1;
-use lineate_service::{App, lineage::note};
+use lineate_service::{
+    App,
+    lineage::{files, note},
+};
 use lineate_types::{Hash, TimestampUs};
 use serde_json::{Value, json};
 
 use super::detail::{Detail, may_write};
 use crate::{
     failure::Result,
-    html::{Cell, Facts, Notice, Page, Section, Table, Tone, links, words},
+    html::{Block, Cell, Facts, Notice, Page, Section, Table, Tone, links, words},
     pages::{lineage, parts},
 };
 
@@ -56,12 +59,14 @@ pub(super) fn page(app: &App, node: &graph::Node, detail: &Detail) -> Result<Pag
     let has_lineage = !matches!(node.kind, None | Some(Kind::Genesis | Kind::SigningKey));
     let down = if matches!(node.kind, Some(Kind::Source | Kind::Load | Kind::Seal)) { u32::MAX } else { 1 };
     let can_be_approved = matches!(node.kind, Some(Kind::Source | Kind::Load | Kind::Run));
+    let query = text.filter(|text| node.kind == Some(Kind::Source) && files::is_query(text));
     Ok(Page::new(&name)
-        .about(Cell::from(words::label(node.word())).and(project))
+        .about(Cell::from(lineage::label(node, text)).and(project))
         .badges(state.into())
         .action("What depends on it", links::impact(&id))
         .notices(removed.into_iter().chain(detail.withdrawal()))
         .wide(has_lineage.then(|| lineage::around(app, node, 1, down)).transpose()?)
+        .main(query.map(|query| Section::new("Query", Block::code("SQL", query))))
         .main(Section::new("Record", fields(app, detail)))
         .main(related(app, detail))
         .side(Section::new("In the ledger", ledger))

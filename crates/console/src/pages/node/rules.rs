@@ -97,7 +97,7 @@ impl Watched {
     }
 
     /// None if it never had a rule that holds rows.
-    pub(super) fn held(&self, of: &View) -> Option<Section> {
+    pub(super) fn held(&self, app: &App, of: &View) -> Option<Section> {
         let held = self.held.as_ref()?;
         let ViewDefinition { project, name, .. } = &held.view;
         let row = |(rules, rows): (&String, &u64)| {
@@ -106,7 +106,8 @@ impl Watched {
         let table = Table::new(&["Broken rules", "Rows"]).numbers([1]).or("none are held").at_most(20);
         let section = Section::new("Held rows", table.rows(held.rows.iter().map(row)));
         let place = Cell::link(name.as_str(), links::node(&format!("view:{project}/{name}")));
-        if held.rows.is_empty() {
+        // Both querying and releasing them need SQL.
+        if held.rows.is_empty() || !app.has_sql() {
             return Some(section.beside(place));
         }
         let query = format!("SELECT * FROM \"{project}\".\"{name}__history\" LIMIT 100");

@@ -39,6 +39,12 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         service.retired.then(|| Notice::warning("This version is retired, and answers no more lookups."));
     let example: Vec<(String, Option<String>)> =
         sent_columns(&service).map(|one| (one.name.clone(), Some("VALUE".into()))).collect();
+    let has_on_demand = service.features.iter().any(|feature| !feature.expression.is_empty());
+    let can_compute = app.has_sql() || !has_on_demand;
+    let needs_sql = (!can_compute).then(|| {
+        let why = Cell::from("This program cannot look up on-demand features.");
+        Notice::warning(why.and(Cell::link("Add SQL", "sql".to_owned())))
+    });
     let (found, commands) = match looked_up {
         Some(LookedUp { section, commands }) => (Some(section), commands),
         None => (None, commands(&subject.reference(), &example, "")),
@@ -48,13 +54,14 @@ pub(in crate::pages) fn page(visit: &Visit, subject: &Subject, looked_up: Option
         .lead(annotations.description.as_deref().unwrap_or_default())
         .action("Lineage", links::lineage(&subject.title))
         .notices(retired)
+        .notices(needs_sql)
         .notices(service.revision_warning.as_deref().map(|why| Notice::warning(Cell::message(why))))
         .wide(found)
-        .main(forms(visit, subject, &service))
+        .main(forms(visit, subject, &service).filter(|_| can_compute))
         .main(features(subject, &service))
         .side(Section::new("Definition", facts))
         .side(versions.section())
-        .elsewhere(commands)
+        .elsewhere(can_compute.then_some(commands))
         .below(lineage::around(app, &subject.node, 1, 2)?))
 }
 

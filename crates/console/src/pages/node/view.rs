@@ -32,7 +32,8 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
     blocking(move || {
         let (app, now) = (&visit.app, visit.app.now());
         let (view, versions) = (subject.view(app)?, subject.versions(app)?);
-        let (extent, users) = (activity::extent(app, &definition)?, users::of_view(app, &definition, None)?);
+        let (extent, users) =
+            (activity::extent(app, &definition)?, users::with_doubts(app, &definition, None)?);
         let annotations = view.annotations.clone().unwrap_or_default();
         let (newest_event, unknown) = match newest_event {
             Ok(newest) => (newest, None),
@@ -52,7 +53,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
         let age = |time: Option<TimestampUs>| {
             Cell::from(time.map(|time| Cell::age(time, now).below(&words::time(time)))).or("none")
         };
-        let live = users.models.iter().filter(|model| !model.aliases.is_empty()).count() as u64;
+        let live = users.0.models.iter().filter(|model| !model.aliases.is_empty()).count() as u64;
         let reach = definition.reach().map(|reach| Cell::from(reach.to_string()));
         let page = subject
             .page(versions.newest(), state.into())
@@ -70,7 +71,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .figure("Live models", Cell::number(live))
             .main(features(&subject, &view))
             .main(Watched::rules(&view))
-            .main(watched.held(&view))
+            .main(watched.held(app, &view))
             .main(view.sql.as_ref().map(|sql| Section::new("Query", Block::code("SQL", sql))))
             .main(
                 parts::used_by(&users)
@@ -89,8 +90,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             "SELECT * FROM \"{}\".\"{}@v{}__history\" LIMIT 100",
             subject.project, subject.name, subject.version
         );
-        let page =
-            if view.events.is_empty() { page.action("Query its rows", links::sql(&table)) } else { page };
+        let page = page.query((app.has_sql() && view.events.is_empty()).then_some(table));
         Ok(page.action("Lineage", links::lineage(&subject.title)).below(lineage::around(
             app,
             &subject.node,

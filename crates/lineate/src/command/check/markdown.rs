@@ -52,14 +52,46 @@ fn table(titles: &[&str], rows: Vec<Vec<String>>) -> String {
     format!("\n| {} |\n|{}\n{body}", titles.join(" | "), "---|".repeat(titles.len()))
 }
 
-/// Text that no renderer reads as markup.
+/// Text that no renderer reads as markup. GitHub finds mentions and addresses even behind a backslash, so such words become code.
 fn escaped(text: &str) -> String {
+    let ends_word = |character: char| !character.is_alphanumeric() && !"@#.:/_-+".contains(character);
     let mut escaped = String::new();
-    for character in plain(text).chars() {
-        if "\\`*_[]<>|&~$#!".contains(character) {
-            escaped.push('\\');
+    for piece in plain(text).split_inclusive(ends_word) {
+        let word = piece.trim_end_matches(ends_word).trim_end_matches(['.', ':']);
+        let (code, rest) = piece.split_at(if may_become_link(word) { word.len() } else { 0 });
+        if !code.is_empty() {
+            escaped += &format!("`{code}`");
         }
-        escaped.push(character);
+        for character in rest.chars() {
+            if "\\`*_[]<>|&~$!".contains(character) {
+                escaped.push('\\');
+            }
+            escaped.push(character);
+        }
     }
     escaped
+}
+
+/// Whether a word can be a mention, the number of an issue, or an address.
+fn may_become_link(word: &str) -> bool {
+    ["@", "#", "//", "www"].iter().any(|mark| word.contains(mark))
+        || word.split('.').skip(1).any(|label| label.starts_with(char::is_alphabetic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_and_mentions_become_code() {
+        for (text, markdown) in [
+            ("see www.example.com.", "see `www.example.com`."),
+            ("town=@ann|#12", r"town=`@ann`\|`#12`"),
+            ("[a](http://b)", r"\[a\](`http://b`)"),
+            ("`a@b.org`", r"\``a@b.org`\`"),
+            ("a_b: 0.25, 1.00e-4", r"a\_b: 0.25, 1.00e-4"),
+        ] {
+            assert_eq!(escaped(text), markdown);
+        }
+    }
 }

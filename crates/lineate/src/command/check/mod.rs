@@ -81,8 +81,9 @@ pub(crate) async fn run(
         let mut bar = Bar::saying("checking");
         client.run_checks(request, |progress| bar.show(&progress)).await?
     };
+    let published = report::without_causes(report.clone());
     for (file, format) in files {
-        file.write(|file| file.write_all(format(&report).as_bytes()))?;
+        file.write(|file| file.write_all(format(&published).as_bytes()))?;
     }
     output.report(&report)?;
     Ok(if report.results.iter().all(report::has_passed) { Outcome::Done } else { Outcome::NotVerified })

@@ -13,6 +13,21 @@ use crate::output::{
 pub(super) const TITLES: [&str; 6] = ["state", "about", "statistic", "value", "limit", "detail"];
 /// The most findings of a check in a terminal. The other formats have all.
 const SHOWN: usize = 20;
+/// In a detail, the server puts the text of an error behind one of these and a colon.
+const BEFORE_CAUSE: [&str; 3] = ["it cannot be computed", "they cannot be compared", "they cannot be read"];
+
+/// Removes the errors that made checks unknown. They can quote rows, and the readers of a file may have no access to those.
+pub(super) fn without_causes(mut report: CheckReport) -> CheckReport {
+    for result in &mut report.results {
+        for CheckFinding { detail, .. } in result.summary.iter_mut().chain(&mut result.findings) {
+            let starts = BEFORE_CAUSE.map(|words| Some(detail.find(&format!("{words}: "))? + words.len()));
+            if let Some(start) = starts.into_iter().flatten().min() {
+                detail.replace_range(start.., "; `lineate check` says why");
+            }
+        }
+    }
+    report
+}
 
 pub(super) fn state(result: &CheckResult) -> &str {
     result.summary.as_ref().map_or("unknown", |summary| &summary.state)

@@ -51,9 +51,11 @@ impl Report for StatusReply {
         let condition = Condition::of(&self.members).map(|Condition { state, reason, outlook }| {
             json!({"state": state.as_str(), "reason": reason, "outlook": number::text_or_null(&outlook)})
         });
+        let (version, build) = number_and_build(&self.version);
         json!({
             "cluster": condition,
-            "version": self.version,
+            "version": version,
+            "build": build,
             "store_id": self.store_id,
             "data_dir": self.data_dir,
             "started": number::time(self.started_us),
@@ -106,7 +108,13 @@ fn group_json(log: &Log) -> Value {
     })
 }
 
+/// Splits a version such as `0.7.0+86c990c0.sql`, since scripts compare its number.
+fn number_and_build(version: &str) -> (&str, Option<&str>) {
+    version.split_once('+').map_or((version, None), |(number, build)| (number, Some(build)))
+}
+
 fn node_json(member: &Member) -> Value {
+    let (version, build) = number_and_build(&member.version);
     json!({
         "node": member.node,
         "address": member.address,
@@ -131,7 +139,8 @@ fn node_json(member: &Member) -> Value {
         "has_other_disk": member.has_other_disk,
         "hashed_index": member.hashed_index,
         "state_hash": number::text_or_null(&member.state_hash),
-        "version": member.version,
+        "version": version,
+        "build": build,
         "supported_level": member.supported_level,
         "available_bytes": member.available_bytes,
     })

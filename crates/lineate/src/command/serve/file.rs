@@ -14,7 +14,7 @@ use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 15] = [
+const SETTINGS: [&str; 16] = [
     "data_dir",
     "listen",
     "resp",
@@ -24,6 +24,7 @@ const SETTINGS: [&str; 15] = [
     "cache_bytes",
     "log_bytes",
     "keep_for_backups",
+    "protect_records",
     "bounds",
     "cluster",
     "signing",
@@ -72,6 +73,9 @@ pub(super) struct File {
     /// How long the log and dropped files are kept for the next backup; `0s` keeps none. Choose more than the time between two backups.
     /// Default: `1d`.
     pub(super) keep_for_backups: Option<Wait>,
+    /// With `false`, promotion gates accept versions that learned from withdrawn rows, MLflow's clients can go around a gated alias, and
+    /// callers can write to `check_results`. Use the same value on all nodes. Default: `true`.
+    pub(super) protect_records: Option<bool>,
     /// Limits and timeouts of connections.
     pub(super) bounds: Bounds,
     /// The cluster that this server is a node of.
@@ -93,8 +97,10 @@ pub(super) struct File {
 pub(super) struct Alert {
     /// The address to which alerts are posted.
     pub(super) url: String,
-    /// A file with the secret that signs them.
-    pub(super) secret_file: PathBuf,
+    /// What the receiver reads: `cloudevents`, `slack` or `alertmanager`. Default: `cloudevents`.
+    pub(super) format: Option<String>,
+    /// A file with the secret that signs the alerts. Required for `cloudevents`.
+    pub(super) secret_file: Option<PathBuf>,
     /// The projects whose alerts are sent. Default: all.
     #[serde(default)]
     pub(super) projects: Vec<String>,
@@ -279,7 +285,11 @@ fn parse(text: &str) -> Result<File, String> {
 /// The settings that name files or directories.
 fn paths(File { data_dir, tls, signing, alerts, .. }: &File) -> impl Iterator<Item = &PathBuf> {
     let single = [data_dir, &tls.certificate, &tls.key, &tls.authority, &signing.last_signed];
-    single.into_iter().flatten().chain(&signing.keys).chain(alerts.iter().map(|alert| &alert.secret_file))
+    single
+        .into_iter()
+        .flatten()
+        .chain(&signing.keys)
+        .chain(alerts.iter().filter_map(|alert| alert.secret_file.as_ref()))
 }
 
 /// Rejects an unknown setting and suggests the nearest one.

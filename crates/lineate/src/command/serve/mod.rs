@@ -41,11 +41,12 @@ Options override the environment, which overrides the file, which overrides the 
   cache_bytes                      LINEATE_CACHE_BYTES   256MiB
   log_bytes                        LINEATE_LOG_BYTES     256MiB
   keep_for_backups                 LINEATE_KEEP_FOR_BACKUPS  1d
+  protect_records                  LINEATE_PROTECT_RECORDS   true
   cluster:            node --node, nodes --nodes, listen, copies, election_timeout,
                       remote_joins, spread_joins
   signing:            keys --signing-key (LINEATE_SIGNING_KEY), command, last_signed
   objects:            url --objects (LINEATE_OBJECTS), after, cache_bytes
-  alerts:             a list of url, secret_file, projects
+  alerts:             a list of url, format, secret_file, projects
   bounds:             connections, idle_timeout, send_timeout, query_timeout, drain_timeout
   telemetry:          endpoint (OTEL_EXPORTER_OTLP_ENDPOINT), such as http://host:4317,
                       log (LINEATE_LOG) info, log_format (LINEATE_LOG_FORMAT) text or json
@@ -134,6 +135,7 @@ async fn serve(
     let server = server
         .with_election_timeout(settings.election_timeout)
         .with_alerts(settings.alerts)
+        .with_protect_records(settings.protect_records)
         .with_keep_for_backups(settings.keep_for_backups);
     if is_world_accessible(&data_dir)? {
         let text = format!(

@@ -28,6 +28,7 @@ pub(super) struct Settings {
     pub(super) allowed_hosts: Vec<AllowedHost>,
     pub(super) election_timeout: Option<Duration>,
     pub(super) keep_for_backups: Option<DurationUs>,
+    pub(super) protect_records: bool,
     /// Whether a number of shards was set, which has no effect.
     pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
@@ -59,6 +60,7 @@ pub(super) fn resolve(
         cache_bytes,
         log_bytes,
         keep_for_backups,
+        protect_records,
         bounds,
         cluster,
         signing,
@@ -114,6 +116,7 @@ pub(super) fn resolve(
         election_timeout: election_timeout(environment, cluster.election_timeout)?,
         keep_for_backups: parsed("LINEATE_KEEP_FOR_BACKUPS", environment)?
             .or(keep_for_backups.map(|Wait(limit)| limit)),
+        protect_records: parsed("LINEATE_PROTECT_RECORDS", environment)?.or(protect_records).unwrap_or(true),
         serve: ServeOptions {
             data_dir,
             listen,
@@ -142,13 +145,15 @@ pub(super) fn resolve(
 
 /// An address for alerts. Its errors name its place in the list, because a URL can be a secret.
 fn webhook((alert, place): (file::Alert, usize)) -> Result<Webhook, Error> {
-    let file::Alert { url, secret_file, projects } = alert;
+    let file::Alert { url, format, secret_file, projects } = alert;
     let wrong = |why: String| Error::Usage(format!("item {place} of `alerts`: {why}"));
     let projects: Result<_, _> = projects.into_iter().map(Name::new).collect();
     let projects = projects.map_err(|cause| wrong(format!("project {cause}")))?;
-    let secret = std::fs::read_to_string(&secret_file);
-    let secret = secret.map_err(|source| Error::File { action: "read", path: secret_file, source })?;
-    Webhook::new(&url, &secret, projects).map_err(wrong)
+    let read = |path: PathBuf| {
+        std::fs::read_to_string(&path).map_err(|source| Error::File { action: "read", path, source })
+    };
+    let secret = secret_file.map(read).transpose()?;
+    Webhook::from_settings(&url, format.as_deref(), secret.as_deref(), projects).map_err(wrong)
 }
 
 /// The address of an option, a variable or the file.

@@ -15,7 +15,7 @@ use lineate_types::{Bucket, EntityKey, TimestampUs, limits};
 
 use super::rows_from;
 use crate::{
-    lookup::{Online, RowCopies, stored_rows::may_have},
+    lookup::{Online, RowCopies, Size, stored_rows::may_have},
     moment::Moment,
     row::PackedRow,
     table::EventTable,
@@ -34,6 +34,7 @@ impl Online {
         table: &EventTable,
         keys: &[(&[u8], u64)],
         moment: &Moment,
+        size: &Size,
     ) -> Result<RowCopies> {
         table.compile()?;
         let wanted: Vec<KeyRef<'_>> =
@@ -47,9 +48,10 @@ impl Online {
         for some in of_ranges.flat_map(|keys| keys.chunks(limits::LOAD_KEYS)) {
             found.extend(self.read_and_keep(table, some, moment)?);
         }
-        let row = |key: &KeyRef<'_>| {
-            let row = distinct.binary_search(key).ok().and_then(|position| found.get(position)).cloned();
-            row.map(Some).ok_or_else(|| Error::Internal("a key that was read has no result".into()))
+        let row = |key: &KeyRef<'_>| -> Result<Option<PackedRow>> {
+            let row = distinct.binary_search(key).ok().and_then(|position| found.get(position));
+            size.add(row)?;
+            row.cloned().map(Some).ok_or_else(|| Error::Internal("a key that was read has no result".into()))
         };
         wanted.iter().map(row).collect()
     }

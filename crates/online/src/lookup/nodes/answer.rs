@@ -7,7 +7,7 @@ use lineate_replica::{Error, Result, peers::LookupPart};
 use lineate_types::limits;
 
 use crate::{
-    lookup::{KEYS_AT_ONCE, Online, RowCopies},
+    lookup::{KEYS_AT_ONCE, Online, RowCopies, Size},
     moment::Moment,
     row::{FORMAT, PackedRow},
     table::{Table, TableId},
@@ -63,13 +63,14 @@ impl Online {
 
     /// The row of each key. Uses another thread only if some are not in memory.
     async fn rows_of(&self, table: &Table, keys: &[Bytes], moment: &Moment) -> Result<RowCopies> {
-        let found = self.find_known(table, &self.hashed(keys), moment);
+        let size = Size::default().shared();
+        let found = self.find_known(table, &self.hashed(keys), moment, &size)?;
         if found.unknown.is_empty() {
             return Ok(found.rows);
         }
         let (table, keys, moment) = (table.clone(), keys.to_vec(), moment.clone());
-        self.on_blocking_thread(move |online| {
-            online.read_unknown(&table, &online.hashed(&keys), found, &moment)
+        self.on_blocking_thread(&size, move |online, size| {
+            online.read_unknown(&table, &online.hashed(&keys), found, &moment, size)
         })
         .await
     }

@@ -15,7 +15,7 @@ use tokio::task::yield_now;
 
 use crate::{
     hashed_keys::HashedKeys,
-    lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies},
+    lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies, Size},
     moment::Moment,
     row::{FORMAT, PackedRow},
     table::{Table, TableId},
@@ -43,8 +43,8 @@ impl Online {
         &self,
         views: &[(&Table, &HashedKeys)],
         moment: &Moment,
-    ) -> lineate_replica::Result<Vec<KnownRows>> {
-        let mut size = crate::lookup::Size::default();
+        size: &Size,
+    ) -> Result<Vec<KnownRows>> {
         let here = self.nodes.holders().here;
         let (mut found, mut missing) = (Vec::with_capacity(views.len()), Vec::new());
         for (number, (table, keys)) in views.iter().enumerate() {
@@ -56,8 +56,7 @@ impl Online {
                     // Let other lookups of this thread run.
                     yield_now().await;
                 }
-                let mut known = self.find_known(table, some, moment);
-                size.add_all(&known.rows)?;
+                let mut known = self.find_known(table, some, moment, size)?;
                 known.unknown.retain(|position| {
                     let Some((key, _)) = some.get(*position).copied() else { return true };
                     let (entity, range) = (start + position, Bucket::of_key(key).range());
@@ -73,13 +72,19 @@ impl Online {
         }
         if !missing.is_empty() {
             // Boxed, so that the futures of lookups without other nodes stay small.
-            Box::pin(self.ask_for(missing, moment, &mut found)).await;
+            Box::pin(self.ask_for(missing, moment, size, &mut found)).await?;
         }
         Ok(found)
     }
 
     /// Asks other nodes for missing rows, and adds them to those that were found. The rest becomes unknown.
-    async fn ask_for(&self, mut missing: Vec<MissingRow<'_>>, moment: &Moment, found: &mut [KnownRows]) {
+    async fn ask_for(
+        &self,
+        mut missing: Vec<MissingRow<'_>>,
+        moment: &Moment,
+        size: &Size,
+        found: &mut [KnownRows],
+    ) -> Result<()> {
         for _ in 0..ATTEMPTS {
             let ranges: BucketRanges = missing.iter().map(|row| row.range).collect();
             let mut questions: Vec<(PeerId, Vec<MissingRow<'_>>)> = Vec::new();
@@ -93,12 +98,12 @@ impl Online {
             }
             let mut asked = Vec::with_capacity(questions.len());
             for (node, rows) in &questions {
-                asked.push(self.ask(*node, rows, moment));
+                asked.push(self.ask(*node, rows, moment, size));
             }
             let answers = join_all(asked).await;
             for ((node, rows), answer) in questions.into_iter().zip(answers) {
                 match answer {
-                    Ok(answer) => self.take(&rows, answer, found),
+                    Ok(answer) => self.take(&rows, answer?, found),
                     Err(error) => {
                         tracing::debug!(node = node.node(), %error, "another node did not answer a part of a lookup");
                         self.nodes.note_failed(node);
@@ -112,6 +117,7 @@ impl Online {
                 of_view.unknown.push(row.entity);
             }
         }
+        Ok(())
     }
 
     /// Adds the answer of another node to what was found.
@@ -125,8 +131,15 @@ impl Online {
         }
     }
 
-    /// Asks a node for some rows, as often as it takes to get all of them.
-    async fn ask(&self, node: PeerId, rows: &[MissingRow<'_>], moment: &Moment) -> Result<RowCopies> {
+    /// Asks a node for some rows, as often as it takes to get all of them. The outer error is a failure of that node, and the inner one says
+    /// that this lookup has no memory for the rows.
+    async fn ask(
+        &self,
+        node: PeerId,
+        rows: &[MissingRow<'_>],
+        moment: &Moment,
+        size: &Size,
+    ) -> Result<Result<RowCopies>> {
         let Some(peers) = &self.nodes.peers else {
             return Err(Error::Internal("a store that is not a cluster has no other nodes".into()));
         };
@@ -145,10 +158,13 @@ impl Online {
                     let why = "it returned a row that cannot be read".to_owned();
                     return Err(Error::Peer { node: node.node(), why });
                 }
+                if let Err(refusal) = size.add(row.as_ref()) {
+                    return Ok(Err(refusal));
+                }
                 found.push(row);
             }
         }
-        Ok(found)
+        Ok(Ok(found))
     }
 
     /// The request for some rows.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use datafusion::{
     common::{
-        DFSchema, ScalarValue,
+        Column, DFSchema, ScalarValue,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     error::Result as EngineResult,
@@ -86,6 +86,7 @@ fn exists(rows: &LogicalPlan) -> EngineResult<Option<Expr>> {
     match rows {
         LogicalPlan::Projection(list) => exists(&list.input),
         LogicalPlan::SubqueryAlias(alias) => exists(&alias.input),
+        LogicalPlan::Distinct(Distinct::All(input)) => exists(input),
         LogicalPlan::Limit(limit) if is_correlated(rows)? => match limit.skip.as_deref() {
             None | Some(Expr::Literal(ScalarValue::Int64(Some(0)), _)) => {
                 Ok(exists(&limit.input)?.map(|has_rows| has_rows.and(leaves_rows(limit, lit(1_i64)))))
@@ -195,7 +196,7 @@ fn check_operator(operator: &LogicalPlan) -> EngineResult<()> {
 
 /// Whether the correlated conditions below window functions can be moved above them.
 fn selects_whole_partitions(operator: &Window) -> EngineResult<bool> {
-    Ok(correlations(&operator.input)?.iter().flat_map(Expr::column_refs).all(|column| {
+    Ok(correlated_columns(&operator.input)?.iter().all(|column| {
         let mut windows = operator.window_expr.iter().filter_map(window_of);
         windows.all(|window| window.partition_by.iter().any(|key| key.try_as_col() == Some(column)))
     }))
@@ -215,14 +216,18 @@ fn is_correlated(rows: &LogicalPlan) -> EngineResult<bool> {
     Ok(!correlations(rows)?.is_empty())
 }
 
+/// The columns of a plan that meet those of the query around it, once for each operator in which they do.
+pub(in crate::corrections) fn correlated_columns(rows: &LogicalPlan) -> EngineResult<Vec<Column>> {
+    Ok(correlations(rows)?.iter().flat_map(Expr::column_refs).cloned().collect())
+}
+
 /// The conditions and other expressions that refer to the query around a plan.
 fn correlations(rows: &LogicalPlan) -> EngineResult<Vec<Expr>> {
     let mut found = Vec::new();
     each_operator(rows, |operator| {
         operator.apply_expressions(|expression| {
-            found.extend(
-                split_conjunction(expression).into_iter().filter(|term| term.contains_outer()).cloned(),
-            );
+            let terms = split_conjunction(expression).into_iter().filter(|term| term.contains_outer());
+            found.extend(conjunction(terms.cloned()));
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(())
@@ -231,7 +236,7 @@ fn correlations(rows: &LogicalPlan) -> EngineResult<Vec<Expr>> {
 }
 
 /// Visits a plan without its lateral subqueries, which refer to the plan itself.
-fn each_operator(
+pub(super) fn each_operator(
     plan: &LogicalPlan,
     mut visit: impl FnMut(&LogicalPlan) -> EngineResult<()>,
 ) -> EngineResult<()> {

@@ -10,6 +10,7 @@ mod correlated;
 mod filters_first;
 mod frames;
 mod null_subqueries;
+mod same_names;
 mod set_operations;
 mod syntax;
 #[cfg(test)]
@@ -19,6 +20,8 @@ mod using;
 use std::sync::Arc;
 
 pub(super) use aggregates::aggregate_functions;
+pub(super) use computed_keys::has_merged_keys;
+pub(super) use correlated::correlated_columns;
 use datafusion::{
     common::tree_node::Transformed,
     config::ConfigOptions,
@@ -31,6 +34,8 @@ use datafusion::{
 pub(super) use filters_first::physical_rules;
 use lineate_types::Revision;
 pub(super) use null_subqueries::NullSubqueries;
+pub(super) use same_names::{SameNames, confused_names};
+pub(super) use using::without_added_tables;
 
 use crate::{Error, Result, error::passed_on};
 
@@ -46,9 +51,16 @@ pub(super) const AFTER_COERCION: Rewrites = Rewrites {
     rewrites: &[frames::order_dates_as_times, set_operations::count_rows],
 };
 
-/// The last rule of the analyzer.
+/// The rule of the analyzer that needs the final conditions.
 pub(super) const AFTER_CORRECTIONS: Rewrites =
     Rewrites { name: "operators_after_corrections", rewrites: &[computed_keys::correct] };
+
+/// Takes the place of [`AFTER_CORRECTIONS`] in ad hoc queries.
+pub(super) const AFTER_CORRECTIONS_AD_HOC: Rewrites =
+    Rewrites { rewrites: &[computed_keys::correct_ad_hoc], ..AFTER_CORRECTIONS };
+
+/// The last rule of the analyzer.
+pub(super) const PASS_KEYS: Rewrites = Rewrites { name: "pass_keys", rewrites: &[computed_keys::pass_keys] };
 
 /// Prepares a statement, and the copy of the state that plans it.
 ///

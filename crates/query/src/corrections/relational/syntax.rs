@@ -69,6 +69,7 @@ impl VisitorMut for Clauses {
                 return ControlFlow::Break(("`* ILIKE`", "name the columns"));
             }
         }
+        using::group_by_keys(select, &self.current.bare_names);
         select.from.iter_mut().for_each(|tables| using::nest(tables, &mut self.current));
         let scope = self.around.pop().map(|outer| mem::replace(&mut self.current, outer));
         self.finished.extend(scope.filter(|scope| !scope.joins.is_empty()));

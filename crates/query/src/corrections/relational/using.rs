@@ -24,7 +24,10 @@ use datafusion::{
         planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
         utils::expand_wildcard,
     },
-    sql::sqlparser::ast::{self, JoinOperator, TableFactor, TableWithJoins},
+    sql::{
+        planner::IdentNormalizer,
+        sqlparser::ast::{self, JoinOperator, TableFactor, TableWithJoins},
+    },
 };
 
 use super::{Rewritten, refused};
@@ -137,6 +140,93 @@ pub(super) fn nest(tables: &mut TableWithJoins, scope: &mut Scope) {
             *tables = alone(parenthesized(alone(parenthesized(tables.clone()))));
         }
     }
+}
+
+/// Adds a key to `GROUP BY` if the columns that its value comes from are there, such as `b.id` after a right join. The groups stay the same.
+pub(super) fn group_by_keys(select: &mut ast::Select, bare_names: &[ast::Ident]) {
+    let ast::GroupByExpr::Expressions(groups, _) = &mut select.group_by else { return };
+    for name in bare_names {
+        let is_grouped = |table: &TableFactor| groups.iter().any(|key| is_column_of(key, table, name));
+        // In `GROUP BY`, the name would mean such an item.
+        let takes_name = |item: &ast::SelectItem| match item {
+            ast::SelectItem::ExprWithAlias { alias, .. } => is_same(alias, name),
+            ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(parts)) => {
+                parts.last().is_some_and(|column| is_same(column, name))
+            }
+            _ => false,
+        };
+        let key = ast::Expr::Identifier(name.clone());
+        let mut sources = select.from.iter().filter_map(|tables| sources_of(name, tables));
+        if sources.any(|tables| tables.into_iter().all(is_grouped))
+            && !select.projection.iter().any(takes_name)
+            && !groups.contains(&key)
+        {
+            groups.push(key);
+        }
+    }
+}
+
+/// The tables that the value of a key comes from. `None` unless a right or full join has that key.
+fn sources_of<'t>(key: &ast::Ident, tables: &'t TableWithJoins) -> Option<Vec<&'t TableFactor>> {
+    let has_key = |by: &ast::JoinConstraint| match by {
+        ast::JoinConstraint::Using(names) => {
+            names.iter().filter_map(last_part).any(|name| is_same(name, key))
+        }
+        other => is_by_names(other),
+    };
+    let mut sources = None;
+    for join in &tables.joins {
+        match &join.join_operator {
+            JoinOperator::Right(by) | JoinOperator::RightOuter(by) if has_key(by) => {
+                sources = Some(vec![&join.relation]);
+            }
+            JoinOperator::FullOuter(by) if has_key(by) => {
+                sources.get_or_insert_with(|| vec![&tables.relation]).push(&join.relation);
+            }
+            _ => {}
+        }
+    }
+    sources
+}
+
+/// Whether a value is written `table.column`.
+fn is_column_of(value: &ast::Expr, table: &TableFactor, column: &ast::Ident) -> bool {
+    let ast::Expr::CompoundIdentifier(parts) = value else { return false };
+    let [.., qualifier, last] = parts.as_slice() else { return false };
+    let name = match table {
+        TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. }
+        | TableFactor::NestedJoin { alias: Some(alias), .. } => Some(&alias.name),
+        TableFactor::Table { name, .. } => last_part(name),
+        _ => None,
+    };
+    is_same(last, column) && name.is_some_and(|name| is_same(name, qualifier))
+}
+
+fn last_part(name: &ast::ObjectName) -> Option<&ast::Ident> {
+    name.0.last()?.as_ident()
+}
+
+fn is_same(one: &ast::Ident, other: &ast::Ident) -> bool {
+    let names = IdentNormalizer::default();
+    names.normalize(one.clone()) == names.normalize(other.clone())
+}
+
+/// An error message with the bare names of added columns.
+pub(in crate::corrections) fn without_added_tables(message: &str) -> String {
+    let mut pieces = message.split(ADDED);
+    let mut text = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|character: char| character.is_ascii_digit());
+        let (before, after) = match rest.strip_prefix("\".") {
+            Some(name) => (text.trim_end_matches('"').trim_end_matches("\"~\"."), name),
+            None => (text.trim_end_matches("~."), rest.trim_start_matches('.')),
+        };
+        let kept_bytes = before.len();
+        text.truncate(kept_bytes);
+        text.push_str(after);
+    }
+    text
 }
 
 /// Replaces a marker by its rows.

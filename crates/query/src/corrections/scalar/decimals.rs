@@ -16,7 +16,7 @@ use arrow::{
     error::ArrowError,
 };
 use datafusion::{
-    common::{DFSchema, ScalarValue, utils::take_function_args},
+    common::{DFSchema, ScalarValue, plan_datafusion_err, utils::take_function_args},
     error::Result as EngineResult,
     logical_expr::{
         BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable,
@@ -172,7 +172,7 @@ fn strictly(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
 
 fn overflow(result: &DataType) -> ArrowError {
     ArrowError::ArithmeticOverflow(format!(
-        "a quotient, or a product with one, does not fit {result}; cast an operand to DOUBLE, or to a wider type such as DECIMAL(60, 10)"
+        "a quotient, an average or a product with one does not fit {result}; cast an operand to DOUBLE, or to a wider type such as DECIMAL(60, 10)"
     ))
 }
 
@@ -238,7 +238,13 @@ impl ScalarUDFImpl for Rounded {
     fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
         let [left, right] = take_function_args(self.name(), arguments)?;
         // A sum has the same operands, and no limit on their scales.
-        let (first, second) = BinaryTypeCoercer::new(left, &Operator::Plus, right).get_input_types()?;
+        let (first, second) =
+            BinaryTypeCoercer::new(left, &Operator::Plus, right).get_input_types().map_err(|_| {
+                plan_datafusion_err!(
+                    "`{}` cannot combine {left} and {right}; cast one of them",
+                    self.operator
+                )
+            })?;
         Ok(vec![first, second])
     }
 

@@ -36,6 +36,7 @@ use datafusion::{
     sql::sqlparser::ast::BinaryOperator,
 };
 pub(crate) use names::with_written_names;
+pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
 pub(super) use simplifier::{LateLists, late_lists};

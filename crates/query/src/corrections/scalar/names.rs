@@ -1,5 +1,5 @@
-//! Keeps corrections out of the names of result columns. For the `FILTER` and `ORDER BY` of a call, the engine does not ask functions how
-//! they want to be named.
+//! Keeps corrections out of the names of result columns, and out of errors. For errors, and the `FILTER` and `ORDER BY` of a call, the
+//! engine does not ask functions how they want to be named.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -10,6 +10,21 @@ use datafusion::{
 };
 
 use super::{arithmetic, decimals, kernel::Kernel};
+
+/// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
+const ADDED_CALLS: [(&str, &str); 11] = [
+    ("rounded_quotient", " /"),
+    ("rounded_product", " *"),
+    ("checked_arithmetic", " …"),
+    ("as_written", ","),
+    ("canonical", ","),
+    ("digits", ","),
+    ("opaque", ","),
+    ("printable", ","),
+    ("translate_pattern", ","),
+    ("whole", ","),
+    ("widen", ","),
+];
 
 /// Renames the columns of a plan that is not analyzed yet, if they show a correction.
 pub(crate) fn with_written_names(plan: LogicalPlan) -> EngineResult<LogicalPlan> {
@@ -40,6 +55,45 @@ pub(crate) fn with_written_names(plan: LogicalPlan) -> EngineResult<LogicalPlan>
         Expr::from((table, field)).alias_qualified(table.cloned(), name)
     });
     Projection::try_new(columns.collect(), Arc::new(plan)).map(LogicalPlan::Projection)
+}
+
+/// An error message with `a / b` in place of `rounded_quotient(a, b)`, and likewise for the other functions.
+pub(in crate::corrections) fn without_added_calls(message: &str) -> String {
+    let mut text = String::new();
+    // For each open bracket of such a call, its operator and where its current argument starts.
+    let mut open: Vec<Option<(&str, usize)>> = Vec::new();
+    for character in message.replace("checked_negate(", "-(").chars() {
+        match (character, open.last().copied().flatten()) {
+            ('(' | '[', _) => {
+                let start = text.trim_end_matches(|last: char| last.is_alphanumeric() || last == '_').len();
+                let call =
+                    ADDED_CALLS.iter().find(|(name, _)| character == '(' && text.get(start..) == Some(*name));
+                open.push(call.map(|(_, operator)| (*operator, start)));
+                match call {
+                    Some(_) => text.truncate(start),
+                    None => text.push(character),
+                }
+            }
+            (',' | ')', Some((operator, start))) => {
+                open.pop();
+                if text.get(start..).is_some_and(|argument| argument.contains(' ')) {
+                    text.insert(start, '(');
+                    text.push(')');
+                }
+                if character == ',' {
+                    text.push_str(operator);
+                    // A space follows the comma.
+                    open.push(Some((operator, text.len() + 1)));
+                }
+            }
+            (')' | ']', None) => {
+                open.pop();
+                text.push(character);
+            }
+            _ => text.push(character),
+        }
+    }
+    text
 }
 
 /// The filter and the sort keys of an aggregate or a window function.

@@ -15,11 +15,12 @@ use arrow::{
     },
 };
 use datafusion::{
-    common::{DFSchema, ScalarValue, exec_datafusion_err, tree_node::Transformed},
+    common::{Column, DFSchema, ScalarValue, exec_datafusion_err, tree_node::Transformed},
     error::Result as EngineResult,
     logical_expr::{
-        BinaryExpr, ColumnarValue, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, Projection,
-        ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Subquery, expr_rewriter::NamePreserver,
+        Aggregate, BinaryExpr, ColumnarValue, Distinct, Expr, ExprSchemable, LogicalPlan, Operator,
+        Projection, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Subquery,
+        expr_rewriter::NamePreserver,
     },
     optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule},
 };
@@ -30,6 +31,7 @@ use super::{
     replace,
     times::per_second,
 };
+use crate::corrections::relational::correlated_columns;
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 const SECOND_NS: i64 = 1_000_000_000;
@@ -133,6 +135,9 @@ pub(super) fn in_operator(mut plan: LogicalPlan, schema: &DFSchema) -> EngineRes
             Canonical::Key.apply(join.on.iter_mut().map(|(left, _)| left), join.left.schema())?;
             Canonical::Key.apply(join.on.iter_mut().map(|(_, right)| right), join.right.schema())?;
         }
+        // These wait for `LateKeys`.
+        LogicalPlan::Aggregate(Aggregate { input, .. }) | LogicalPlan::Distinct(Distinct::All(input))
+            if returns_correlated(input)? => {}
         LogicalPlan::Aggregate(groups) => {
             groups.group_expr = Canonical::Value.named(std::mem::take(&mut groups.group_expr), schema)?;
         }
@@ -177,7 +182,26 @@ impl OptimizerRule for LateKeys {
 
 fn with_subquery(value: &mut Expr, rows: &mut Subquery, schema: &DFSchema) -> EngineResult<()> {
     Canonical::Key.apply([value], schema)?;
+    if returns_correlated(&rows.subquery)? {
+        let columns = rows.subquery.schema().iter().map(|column| Expr::from(column).alias("#value"));
+        let renamed = Projection::try_new(columns.collect(), rows.subquery.clone())?;
+        rows.subquery = Arc::new(LogicalPlan::Projection(renamed));
+    }
     Canonical::Key.project(&mut rows.subquery)
+}
+
+/// Whether rows have a column that would be made canonical, and is compared with the outer query. The engine adds such a column to all
+/// lists and groups, so no other value can have its name.
+fn returns_correlated(rows: &LogicalPlan) -> EngineResult<bool> {
+    let is_returned = |compared: &Column| {
+        let is_in_scope = rows.inputs().iter().any(|input| input.schema().has_column(compared));
+        rows.schema().iter().any(|(table, field)| {
+            // An alias in between changes its table.
+            let is_same_table = !is_in_scope || table == compared.relation.as_ref();
+            *field.name() == compared.name && is_same_table && is_ambiguous(field.data_type())
+        })
+    };
+    Ok(correlated_columns(rows)?.iter().any(is_returned))
 }
 
 /// Whether equal values of a type can have different representations.

@@ -122,7 +122,10 @@ impl ScalarUDFImpl for Overloaded {
         }
         let fields: Vec<FieldRef> =
             arguments.iter().map(|given| Field::new("", given.clone(), true).into()).collect();
-        Ok(types_of(&fields_with_udf(&fields, self.chosen(arguments))?))
+        match fields_with_udf(&fields, self.chosen(arguments)) {
+            Err(_) if self.name() == IFNULL => plan_err!("`ifnull` and `nvl` take two values of one type"),
+            coerced => Ok(types_of(&coerced?)),
+        }
     }
 
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {

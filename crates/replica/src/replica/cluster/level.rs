@@ -12,6 +12,7 @@ use lineate_state::{
     command::Command,
     level::{Level, RaiseLevel},
 };
+use lineate_types::program_version;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -27,8 +28,6 @@ const PAUSE: Duration = Duration::from_secs(2);
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two attempts of such a request.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The release of this node.
-const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 impl Replica {
     /// The level of the store, and the greatest one that this node supports.
@@ -68,7 +67,7 @@ impl Replica {
             }
             let (outdated, silent) = self.nodes_without(needed).await;
             let remedy = if !outdated.is_empty() {
-                format!("upgrade {} to release {RELEASE} first", outdated.join(", "))
+                format!("upgrade {} to release {} first", outdated.join(", "), program_version::get())
             } else if since.elapsed() < LEVEL_TIMEOUT {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
@@ -122,7 +121,7 @@ impl Replica {
             };
             nodes.insert(node.0, supports);
         }
-        let Some(raise) = RaiseLevel::above(level, RELEASE, nodes) else { return Ok(()) };
+        let Some(raise) = RaiseLevel::above(level, program_version::get(), nodes) else { return Ok(()) };
         tracing::info!(level = raise.level.0, "all nodes support a greater level of the store; using it");
         self.commands.propose_in(term, &system(), Command::RaiseLevel(raise)).await
     }

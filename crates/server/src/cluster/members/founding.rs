@@ -10,7 +10,7 @@ use lineate_proto::peer::{Founding as FoundingMessage, IdentifyRequest, Identity
 use lineate_service::{Error, Result};
 use lineate_state::level::Level;
 use lineate_storage::{Founding, Member};
-use lineate_types::PeerId;
+use lineate_types::{PeerId, program_version};
 use tokio::time::timeout;
 use tonic::{Request, Status};
 use uuid::Uuid;
@@ -74,7 +74,7 @@ impl Network {
         Identity {
             peer: member.peer.to_string(),
             cluster: member.cluster.as_ref().map(message),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: program_version::get().to_owned(),
             supported_level: view.as_ref().map_or(supported, |view| view.supported_level).0,
             members: view.iter().flat_map(|view| &view.members).map(PeerId::to_string).collect(),
             has_leader: view.is_some_and(|view| view.has_leader),

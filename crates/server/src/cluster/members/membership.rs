@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, time::Duration};
 use lineate_node::{Node, peers::Members};
 use lineate_service::{Error, Result, admin::members, network::Vote};
 use lineate_storage::Member;
-use lineate_types::PeerId;
+use lineate_types::{PeerId, program_version};
 use tokio::time::{Instant, sleep};
 
 use super::founding::Joining;
@@ -58,7 +58,7 @@ impl Network {
                 return Err(Error::Invalid(format!(
                     "node {wanted} runs lineate {}; install {} on it first, as on the node that leads",
                     identity.version,
-                    env!("CARGO_PKG_VERSION")
+                    program_version::get()
                 )));
             }
             self.make_member(wanted, &founding, Joining::Later).await?;

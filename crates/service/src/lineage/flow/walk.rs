@@ -6,10 +6,11 @@ use lineate_ledger::{
     graph::{self, At, Direction, WalkOptions, Walker},
     record::{Kind, Role},
 };
+use lineate_node::impact::Dependencies;
 use lineate_types::{Hash, Name, limits};
 
 use super::FlowOptions;
-use crate::{App, Result, lineage::in_slices};
+use crate::{App, Result, lineage::fill_page};
 
 /// The most records that are visited in each direction.
 const VISITED: usize = 5 * limits::TRACE_NODES;
@@ -85,6 +86,7 @@ impl<'a> Walked<'a> {
 
     fn walk(&mut self, starts: impl IntoIterator<Item = Hash>, direction: Direction) -> Result<()> {
         let (options, mut visited) = (WalkOptions { direction, at: self.at, ..WalkOptions::default() }, 0);
+        let mut dependencies = Dependencies::at(self.size);
         for start in starts {
             let mut walker = Walker::begin(self.app.node().meta().read().ledger().graph(), start, &options)?;
             loop {
@@ -92,7 +94,7 @@ impl<'a> Walked<'a> {
                     self.is_cut = true;
                     return Ok(());
                 }
-                in_slices(self.app, |graph, most| Ok(walker.advance(graph, most)))?;
+                fill_page(self.app, &mut dependencies, &mut walker);
                 let page = walker.page();
                 visited += page.nodes.len().max(page.edges.len());
                 let is_complete = page.is_complete();

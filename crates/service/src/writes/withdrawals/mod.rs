@@ -167,7 +167,10 @@ async fn wanted_rows(app: &App, request: &v1::WithdrawRequest, now: TimestampUs)
         let named = load_named(app, node).await?;
         return Ok(WithdrawnRows::Load(app.node().meta().read().load_or_copy(named)));
     };
-    let views = histories(app, view)?.iter().map(|view| view.id).collect();
+    let views: Vec<_> = histories(app, view)?.iter().map(|view| view.id).collect();
+    if !plan {
+        catalog::results::check_withdrawal(app, &views)?;
+    }
     let corrections = app.node().time().clock_corrections();
     let missing = |what: &str| {
         Error::Invalid(format!("say {what} when the rows were pushed: `--{what}`, or `{what}` in a request"))

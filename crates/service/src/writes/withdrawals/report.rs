@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_intake::{Notice, NoticeKind};
+use lineate_ledger::record::Kind;
+use lineate_node::impact::{self, Doubt, Impact, Origin};
 use lineate_proto::v1::{
     WithdrawalReport,
     withdrawal_report::{ComputedLoad, Model},
@@ -15,31 +17,41 @@ use lineate_state::{
 };
 use lineate_types::{Hash, HistoryId, Name, ViewDefinition};
 
-use crate::{App, Result, lineage::withdrawn, messages};
+use crate::{App, Result, messages};
 
 /// The most entries of each list.
 const LISTED: usize = 1_000;
+/// The most records that a notice names.
+const NAMED: usize = 20;
 
 /// Returns the report, without the number of rows. Blocks.
 ///
 /// # Errors
 /// A record is damaged.
 pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport> {
-    let reached = withdrawn::reached_by(app, withdrawal)?;
+    let own: BTreeSet<Hash> =
+        app.node().meta().read().records_withdrawn_by(withdrawal)?.into_iter().collect();
+    let impact = impact::downstream(app.node().meta(), Origin::Withdrawn(withdrawal));
     let views = newest_views(&app.node().meta().read(), withdrawal);
     let mut notices: Vec<Notice> = views.iter().filter_map(|view| removed_rows(app, view)).collect();
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
-    let is_kept = |record: &Hash| reached.contains(record) && meta.ledger().removed_at(record).is_none();
+    let is_kept = |record: &Hash| {
+        impact.may_affect(record) && !own.contains(record) && meta.ledger().removed_at(record).is_none()
+    };
     let loads = meta.loads().filter(|(_, load)| is_kept(&load.record) && meta.withdrawn_at(load).is_none());
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
     notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
-    let histories =
-        withdrawal.spans.keys().copied().chain(loads.iter().map(|(_, load)| load.history)).collect();
+    let made = meta.models().map(|model| model.record).chain(meta.datasets().map(|dataset| dataset.record));
+    notices.extend(doubts(
+        &meta,
+        &impact,
+        made.filter(is_kept).chain(loads.iter().map(|(_, load)| load.record)),
+    ));
     let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
     let models = meta.models().filter(|model| is_kept(&model.record)).map(|model| Model {
         model: title(&model.record),
@@ -48,13 +60,13 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
     let (repetitions, mut left_out) = (repetitions(&meta), 0);
     Ok(WithdrawalReport {
-        title: withdrawn::title(&meta, &withdrawal.rows),
+        title: impact::title_of_rows(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
         until_us: match withdrawal.rows {
             WithdrawnRows::Pushed { last, .. } => Some(time_us(last)),
             WithdrawnRows::Load(_) => None,
         },
-        services: listed(services(&meta, &histories), &mut left_out),
+        services: listed(services(&meta, &impact), &mut left_out),
         datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
         models: listed(models, &mut left_out),
         computed: listed(
@@ -84,15 +96,31 @@ fn newest_views(meta: &Meta, withdrawal: &Withdrawal) -> Vec<ViewDefinition> {
     withdrawal.spans.keys().filter_map(versions).collect()
 }
 
-/// The versions of services that read some histories.
-fn services(meta: &Meta, histories: &BTreeSet<HistoryId>) -> impl Iterator<Item = String> {
-    let catalog = meta.catalog();
-    let is_read =
-        move |view| catalog.view_by_id(view).is_some_and(|view| histories.contains(&view.recorded_history()));
-    let reading = catalog
-        .live_services()
-        .filter(move |service| service.features.iter().any(|feature| is_read(feature.view)));
-    reading.map(|service| format!("service:{}/{}@v{}", service.project, service.name, service.version))
+/// The live versions of services that answer with the rows, or with what was computed from them.
+fn services(meta: &Meta, impact: &Impact) -> impl Iterator<Item = String> {
+    let reached: BTreeSet<String> =
+        impact.of_kind(Kind::Service).iter().map(|one| one.node.title()).collect();
+    let live = meta.catalog().live_services().map(|service| format!("service:{}/{service}", service.project));
+    live.filter(move |title| reached.contains(title) || impact.incomplete().is_some())
+}
+
+/// Says which of the listed records are only possibly affected, once for each reason.
+fn doubts(meta: &Meta, impact: &Impact, records: impl Iterator<Item = Hash>) -> Vec<Notice> {
+    let mut titles: BTreeMap<Doubt, Vec<String>> = BTreeMap::new();
+    for record in records {
+        if let Some(doubt) = impact.verdict(&record).doubt() {
+            titles
+                .entry(doubt)
+                .or_default()
+                .extend(meta.ledger().graph().node(record).map(|node| node.title()));
+        }
+    }
+    let message = |(doubt, mut titles): (Doubt, Vec<String>)| {
+        let others = titles.split_off(titles.len().min(NAMED)).len();
+        titles.extend((others > 0).then(|| format!("and {others} more")));
+        notice(NoticeKind::Unknown, format!("only possibly affected, because {doubt}: {}", titles.join(", ")))
+    };
+    titles.into_iter().map(message).collect()
 }
 
 /// `None` if its view was removed, or has held rows: these are withdrawn with the load of their view.

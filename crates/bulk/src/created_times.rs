@@ -1,0 +1,94 @@
+//! The created times of rows that a fill or a release copies (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
+//!
+//! A row does not say whether its created time was stated or derived. One that fits the delay of its version counts as derived.
+
+use std::{iter, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, AsArray, TimestampMicrosecondArray},
+    datatypes::TimestampMicrosecondType,
+};
+use lineate_intake::{Calendar, CreatedTimeRule};
+use lineate_state::{catalog::watches::holds_rows_of, level::Level, meta::Meta};
+use lineate_types::{Revision, TimestampUs, ViewDefinition};
+
+/// Translates created times into those of the version that gets the copies.
+pub struct CreatedTimes {
+    /// The rules by which the originals can have got theirs.
+    before: Vec<CreatedTimeRule>,
+    now: Option<CreatedTimeRule>,
+}
+
+impl CreatedTimes {
+    /// For the rows of `from`, which can be a view with held rows.
+    pub fn between(meta: &Meta, from: &ViewDefinition, to: &ViewDefinition) -> Self {
+        // The zone can change within a history, and a view with held rows has none.
+        let name = holds_rows_of(from).unwrap_or(from.name.as_str());
+        Self::of_versions(meta, to, |view| {
+            view.name.as_str() == name && view.known_after() == from.known_after()
+        })
+    }
+
+    /// For rows that can have been written to any version of the view.
+    pub(crate) fn of_any_version(meta: &Meta, to: &ViewDefinition) -> Self {
+        Self::of_versions(meta, to, |view| view.name == to.name)
+    }
+
+    fn of_versions(meta: &Meta, to: &ViewDefinition, is_source: impl Fn(&ViewDefinition) -> bool) -> Self {
+        let mut sources: Vec<&ViewDefinition> = meta
+            .catalog()
+            .every_view()
+            .filter(|view| view.project == to.project && is_source(view))
+            .collect();
+        sources.dedup_by(|one, other| one.known_after() == other.known_after() && one.files == other.files);
+        Self {
+            before: sources.into_iter().filter_map(|view| CreatedTimeRule::of(view, Calendar::Utc)).collect(),
+            now: CreatedTimeRule::of(to, calendar_of(meta, to)),
+        }
+    }
+
+    /// The created time of the copy of a row. One that was derived is derived again.
+    pub fn of_row(&self, event_time: TimestampUs, created_time: Option<TimestampUs>) -> Option<TimestampUs> {
+        let Some(now) = self.now else { return created_time };
+        let is_stated = |time: &TimestampUs| {
+            !self.before.iter().any(|rule| rule.in_each_calendar(event_time).contains(time))
+        };
+        created_time.filter(is_stated).or_else(|| Some(now.created_time(event_time)))
+    }
+
+    /// Like [`Self::of_row`], for whole columns.
+    pub fn of_rows(&self, event_times: &ArrayRef, created_times: Option<&ArrayRef>) -> ArrayRef {
+        let events = event_times.as_primitive::<TimestampMicrosecondType>().iter();
+        let created = created_times.map(|created| created.as_primitive::<TimestampMicrosecondType>());
+        let created = created.into_iter().flatten().chain(iter::repeat(None));
+        let of_row = |(event, created): (Option<i64>, Option<i64>)| {
+            Some(self.of_row(TimestampUs(event?), created.map(TimestampUs))?.0)
+        };
+        Arc::new(events.zip(created).map(of_row).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+    }
+
+    /// What a created time of the receiving version is compared by. Those that were derived in different calendars are equal.
+    pub fn comparable(
+        &self,
+        event_time: TimestampUs,
+        created_time: Option<TimestampUs>,
+    ) -> Option<TimestampUs> {
+        match self.now.map(|now| now.in_each_calendar(event_time)) {
+            Some([utc, local]) if created_time == Some(local) => Some(utc),
+            _ => created_time,
+        }
+    }
+}
+
+/// The calendar in which new rows of a version get their created times. It depends on how the other rows of its history got theirs.
+pub fn calendar_of(meta: &Meta, view: &ViewDefinition) -> Calendar {
+    if view.known_after().is_none() || meta.level() < Level::REVISIONS {
+        return Calendar::Utc;
+    }
+    let may_have_used_utc = |version: &ViewDefinition| {
+        version.revision == Revision::FIRST
+            || version.files.as_ref().is_none_or(|files| files.time_zone.is_none())
+    };
+    let mut versions = meta.catalog().every_view().filter(|version| version.history == view.history);
+    if versions.any(may_have_used_utc) { Calendar::LocalOrLater } else { Calendar::Local }
+}

@@ -1,0 +1,40 @@
+//! Rust programs that were written against released levels keep compiling and working. If one breaks, change the library.
+
+// Later lints and styles must not ask for edits.
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_6;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_7;
+
+use lineate_server::Release;
+use lineate_types::Hash;
+
+/// The level, the source and its hash.
+const PROGRAMS: [(u32, &str, &str); 2] = [
+    (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
+    (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_6_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_6::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_7_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_7::main(directory.path())).await.expect("works");
+}
+
+#[test]
+fn each_level_has_a_program_that_was_not_edited() {
+    let levels: Vec<u32> = (6..=Release::THIS.supported.0).collect();
+    assert_eq!(levels, PROGRAMS.map(|(level, ..)| level), "add a program that uses what the level brings");
+    for (level, source, hash) in PROGRAMS {
+        let found = Hash::of(source.replace("\r\n", "\n").as_bytes()).to_hex();
+        assert_eq!(found, hash, "restore level_{level}.rs, and change the library instead");
+    }
+}

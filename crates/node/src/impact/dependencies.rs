@@ -1,0 +1,427 @@
+//! The edges of a record: those in the ledger, and those that follow from the catalog and from the order of records.
+
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use lineate_ledger::{
+    Record,
+    graph::{Direction, Relation, Walker},
+    record::{Kind, Role},
+};
+use lineate_state::{
+    LoadId,
+    catalog::watches::holds_rows_of,
+    meta::{LoadState, Meta},
+};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
+
+/// How a record depends on another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dependency {
+    /// A load or seal was written to a view.
+    WrittenTo,
+    /// A view answers with the rows of a load or seal.
+    Stores,
+    /// Two versions of a view have one history.
+    SharesRows,
+    /// A view has windows over another one, by any key, or is derived from it.
+    Computed,
+    /// A view was filled from another one.
+    Filled,
+    /// A view gets its held rows when they are released.
+    Held,
+    /// A service reads a view: for its features, its keys or its on-demand features.
+    Serves,
+    /// A training set was made with a service.
+    Joined,
+    /// A collection has a load, a seal or another collection.
+    Member,
+    /// A training set, refresh, fill or release has read a load, a seal or a collection.
+    ReadRows,
+    /// A run or a link names a view or service as an input.
+    Names,
+    /// Such a run names no rows, and could read a load or seal.
+    CouldRead,
+    /// A run or a recorded query has any other input.
+    Input,
+    /// An event continues a run.
+    Continues,
+    /// A run has made a record.
+    Output,
+    /// A model was registered before its run reported any input.
+    LaterInput,
+    /// A record was made from a file, or a link says what it was made from.
+    MadeFrom,
+}
+
+/// A dependency, and the record at its other end.
+pub(super) type Edge = (Dependency, Hash);
+
+/// Lists edges within a prefix of the ledger, and caches what many records share.
+#[derive(Debug, Default)]
+pub struct Dependencies {
+    size: u64,
+    views: OnceCell<ViewIndex>,
+    /// Pairs of a source and the view that was filled from it.
+    fills: OnceCell<BTreeSet<(ViewId, ViewId)>>,
+    readers: BTreeMap<HistoryId, Vec<Reader>>,
+    /// For each run, the records that depend on one of its events without naming it.
+    of_runs: BTreeMap<Hash, Vec<(Hash, Edge)>>,
+}
+
+#[derive(Debug, Default)]
+struct ViewIndex {
+    by_record: BTreeMap<Hash, ViewId>,
+    /// The versions with a history, and the windows over them.
+    by_history: BTreeMap<HistoryId, Vec<Hash>>,
+}
+
+/// A record that names a view but no rows, with the commit times between which it can have read.
+#[derive(Debug)]
+struct Reader {
+    record: Hash,
+    first: TimestampUs,
+    last: TimestampUs,
+}
+
+impl Reader {
+    fn could_read(&self, visible: &Range<TimestampUs>) -> bool {
+        visible.start < self.last && self.first < visible.end
+    }
+}
+
+impl Dependencies {
+    /// For the first `size` entries of the ledger.
+    pub fn at(size: u64) -> Self {
+        Self { size, ..Self::default() }
+    }
+
+    /// Advances a trace like [`Walker::advance`], but also along the dependencies that no record states.
+    pub fn advance(&mut self, meta: &Meta, walker: &mut Walker, most: usize) -> bool {
+        walker.advance_with(meta.ledger().graph(), most, &mut |id, kind, direction| {
+            self.inferred(meta, id, kind, direction).into_iter().map(|(_, far)| far).collect()
+        })
+    }
+
+    /// All edges of a record in one direction.
+    pub(super) fn of(&mut self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
+        let mut edges = self.recorded(meta, id, kind, direction);
+        edges.extend(self.inferred(meta, id, kind, direction));
+        let stored = match (kind, direction) {
+            (Kind::Load | Kind::Seal, Direction::Down) => {
+                self.related(meta, id, Direction::Up, Role::SpecializationOf)
+            }
+            (Kind::View, Direction::Up) => self.related(meta, id, Direction::Down, Role::SpecializationOf),
+            _ => Vec::new(),
+        };
+        edges.extend(stored.into_iter().map(|far| (Dependency::Stores, far)));
+        if let Some(view) = self.view(meta, id) {
+            edges.extend(self.between_views(meta, view, direction));
+        }
+        edges
+    }
+
+    /// The definition of the view version with this record.
+    pub(super) fn view<'m>(&self, meta: &'m Meta, record: Hash) -> Option<&'m ViewDefinition> {
+        meta.catalog().view_by_id(*self.index(meta).by_record.get(&record)?)
+    }
+
+    /// The view versions that answer with the rows of a history.
+    pub(super) fn views_of(&self, meta: &Meta, history: HistoryId) -> Vec<Hash> {
+        self.index(meta).by_history.get(&history).cloned().unwrap_or_default()
+    }
+
+    /// The loads and seals of a history.
+    pub(super) fn rows_of(&self, meta: &Meta, history: HistoryId) -> Vec<Hash> {
+        let views = self.views_of(meta, history).into_iter();
+        views.flat_map(|view| self.related(meta, view, Direction::Down, Role::SpecializationOf)).collect()
+    }
+
+    /// The records that name a view with this history, or a service that reads it.
+    pub(super) fn naming(&self, meta: &Meta, history: HistoryId) -> BTreeSet<Hash> {
+        let views = self.views_of(meta, history).into_iter();
+        let mut edges: Vec<Edge> =
+            views.flat_map(|view| self.recorded(meta, view, Kind::View, Direction::Down)).collect();
+        for service in ends(&edges, Dependency::Serves) {
+            edges.extend(self.recorded(meta, service, Kind::Service, Direction::Down));
+        }
+        ends(&edges, Dependency::Names)
+    }
+
+    /// Those of them that name no rows, and could read between these commit times.
+    pub(super) fn could_read(
+        &mut self,
+        meta: &Meta,
+        history: HistoryId,
+        visible: &Range<TimestampUs>,
+    ) -> Vec<Hash> {
+        self.readers(meta, history)
+            .iter()
+            .filter(|one| one.could_read(visible))
+            .map(|one| one.record)
+            .collect()
+    }
+
+    /// The commit time from which a record can have read its inputs: for an event, that of its run.
+    pub(super) fn began(&self, meta: &Meta, id: Hash) -> TimestampUs {
+        let entry = meta.ledger().entry(&self.run_of(meta, id)).filter(|entry| entry.kind != Kind::View);
+        entry.map_or(TimestampUs::MIN, |entry| entry.commit_time)
+    }
+
+    fn index(&self, meta: &Meta) -> &ViewIndex {
+        self.views.get_or_init(|| {
+            let mut index = ViewIndex::default();
+            for view in meta.catalog().every_view() {
+                let Some(record) = meta.view_record(view.id) else { continue };
+                index.by_record.insert(record, view.id);
+                index.by_history.entry(view.recorded_history()).or_default().push(record);
+            }
+            index
+        })
+    }
+
+    /// The other ends of the edges with a role, without those that were added later.
+    fn related(&self, meta: &Meta, id: Hash, direction: Direction, role: Role) -> Vec<Hash> {
+        let relations = meta.ledger().graph().relations(id, direction, self.size);
+        relations.filter(|one| one.role == role && !one.is_learned).map(|one| one.far).collect()
+    }
+
+    fn recorded(&self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
+        let edge = |relation: Relation| {
+            let dependency = match direction {
+                Direction::Up => classify(&relation, kind, relation.kind),
+                Direction::Down => classify(&relation, relation.kind, kind),
+            };
+            Some((dependency?, relation.far))
+        };
+        let mut edges: Vec<Edge> =
+            meta.ledger().graph().relations(id, direction, self.size).filter_map(edge).collect();
+        // The store repeats the inputs of a computed view as links.
+        let computed = ends(&edges, Dependency::Computed);
+        edges.retain(|(dependency, far)| *dependency != Dependency::Names || !computed.contains(far));
+        edges
+    }
+
+    fn between_views(&self, meta: &Meta, view: &ViewDefinition, direction: Direction) -> Vec<Edge> {
+        let versions = self.views_of(meta, view.history).into_iter().filter_map(|id| self.view(meta, id));
+        let versions = versions.filter(|other| other.history == view.history && other.id != view.id);
+        let mut edges: Vec<_> = versions.map(|other| (Dependency::SharesRows, other.id)).collect();
+        // Upstream, the loads of fills and releases lead to the same views.
+        if direction == Direction::Down {
+            let fills = self.fills.get_or_init(|| {
+                meta.loads().filter_map(|(_, load)| Some((load.filled_from?.view, load.view))).collect()
+            });
+            edges.extend(
+                fills.iter().filter(|(from, _)| *from == view.id).map(|(_, to)| (Dependency::Filled, *to)),
+            );
+            if let Some(name) = holds_rows_of(view).and_then(|name| Name::new(name).ok()) {
+                let receivers = meta.catalog().view_versions(&view.project, &name);
+                edges.extend(receivers.iter().map(|other| (Dependency::Held, other.id)));
+            }
+        }
+        edges.into_iter().filter_map(|(dependency, id)| Some((dependency, meta.view_record(id)?))).collect()
+    }
+
+    /// The edges that follow from what a run reported, and when.
+    fn inferred(&mut self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
+        match (direction, kind) {
+            (Direction::Down, Kind::Load | Kind::Seal) => {
+                // Without readers, the record of a seal need not be read.
+                let history =
+                    self.history_of(meta, id).filter(|history| !self.readers(meta, *history).is_empty());
+                let readers = history.map(|history| self.could_read(meta, history, &visible(meta, id)));
+                readers.into_iter().flatten().map(|reader| (Dependency::CouldRead, reader)).collect()
+            }
+            (Direction::Down, Kind::RunEvent) => {
+                let run = self.run_of(meta, id);
+                let own = self.of_run(meta, run).iter().filter(|(_, (_, event))| *event == id);
+                own.map(|(user, (dependency, _))| (*dependency, *user)).collect()
+            }
+            (Direction::Down, _) => Vec::new(),
+            (Direction::Up, _) => self.inferred_inputs(meta, id, kind),
+        }
+    }
+
+    fn inferred_inputs(&mut self, meta: &Meta, id: Hash, kind: Kind) -> Vec<Edge> {
+        let (mut edges, mut has_definition) = (Vec::new(), false);
+        for input in meta.ledger().graph().relations(id, Direction::Up, self.size) {
+            let is_named = input.is_learned || input.role == Role::Used;
+            has_definition |= is_named && matches!(input.kind, Kind::View | Kind::Service);
+            if (is_named && input.kind == Kind::Run) || kind == Kind::Model {
+                let run = self.run_of(meta, input.far);
+                edges.extend(
+                    self.of_run(meta, run).iter().filter(|(user, _)| *user == id).map(|(_, edge)| *edge),
+                );
+            }
+        }
+        if !has_definition {
+            return edges;
+        }
+        let named = ends(&self.recorded(meta, id, kind, Direction::Up), Dependency::Names);
+        let served =
+            named.iter().flat_map(|service| self.related(meta, *service, Direction::Up, Role::HadMember));
+        let views = served.chain(named.iter().copied()).filter_map(|view| self.view(meta, view));
+        for history in views.map(ViewDefinition::recorded_history).collect::<BTreeSet<_>>() {
+            let Some(reader) = self.reader(meta, id, history) else { continue };
+            let rows = self
+                .rows_of(meta, history)
+                .into_iter()
+                .filter(|rows| reader.could_read(&visible(meta, *rows)));
+            edges.extend(rows.map(|rows| (Dependency::CouldRead, rows)));
+        }
+        edges
+    }
+
+    /// The history of a load, a seal or a collection.
+    fn history_of(&self, meta: &Meta, rows: Hash) -> Option<HistoryId> {
+        // The first edge of a collection leads to a member, and that of a load or seal to its view.
+        let first = |id: Hash| meta.ledger().graph().relations(id, Direction::Up, self.size).next();
+        let next = |one: &Relation| is_rows(one.kind).then(|| first(one.far)).flatten();
+        Some(self.view(meta, std::iter::successors(first(rows), next).last()?.far)?.history)
+    }
+
+    fn readers(&mut self, meta: &Meta, history: HistoryId) -> &[Reader] {
+        if !self.readers.contains_key(&history) {
+            let readers = self
+                .naming(meta, history)
+                .into_iter()
+                .filter_map(|id| self.reader(meta, id, history))
+                .collect();
+            self.readers.insert(history, readers);
+        }
+        self.readers.get(&history).map_or(&[], Vec::as_slice)
+    }
+
+    /// `None` if the record says which rows of the history it has read, as a query does.
+    fn reader(&self, meta: &Meta, record: Hash, history: HistoryId) -> Option<Reader> {
+        let (graph, entry) = (meta.ledger().graph(), meta.ledger().entry(&record)?);
+        let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
+        if rows.any(|input| self.history_of(meta, input.far) == Some(history)) {
+            return None;
+        }
+        // A run can name its inputs first, and read them at any time before its last output.
+        let steps = self.with_events(meta, self.run_of(meta, record)).into_iter();
+        let users = steps.flat_map(|step| graph.relations(step, Direction::Down, self.size));
+        let outputs =
+            users.filter(|user| user.is_learned || matches!(user.role, Role::WasGeneratedBy | Role::Used));
+        let times =
+            outputs.filter_map(|output| meta.ledger().entry(&output.far)).map(|made| made.commit_time);
+        let last = match entry.kind {
+            Kind::Run | Kind::RunEvent => times.fold(entry.commit_time, Ord::max),
+            Kind::View => TimestampUs::MAX,
+            _ => entry.commit_time,
+        };
+        Some(Reader { record, first: self.began(meta, record), last })
+    }
+
+    /// The run of an event, and any other record as it is.
+    fn run_of(&self, meta: &Meta, id: Hash) -> Hash {
+        let first = meta.ledger().graph().relations(id, Direction::Up, self.size).next();
+        first.filter(|one| one.role == Role::About && one.kind == Kind::Run).map_or(id, |run| run.far)
+    }
+
+    /// A run and its events, oldest first.
+    fn with_events(&self, meta: &Meta, run: Hash) -> Vec<Hash> {
+        let events = meta.ledger().graph().relations(run, Direction::Down, self.size).filter(is_event);
+        [run].into_iter().chain(events.map(|event| event.far)).collect()
+    }
+
+    fn of_run(&mut self, meta: &Meta, run: Hash) -> &[(Hash, Edge)] {
+        if !self.of_runs.contains_key(&run) {
+            let users = self.users_of_events(meta, run);
+            self.of_runs.insert(run, users);
+        }
+        self.of_runs.get(&run).map_or(&[], Vec::as_slice)
+    }
+
+    fn users_of_events(&self, meta: &Meta, run: Hash) -> Vec<(Hash, Edge)> {
+        let (graph, mut users, mut last_event) = (meta.ledger().graph(), Vec::new(), None);
+        // A record that names a run means all that the run had reported by then. Links come last.
+        for user in graph.relations(run, Direction::Down, self.size) {
+            if is_event(&user) {
+                last_event = Some(user.far);
+            } else if user.is_learned || user.role == Role::Used {
+                users.extend(last_event.map(|event| (user.far, (Dependency::MadeFrom, event))));
+            }
+        }
+        let Some(last_event) = last_event else { return users };
+        let steps = self.with_events(meta, run);
+        let has_input =
+            |step: &Hash| graph.relations(*step, Direction::Up, self.size).any(|one| one.role == Role::Used);
+        for step in steps.iter().take(steps.iter().position(has_input).unwrap_or(0)) {
+            let models =
+                graph.relations(*step, Direction::Down, self.size).filter(|made| made.kind == Kind::Model);
+            users.extend(models.map(|model| (model.far, (Dependency::LaterInput, last_event))));
+        }
+        users
+    }
+}
+
+/// The load with this record.
+pub(super) fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
+    let name = meta.ledger().graph().node(record).filter(|node| node.kind == Some(Kind::Load))?.name?;
+    let id = LoadId(name.as_str().strip_prefix('l')?.parse().ok()?);
+    Some((id, meta.load(id)?))
+}
+
+/// The commit time up to which a refresh or a fill has read.
+pub(super) fn read_up_to(meta: &Meta, id: LoadId, load: &LoadState) -> TimestampUs {
+    let refreshed = meta.refresh_change(id).map(|(position, _)| position.up_to);
+    refreshed.or(load.filled_from.map(|from| from.up_to)).unwrap_or(load.commit_time)
+}
+
+/// What an edge of the ledger means. `None` if no data flows along it.
+fn classify(relation: &Relation, later: Kind, earlier: Kind) -> Option<Dependency> {
+    let is_definition = matches!(earlier, Kind::View | Kind::Service);
+    Some(match relation.role {
+        _ if relation.is_learned && is_definition => Dependency::Names,
+        Role::Generated if relation.is_learned => Dependency::Output,
+        _ if relation.is_learned => Dependency::MadeFrom,
+        Role::Used if is_definition => Dependency::Names,
+        Role::Used => Dependency::Input,
+        Role::WasGeneratedBy => Dependency::Output,
+        Role::WasDerivedFrom if is_definition => Dependency::Computed,
+        Role::WasDerivedFrom if is_rows(earlier) => Dependency::ReadRows,
+        Role::WasDerivedFrom => Dependency::MadeFrom,
+        Role::HadMember if is_definition => Dependency::Serves,
+        Role::HadMember => Dependency::Member,
+        Role::HadPlan if earlier == Kind::Service => Dependency::Joined,
+        Role::SpecializationOf => Dependency::WrittenTo,
+        Role::About | Role::WasRevisionOf if later == Kind::RunEvent => Dependency::Continues,
+        // The views of a training set are reached through its service, and a reported output by the edge that is learned from it.
+        Role::HadPlan
+        | Role::Generated
+        | Role::About
+        | Role::WasRevisionOf
+        | Role::PartOf
+        | Role::Invalidated
+        | Role::WasAttributedTo
+        | Role::WasAssociatedWith => return None,
+    })
+}
+
+/// The commit times at which rows of a load or seal could be read; all times if its record is damaged.
+fn visible(meta: &Meta, rows: Hash) -> Range<TimestampUs> {
+    if let Some((_, load)) = load_of(meta, rows) {
+        return load.commit_time..meta.withdrawn_at(load).unwrap_or(TimestampUs::MAX);
+    }
+    match meta.ledger().record(&rows) {
+        Ok(Some(Record::Seal(seal))) => seal.first_commit..TimestampUs::MAX,
+        _ => TimestampUs::MIN..TimestampUs::MAX,
+    }
+}
+
+fn ends(edges: &[Edge], wanted: Dependency) -> BTreeSet<Hash> {
+    edges.iter().filter(|(dependency, _)| *dependency == wanted).map(|(_, far)| *far).collect()
+}
+
+fn is_rows(kind: Kind) -> bool {
+    matches!(kind, Kind::Load | Kind::Seal | Kind::Collection)
+}
+
+fn is_event(relation: &Relation) -> bool {
+    relation.role == Role::About && relation.kind == Kind::RunEvent && !relation.is_learned
+}

@@ -1,0 +1,204 @@
+//! The impact analysis: what depends on some rows or a feature, and what a record depends on (`docs/design/impact.md`).
+//!
+//! `dependencies` lists the edges of a record, `columns` maps features across an edge, `origin` finds the first records, and `walk`
+//! decides what each edge passes on.
+//!
+//! Invariants:
+//! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
+//! - a walk that was cut off never answers [`Verdict::NotAffected`].
+//!
+//! All functions block, and lock the state for one record at a time. The caller must not hold that lock. No rows are read.
+
+mod columns;
+mod dependencies;
+mod origin;
+mod walk;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use lineate_ledger::{graph::Node, record::Kind};
+use lineate_replica::Shared;
+use lineate_state::{
+    command::WithdrawnRows,
+    meta::{Meta, Withdrawal},
+};
+use lineate_types::{Hash, ViewId};
+
+pub use dependencies::Dependencies;
+pub use origin::Origin;
+use walk::Walk;
+
+/// Whether a record depends on the origin of a walk. A path has the least verdict of its edges, and a record the greatest of its paths.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// No path leads to it.
+    NotAffected,
+    /// The records do not settle it.
+    Possibly(Doubt),
+    /// The origin is among its recorded inputs, at some depth.
+    Affected,
+}
+
+/// Why a record is only possibly affected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs)]
+pub enum Doubt {
+    CutOff,
+    Damaged,
+    UnrecordedWrite,
+    UnrecordedRead,
+    UnknownColumns,
+    LaterInput,
+    SameRun,
+    OnlyTested,
+    Held,
+    NotRecomputed,
+    NotSearched,
+}
+
+/// The result of a walk.
+#[derive(Debug, Default)]
+pub struct Impact {
+    reached: BTreeMap<Hash, Reached>,
+    views: BTreeMap<ViewId, BTreeSet<String>>,
+    incomplete: Option<Doubt>,
+}
+
+/// A record that a walk has reached.
+#[derive(Debug, Clone)]
+pub struct Reached {
+    /// The record.
+    pub node: Node,
+    /// Never [`Verdict::NotAffected`].
+    pub verdict: Verdict,
+    /// The least number of edges from the origin.
+    pub depth: u32,
+}
+
+/// Withdrawn rows that have reached a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithdrawnInput {
+    /// Such as `load:flights/l2`.
+    pub title: String,
+    /// Never [`Verdict::NotAffected`].
+    pub verdict: Verdict,
+}
+
+/// Finds what depends on an origin.
+pub fn downstream(meta: &Shared<Meta>, origin: Origin<'_>) -> Impact {
+    let size = meta.read().ledger().size();
+    Walk::down(meta, &mut Dependencies::at(size), origin)
+}
+
+/// Finds what a record depends on. A view or service depends on all its rows, and a run on all that it has reported.
+pub fn upstream(meta: &Shared<Meta>, record: Hash) -> Impact {
+    let size = meta.read().ledger().size();
+    Walk::up(meta, &mut Dependencies::at(size), record)
+}
+
+/// Walks down from each withdrawal, oldest first, within the first `size` entries of the ledger.
+pub fn of_withdrawals(meta: &Shared<Meta>, size: u64) -> impl Iterator<Item = (Withdrawal, Impact)> {
+    let locked = meta.read();
+    let size = size.min(locked.ledger().size());
+    let seq = |withdrawal: &Withdrawal| Some(locked.ledger().entry(&withdrawal.record?)?.seq);
+    let withdrawals: Vec<Withdrawal> =
+        locked.withdrawals().iter().filter(|one| seq(one).is_some_and(|seq| seq < size)).cloned().collect();
+    let mut dependencies = Dependencies::at(size);
+    withdrawals.into_iter().map(move |withdrawal| {
+        let impact = Walk::down(meta, &mut dependencies, Origin::Withdrawn(&withdrawal));
+        (withdrawal, impact)
+    })
+}
+
+/// The withdrawals whose rows have reached a record, oldest first.
+pub fn withdrawals_behind(meta: &Shared<Meta>, record: Hash) -> Vec<WithdrawnInput> {
+    let input = |(withdrawal, impact): (Withdrawal, Impact)| {
+        let (verdict, meta) = (impact.verdict(&record), meta.read());
+        // The rows of a refresh that the store has replaced by its copy still count.
+        let is_copied = matches!(withdrawal.rows, WithdrawnRows::Load(id) if meta.load_or_copy(id) != id);
+        (verdict != Verdict::NotAffected && !is_copied)
+            .then(|| WithdrawnInput { title: title_of_rows(&meta, &withdrawal.rows), verdict })
+    };
+    of_withdrawals(meta, u64::MAX).filter_map(input).collect()
+}
+
+/// Names some rows, such as `load:flights/l2` or `pushes to view:flights/weather`.
+pub fn title_of_rows(meta: &Meta, rows: &WithdrawnRows) -> String {
+    match rows {
+        WithdrawnRows::Load(id) => {
+            let node = meta.load(*id).and_then(|load| meta.ledger().graph().node(load.record));
+            node.map_or_else(|| format!("load:l{}", id.0), |node| node.title())
+        }
+        WithdrawnRows::Pushed { views, .. } => {
+            let node = views.first().and_then(|view| meta.ledger().graph().node(meta.view_record(*view)?));
+            let view = node.and_then(|node| Some(format!("view:{}/{}", node.project?, node.name?)));
+            format!("pushes to {}", view.as_deref().unwrap_or("a removed view"))
+        }
+    }
+}
+
+impl Impact {
+    /// The answer for one record.
+    pub fn verdict(&self, record: &Hash) -> Verdict {
+        let unreached = self.incomplete.map_or(Verdict::NotAffected, Verdict::Possibly);
+        self.reached.get(record).map_or(unreached, |reached| reached.verdict)
+    }
+
+    /// Whether a record is affected, or possibly so.
+    pub fn may_affect(&self, record: &Hash) -> bool {
+        self.verdict(record) != Verdict::NotAffected
+    }
+
+    /// Why records may be missing, if they may.
+    pub fn incomplete(&self) -> Option<Doubt> {
+        self.incomplete
+    }
+
+    /// The reached records of a kind, including removed ones, oldest first.
+    pub fn of_kind(&self, kind: Kind) -> Vec<&Reached> {
+        let mut found: Vec<&Reached> =
+            self.reached.values().filter(|one| one.node.kind == Some(kind)).collect();
+        found.sort_by_key(|one| one.node.seq);
+        found
+    }
+
+    /// The reached view versions, with the names of their reached features. These are all, unless the origin is a feature.
+    pub fn views(&self) -> &BTreeMap<ViewId, BTreeSet<String>> {
+        &self.views
+    }
+}
+
+impl Verdict {
+    /// The reason, if the record is only possibly affected.
+    pub fn doubt(self) -> Option<Doubt> {
+        match self {
+            Self::Possibly(doubt) => Some(doubt),
+            Self::NotAffected | Self::Affected => None,
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::CutOff => "the lineage is too large to follow to its end",
+            Self::Damaged => "a lineage record is damaged, which `lineate verify` reports",
+            Self::UnrecordedWrite => {
+                "a run or link names a view as its output, but not the rows that it wrote"
+            }
+            Self::UnrecordedRead => {
+                "a run or link names a view or service as an input, but not the rows that it read"
+            }
+            Self::UnknownColumns => "a query or run does not record which columns it read",
+            Self::LaterInput => "a run reported its inputs only after it had registered the model",
+            Self::SameRun => "a training set was made in a run that had read another one",
+            Self::OnlyTested => "a run used the rows only as a test set",
+            Self::Held => "held rows only count once they are released",
+            Self::NotRecomputed => "a refresh, fill, query or run read the view before these rows arrived",
+            Self::NotSearched => "the result of a query or run cannot be searched for the key",
+        })
+    }
+}

@@ -1,0 +1,172 @@
+//! The questions that a walk down answers, and the records at which each one starts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
+
+use lineate_state::{
+    command::WithdrawnRows,
+    meta::{Meta, Withdrawal},
+};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition};
+
+use super::{
+    Dependencies, Doubt, Verdict,
+    columns::{self, Columns},
+    dependencies::read_up_to,
+};
+use crate::{Result, api::EntityKeys};
+
+/// What a walk down starts from.
+#[derive(Clone, Copy)]
+pub enum Origin<'a> {
+    /// Some records. The result includes them.
+    Records(&'a [Hash]),
+    /// The rows of a withdrawal that is planned or committed.
+    Withdrawn(&'a Withdrawal),
+    /// The past and future rows of a view.
+    View {
+        /// It stands for all its versions.
+        view: &'a ViewDefinition,
+        /// `None` means all features.
+        feature: Option<&'a Name>,
+    },
+    /// Rows that earlier refreshes, fills, queries and runs have missed. Training sets that only read the view itself are left out, because
+    /// the caller can compare their values.
+    LateRows {
+        /// The project of the view.
+        project: &'a Name,
+        /// The view, in all its versions.
+        view: &'a Name,
+        /// The greatest commit time of the rows.
+        up_to: TimestampUs,
+        /// For their commit times, the least event time of those committed then or later. A refresh for an earlier time misses nothing.
+        earliest: &'a BTreeMap<TimestampUs, TimestampUs>,
+    },
+    /// The rows of some keys. Views of their entities, and training sets of these histories, count only if the erasure found rows there.
+    Erased {
+        /// The keys.
+        keys: &'a EntityKeys,
+        /// The histories with such rows.
+        histories: &'a BTreeSet<HistoryId>,
+        /// The training sets with such rows.
+        datasets: &'a [Hash],
+    },
+}
+
+/// What a walk has reached of a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Part {
+    /// All of it.
+    Whole,
+    /// Some features of a view, or of its loads.
+    Features(Rc<Columns>),
+    /// A load, seal or collection has the rows of the origin themselves, perhaps among others.
+    OwnRows,
+    /// A view or service answers with reached rows. What has read these rows is found through their loads.
+    Answers,
+    /// A run that is no query has read a training set.
+    Training,
+}
+
+/// A record, what was reached of it, and how surely.
+pub(super) type Arrival = (Hash, Part, Verdict);
+
+impl Part {
+    /// `None` if there are no features.
+    pub(super) fn of(columns: Columns) -> Option<Self> {
+        (!columns.is_empty()).then(|| Self::Features(Rc::new(columns)))
+    }
+}
+
+impl Origin<'_> {
+    /// # Errors
+    /// The record of a seal is damaged.
+    pub(super) fn starts(self, meta: &Meta, dependencies: &mut Dependencies) -> Result<Vec<Arrival>> {
+        let mut starts = Vec::new();
+        let mut add = |records: Vec<Hash>, part: Part, verdict: Verdict| {
+            starts.extend(records.into_iter().map(|record| (record, part.clone(), verdict)));
+        };
+        let unrecorded = Verdict::Possibly(Doubt::UnrecordedRead);
+        match self {
+            Self::Records(records) => add(records.to_vec(), Part::Whole, Verdict::Affected),
+            Self::Withdrawn(withdrawal) => {
+                let mut own = meta.records_withdrawn_by(withdrawal)?;
+                if let WithdrawnRows::Load(id) = withdrawal.rows {
+                    own.extend(
+                        meta.copied_refresh(id)
+                            .and_then(|original| meta.load(original))
+                            .map(|load| load.record),
+                    );
+                }
+                add(own, Part::OwnRows, Verdict::Affected);
+                // By their history, because pushed rows have no record until they are sealed.
+                for (history, spans) in &withdrawal.spans {
+                    let first = spans.iter().map(|span| span.first).min().unwrap_or(withdrawal.at);
+                    add(dependencies.views_of(meta, *history), Part::Answers, Verdict::Affected);
+                    add(
+                        dependencies.could_read(meta, *history, &(first..withdrawal.at)),
+                        Part::Whole,
+                        unrecorded,
+                    );
+                }
+            }
+            Self::View { view, feature } => {
+                for version in meta.catalog().view_versions(&view.project, &view.name) {
+                    let named = |name: &Name| Part::of(columns::matching(version, |one| one.name == *name));
+                    let Some(part) = feature.map_or(Some(Part::Whole), named) else { continue };
+                    add(meta.view_record(version.id).into_iter().collect(), part, Verdict::Affected);
+                }
+            }
+            Self::LateRows { project, view, up_to, earliest } => {
+                let versions = meta.catalog().view_versions(project, view);
+                let histories: BTreeSet<HistoryId> =
+                    versions.into_iter().map(ViewDefinition::recorded_history).collect();
+                let readers = earlier_readers(meta, dependencies, &histories, up_to, earliest);
+                add(readers, Part::Whole, Verdict::Possibly(Doubt::NotRecomputed));
+            }
+            Self::Erased { histories, datasets, .. } => {
+                add(datasets.to_vec(), Part::Whole, Verdict::Affected);
+                for history in histories {
+                    let always = TimestampUs::MIN..TimestampUs::MAX;
+                    add(
+                        dependencies.rows_of(meta, *history),
+                        Part::OwnRows,
+                        Verdict::Possibly(Doubt::NotSearched),
+                    );
+                    add(dependencies.could_read(meta, *history, &always), Part::Whole, unrecorded);
+                }
+            }
+        }
+        Ok(starts)
+    }
+}
+
+/// The loads of other views, and the runs, that have read some histories before a commit time, even if these were empty then.
+fn earlier_readers(
+    meta: &Meta,
+    dependencies: &Dependencies,
+    histories: &BTreeSet<HistoryId>,
+    before: TimestampUs,
+    earliest: &BTreeMap<TimestampUs, TimestampUs>,
+) -> Vec<Hash> {
+    let catalog = meta.catalog();
+    let loads = meta.loads().filter(|(id, load)| {
+        let queried = catalog.view_by_id(load.view).into_iter().flat_map(ViewDefinition::inputs);
+        let mut read =
+            queried.chain(load.filled_from.map(|from| from.view)).filter_map(|view| catalog.view_by_id(view));
+        let up_to = read_up_to(meta, *id, load);
+        let missed = earliest.range(TimestampUs(up_to.0.saturating_add(1))..).next();
+        !histories.contains(&load.history)
+            && meta.completed_refresh(*id).is_none()
+            && up_to < before
+            && load.refreshed_for.is_none_or(|at| missed.is_some_and(|(_, event)| *event <= at))
+            && read.any(|view| histories.contains(&view.recorded_history()))
+    });
+    let runs = histories.iter().flat_map(|history| dependencies.naming(meta, *history));
+    loads
+        .map(|(_, load)| load.record)
+        .chain(runs.filter(|run| dependencies.began(meta, *run) < before))
+        .collect()
+}

@@ -1,0 +1,306 @@
+//! The breadth-first search, and what each kind of dependency passes on.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use lineate_ledger::{
+    Record,
+    graph::{Direction, Node},
+    record::{InputRole, Kind, Run, RunEvent},
+};
+use lineate_replica::Shared;
+use lineate_state::{command::WithdrawnRows, meta::Meta};
+use lineate_types::{Hash, MatchMode, ViewDefinition};
+
+use super::{
+    Dependencies, Doubt, Impact, Origin, Reached, Verdict,
+    columns::{self, Columns},
+    dependencies::{Dependency, load_of, read_up_to},
+    origin::{Arrival, Part},
+};
+
+/// The most visits of one walk, which bounds its memory. A record is visited again if more of it is reached, or more surely.
+const VISITS: usize = 500_000;
+/// The job under which clients record queries.
+const QUERY_JOB: &str = "sql";
+
+/// A walk in progress.
+pub(super) struct Walk {
+    impact: Impact,
+    seen: BTreeMap<Hash, Vec<(Part, Verdict)>>,
+    /// Each with its depth.
+    queue: VecDeque<(Arrival, u32)>,
+    visits_left: usize,
+}
+
+/// An edge that a walk is about to follow.
+struct Crossing<'a> {
+    meta: &'a Meta,
+    dependencies: &'a Dependencies,
+    dependency: Dependency,
+    near: &'a Node,
+    /// What was reached of `near`.
+    part: &'a Part,
+    far: &'a Node,
+}
+
+/// What is reached at the far end of an edge, and the verdict of that edge alone. `None` if the walk does not follow it.
+type Passed = Option<(Part, Verdict)>;
+
+impl Walk {
+    pub(super) fn down(meta: &Shared<Meta>, dependencies: &mut Dependencies, origin: Origin<'_>) -> Impact {
+        let Ok(starts) = origin.starts(&meta.read(), dependencies) else {
+            return Impact { incomplete: Some(Doubt::Damaged), ..Impact::default() };
+        };
+        Self::new(starts, VISITS).run(meta, dependencies, Direction::Down, |edge| edge.down(origin))
+    }
+
+    pub(super) fn up(meta: &Shared<Meta>, dependencies: &mut Dependencies, record: Hash) -> Impact {
+        let start = meta.read().ledger().last_of_run(&record).unwrap_or(record);
+        let starts = vec![(start, Part::Whole, Verdict::Affected)];
+        Self::new(starts, VISITS).run(meta, dependencies, Direction::Up, |edge| edge.up())
+    }
+
+    fn new(starts: Vec<Arrival>, visits_left: usize) -> Self {
+        let mut walk =
+            Self { impact: Impact::default(), seen: BTreeMap::new(), queue: VecDeque::new(), visits_left };
+        for start in starts {
+            walk.enqueue(start, 0);
+        }
+        walk
+    }
+
+    fn run(
+        mut self,
+        shared: &Shared<Meta>,
+        dependencies: &mut Dependencies,
+        direction: Direction,
+        pass: impl Fn(&Crossing<'_>) -> Passed,
+    ) -> Impact {
+        while let Some(((id, part, verdict), depth)) = self.queue.pop_front() {
+            let locked = shared.read();
+            let meta: &Meta = &locked;
+            let Some(near) = meta.ledger().graph().node(id) else { continue };
+            let Some(kind) = near.kind else { continue };
+            for (dependency, far) in dependencies.of(meta, id, kind, direction) {
+                // Checked first, because a view can have very many loads.
+                let is_other_rows =
+                    part == Part::Answers && matches!(dependency, Dependency::WrittenTo | Dependency::Stores);
+                if is_other_rows || self.has_seen(&far, &Part::Whole, verdict) {
+                    continue;
+                }
+                let Some(far) = meta.ledger().graph().node(far) else { continue };
+                let edge = Crossing { meta, dependencies, dependency, near: &near, part: &part, far: &far };
+                if let Some((reached, of_edge)) = pass(&edge) {
+                    self.enqueue((far.id, reached, verdict.min(of_edge)), depth + 1);
+                }
+            }
+            if let Some(view) = dependencies.view(meta, id) {
+                self.impact.views.entry(view.id).or_default().extend(match &part {
+                    Part::Features(features) => Columns::clone(features),
+                    _ => columns::matching(view, |_| true),
+                });
+            }
+            let reached = self.impact.reached.entry(id).or_insert(Reached { node: near, verdict, depth });
+            reached.verdict = reached.verdict.max(verdict);
+        }
+        self.impact
+    }
+
+    fn has_seen(&self, id: &Hash, part: &Part, verdict: Verdict) -> bool {
+        let mut earlier = self.seen.get(id).into_iter().flatten();
+        earlier.any(|(seen, surely)| *surely >= verdict && (seen == part || *seen == Part::Whole))
+    }
+
+    fn enqueue(&mut self, (id, part, verdict): Arrival, depth: u32) {
+        if self.has_seen(&id, &part, verdict) {
+            return;
+        }
+        if self.visits_left == 0 {
+            self.impact.incomplete = Some(Doubt::CutOff);
+            return;
+        }
+        self.visits_left -= 1;
+        self.seen.entry(id).or_default().push((part.clone(), verdict));
+        self.queue.push_back(((id, part, verdict), depth));
+    }
+}
+
+impl Crossing<'_> {
+    fn down(&self, origin: Origin<'_>) -> Passed {
+        // All rows of a view are followed through definitions, which know the columns. Particular rows are followed through loads.
+        let by_definitions = matches!(origin, Origin::View { .. });
+        let only_answers = *self.part == Part::Answers;
+        if self.was_searched(origin) {
+            return None;
+        }
+        match self.dependency {
+            Dependency::WrittenTo | Dependency::Member => surely(self.part.clone()),
+            Dependency::Stores if by_definitions => surely(self.part.clone()),
+            Dependency::Stores => match load_of(self.meta, self.near.id) {
+                Some((_, load)) if self.meta.withdrawn_at(load).is_some() => None,
+                _ => surely(Part::Answers),
+            },
+            Dependency::SharesRows => surely(self.mapped(columns::shared)?),
+            // A derived view answers with what its refreshes have stored.
+            Dependency::Computed if only_answers && self.view(self.far)?.derived().is_some() => None,
+            Dependency::Computed => surely(self.mapped(columns::computed)?),
+            Dependency::Filled | Dependency::Held | Dependency::Joined | Dependency::Names
+                if only_answers =>
+            {
+                None
+            }
+            Dependency::Filled => surely(self.mapped(columns::copied)?),
+            Dependency::Held => possibly(self.mapped(columns::copied)?, Doubt::Held),
+            Dependency::Serves => surely(self.served()?),
+            Dependency::Joined => surely(Part::Whole),
+            Dependency::ReadRows | Dependency::CouldRead if by_definitions => None,
+            Dependency::ReadRows => Some((Part::Whole, self.saw_rows(origin)?)),
+            // The origin has started at these readers, with the times of its own rows.
+            Dependency::CouldRead if *self.part == Part::OwnRows => None,
+            Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
+            Dependency::Names | Dependency::Input | Dependency::MadeFrom
+                if matches!(self.part, Part::Features(_)) =>
+            {
+                possibly(Part::Whole, Doubt::UnknownColumns)
+            }
+            Dependency::Names => surely(Part::Whole),
+            Dependency::Input => {
+                let is_query = self.far.name.as_ref().is_some_and(|job| job.as_str() == QUERY_JOB);
+                let is_training = self.near.kind == Some(Kind::Dataset) && !is_query;
+                let verdict = self.saw_rows(origin)?.min(self.by_purpose(origin));
+                Some((if is_training { Part::Training } else { Part::Whole }, verdict))
+            }
+            Dependency::Continues => surely(self.part.clone()),
+            Dependency::Output | Dependency::MadeFrom => self.output(origin),
+            Dependency::LaterInput => possibly(Part::Whole, Doubt::LaterInput),
+        }
+    }
+
+    fn up(&self) -> Passed {
+        match self.dependency {
+            Dependency::SharesRows | Dependency::Filled | Dependency::Held if *self.part == Part::Answers => {
+                None
+            }
+            Dependency::WrittenTo | Dependency::Joined | Dependency::Names => surely(Part::Answers),
+            Dependency::SharesRows | Dependency::Filled | Dependency::Computed | Dependency::Serves => {
+                surely(self.part.clone())
+            }
+            Dependency::Held => possibly(Part::Whole, Doubt::Held),
+            Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
+            Dependency::LaterInput => possibly(Part::Whole, Doubt::LaterInput),
+            Dependency::Output | Dependency::MadeFrom if self.near.kind == Some(Kind::View) => {
+                possibly(Part::Whole, Doubt::UnrecordedWrite)
+            }
+            Dependency::Stores
+            | Dependency::Member
+            | Dependency::ReadRows
+            | Dependency::Input
+            | Dependency::Continues
+            | Dependency::Output
+            | Dependency::MadeFrom => surely(Part::Whole),
+        }
+    }
+
+    fn view(&self, node: &Node) -> Option<&ViewDefinition> {
+        self.dependencies.view(self.meta, node.id)
+    }
+
+    /// What is reached of the far view.
+    fn mapped(&self, map: fn(&ViewDefinition, &Columns, &ViewDefinition) -> Columns) -> Option<Part> {
+        let Part::Features(features) = self.part else { return Some(self.part.clone()) };
+        match (self.view(self.near), self.view(self.far)) {
+            (Some(from), Some(to)) => Part::of(map(from, features, to)),
+            _ => Some(Part::Whole),
+        }
+    }
+
+    /// What is reached of the far service.
+    fn served(&self) -> Option<Part> {
+        let Part::Features(features) = self.part else { return Some(self.part.clone()) };
+        let wanted = (self.far.project.as_ref(), self.far.name.as_ref(), self.far.version);
+        let mut services = self.meta.catalog().every_service();
+        let service = services.find(|one| (Some(&one.project), Some(&one.name), Some(one.version)) == wanted);
+        let both = self.view(self.near).zip(service);
+        both.is_none_or(|(view, service)| columns::are_served(view, features, service)).then_some(Part::Whole)
+    }
+
+    fn output(&self, origin: Origin<'_>) -> Passed {
+        let is_of_feature = matches!(origin, Origin::View { feature: Some(_), .. });
+        match self.far.kind {
+            Some(Kind::View | Kind::Service) => possibly(Part::Whole, Doubt::UnrecordedWrite),
+            Some(Kind::Dataset) if *self.part == Part::Training => possibly(Part::Whole, Doubt::SameRun),
+            Some(Kind::Load | Kind::Dataset) if is_of_feature => possibly(Part::Whole, Doubt::UnknownColumns),
+            _ => surely(Part::Whole),
+        }
+    }
+
+    /// Whether an erasure has looked for its keys in the far record. If it found any, the walk has started there.
+    fn was_searched(&self, origin: Origin<'_>) -> bool {
+        let Origin::Erased { keys, histories, .. } = origin else { return false };
+        match load_of(self.meta, self.far.id).and_then(|(_, load)| self.meta.catalog().view_by_id(load.view))
+        {
+            Some(view) => {
+                histories.contains(&view.history)
+                    || keys.contains_key(&(view.project.clone(), view.entity.clone()))
+            }
+            None => self.dependency == Dependency::ReadRows && *self.part == Part::OwnRows,
+        }
+    }
+
+    /// Whether a reader of a seal saw its withdrawn rows; `None` if not. A withdrawn load is no input of those that cannot see it.
+    fn saw_rows(&self, origin: Origin<'_>) -> Option<Verdict> {
+        let (Origin::Withdrawn(withdrawal), Part::OwnRows) = (origin, self.part) else {
+            return Some(Verdict::Affected);
+        };
+        let WithdrawnRows::Pushed { first, .. } = withdrawal.rows else { return Some(Verdict::Affected) };
+        let read_at = match (self.far.kind, load_of(self.meta, self.far.id)) {
+            (_, Some((id, load))) => read_up_to(self.meta, id, load),
+            (Some(Kind::Dataset), _) => match self.meta.ledger().record(&self.far.id) {
+                // Its earlier labels see rows that were withdrawn by its snapshot.
+                Ok(Some(Record::Dataset(set))) if set.mode == Some(MatchMode::Served) => {
+                    set.snapshot.min(first)
+                }
+                Ok(Some(Record::Dataset(set))) => set.snapshot,
+                _ => return Some(Verdict::Possibly(Doubt::Damaged)),
+            },
+            // A query is recorded when it is planned.
+            _ => self.meta.ledger().entry(&self.far.id).map_or(first, |entry| entry.commit_time),
+        };
+        (first..withdrawal.at).contains(&read_at).then_some(Verdict::Affected)
+    }
+
+    /// A model has not learned from the withdrawn rows of its test set, but may have been chosen by them.
+    fn by_purpose(&self, origin: Origin<'_>) -> Verdict {
+        if !matches!((origin, self.far.kind), (Origin::Withdrawn(_), Some(Kind::Run | Kind::RunEvent))) {
+            return Verdict::Affected;
+        }
+        let inputs = match self.meta.ledger().record(&self.far.id) {
+            Ok(Some(Record::Run(Run { inputs, .. }) | Record::RunEvent(RunEvent { inputs, .. }))) => inputs,
+            _ => return Verdict::Possibly(Doubt::Damaged),
+        };
+        match inputs.iter().any(|input| input.record == self.near.id && input.role != InputRole::Test) {
+            true => Verdict::Affected,
+            false => Verdict::Possibly(Doubt::OnlyTested),
+        }
+    }
+}
+
+fn surely(part: Part) -> Passed {
+    Some((part, Verdict::Affected))
+}
+
+fn possibly(part: Part, doubt: Doubt) -> Passed {
+    Some((part, Verdict::Possibly(doubt)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_walk_that_is_cut_off_clears_no_record() {
+        let starts = [b"a", b"b", b"a"].map(|name| (Hash::of(name), Part::Whole, Verdict::Affected));
+        let verdict = |visits| Walk::new(starts.to_vec(), visits).impact.verdict(&Hash::of(b"other"));
+        assert_eq!([verdict(1), verdict(2)], [Verdict::Possibly(Doubt::CutOff), Verdict::NotAffected]);
+    }
+}

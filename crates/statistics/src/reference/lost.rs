@@ -1,0 +1,84 @@
+//! Values that the training set has in every window, and that are no longer served. A rare one moves no distance.
+
+use super::{course::Course, mode};
+use crate::{Bins, Counts, bins::Shape};
+
+/// Numbers with more edges are not taken for categories.
+const MOST_CODES: usize = 64;
+/// A value is absent if it has less than this part of its expected rows.
+const ABSENT_PART: f64 = 0.05;
+/// Chance loses a value of a column in one of so many windows.
+const ODDS: f64 = 100.0;
+
+/// The values whose absence says something.
+#[derive(Debug)]
+pub(super) struct RegularValues(Vec<Selection>);
+
+#[derive(Debug, Clone, Copy)]
+enum Selection {
+    Bin(usize),
+    /// All but the most frequent value, such as the amounts that are not zero.
+    Except(usize),
+}
+
+impl RegularValues {
+    pub(super) fn of(bins: &Bins, whole: &Counts, windows: &[(i64, &Counts)], course: &Course) -> Self {
+        let between_edges: u64 = whole.bins.iter().step_by(2).sum();
+        let categories = match (&bins.shape, course) {
+            (Shape::Whole, _) | (_, Course::Calendar) => return Self(Vec::new()),
+            (Shape::Values { values, .. }, _) => values.len(),
+            (Shape::Ranges { edges, .. }, Course::Steady)
+                if edges.len() <= MOST_CODES && between_edges <= whole.values() / 100 =>
+            {
+                whole.bins.len()
+            }
+            (Shape::Ranges { .. }, _) => 0,
+        };
+        let all = (0..categories).map(Selection::Bin).chain([Selection::Except(mode(whole))]);
+        Self(all.filter(|values| values.rows(whole) > 0 && values.is_regular(whole, windows)).collect())
+    }
+
+    /// The share that the lost values have in the training set.
+    pub(super) fn lost_share(&self, whole: &Counts, served: &Counts) -> f64 {
+        // If both have one distribution, each row with a value is in the training set with the chance n / (n + m).
+        let surprise_per_row = (served.values() as f64 / whole.values() as f64).ln_1p();
+        let least_rows = (ODDS * self.0.len() as f64).ln() / surprise_per_row;
+        let (mut of_bins, mut of_rest) = (0.0_f64, 0.0_f64);
+        for values in &self.0 {
+            let share = values.share(whole);
+            if values.rows(whole) as f64 >= least_rows && values.is_absent(share, served) {
+                match values {
+                    Selection::Bin(_) => of_bins += share,
+                    Selection::Except(_) => of_rest = share,
+                }
+            }
+        }
+        of_bins.max(of_rest)
+    }
+}
+
+impl Selection {
+    fn rows(self, counts: &Counts) -> u64 {
+        match self {
+            Self::Bin(bin) => counts.bins.get(bin).copied().unwrap_or(0),
+            Self::Except(bin) => counts.values() - Self::Bin(bin).rows(counts),
+        }
+    }
+
+    fn share(self, counts: &Counts) -> f64 {
+        self.rows(counts) as f64 / counts.values() as f64
+    }
+
+    fn is_absent(self, expected_share: f64, window: &Counts) -> bool {
+        self.share(window) < ABSENT_PART * expected_share
+    }
+
+    /// Whether no more windows lack the values than their sizes explain, within three standard deviations.
+    fn is_regular(self, whole: &Counts, windows: &[(i64, &Counts)]) -> bool {
+        let share = self.share(whole);
+        let absent = windows.iter().filter(|(_, counts)| self.is_absent(share, counts)).count();
+        let expected: f64 =
+            windows.iter().map(|(_, counts)| (1.0 - share).powf(counts.values() as f64)).sum();
+        absent as f64 <= (expected + 3.0 * expected.sqrt()).round()
+    }
+}

@@ -1,0 +1,277 @@
+//! What is normal for one column of a training set, and how far a window of served values is from it. Internal.
+//!
+//! A [`Learner`] counts each window of the training set and returns the [`Reference`]. That counts served values in a [`Tally`], and
+//! returns each statistic with its limit. `docs/design/checks.md` has the formulas.
+
+mod aspect;
+mod bars;
+mod course;
+mod lost;
+mod rare;
+
+use std::ops::RangeInclusive;
+
+use arrow::array::ArrayRef;
+
+pub use self::{aspect::Aspect, bars::Bar};
+use self::{
+    course::Course,
+    lost::RegularValues,
+    rare::{KnownTexts, Majority, TextSample},
+};
+use crate::{Bins, Counts, Drift, Kind, Profile, Result, bins::Shape, limit, usual};
+
+/// The windows of a training set.
+#[derive(Debug)]
+pub struct Windows {
+    /// Those that have rows, ascending. They are numbered from 1970 on.
+    pub numbers: Vec<i64>,
+    /// The position among them for each row. It is beyond them if the row has no time.
+    pub of_rows: Vec<u32>,
+}
+
+/// Reads a column for the second time, after its profile is known.
+#[derive(Debug)]
+pub struct Learner<'a> {
+    windows: &'a Windows,
+    bins: Bins,
+    whole: Counts,
+    of_windows: Vec<Counts>,
+    rare: TextSample,
+    rows: usize,
+}
+
+/// One column of a training set.
+#[derive(Debug)]
+pub struct Reference {
+    bins: Bins,
+    counts: Counts,
+    course: Course,
+    regular: RegularValues,
+    known: KnownTexts,
+    usual_distance: f64,
+    usual_missing: f64,
+    /// Without what is due to chance.
+    usual_variation: f64,
+}
+
+/// The served values of one window.
+#[derive(Debug)]
+pub struct Tally {
+    window: i64,
+    counts: Counts,
+    /// The numbers that are plausible in this window, if the column moves with time.
+    plausible: Option<RangeInclusive<f64>>,
+    implausible: u64,
+    /// The rare texts for which the reference can tell whether they are new, and those that are.
+    sampled: u64,
+    new: u64,
+    unlisted: Majority,
+}
+
+/// A statistic of a window, and its limit.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Measure {
+    /// Its name.
+    pub statistic: &'static str,
+    /// From 0 to 1.
+    pub value: f64,
+    /// The greatest value that is normal.
+    pub limit: f64,
+}
+
+impl<'a> Learner<'a> {
+    /// Starts before the first row.
+    pub fn new(profile: Profile, windows: &'a Windows) -> Self {
+        let bins = rare::without_rare(profile);
+        let whole = rare::no_rows(&bins);
+        let of_windows = vec![whole.clone(); windows.numbers.len()];
+        Self { windows, bins, whole, of_windows, rare: TextSample::default(), rows: 0 }
+    }
+
+    /// Adds the next rows.
+    ///
+    /// # Errors
+    /// They cannot be read as values of the profile's kind.
+    pub fn add(&mut self, column: &ArrayRef) -> Result<()> {
+        let Self { windows, bins, whole, of_windows, rare, rows } = self;
+        rare::visit(bins, column, |bin, unlisted| {
+            let window = windows.of_rows.get(*rows).map_or(usize::MAX, |window| *window as usize);
+            *rows += 1;
+            whole.add(bin);
+            if let Some(counts) = of_windows.get_mut(window) {
+                counts.add(bin);
+            }
+            if let Some(text) = unlisted {
+                let is_late =
+                    if of_windows.len() > 1 { window >= of_windows.len() / 2 } else { *rows % 2 == 1 };
+                rare.add(text, is_late);
+            }
+        })
+    }
+
+    /// Learns from the windows.
+    pub fn finish(self) -> Reference {
+        let Self { windows, bins, whole, of_windows, rare, .. } = self;
+        let drifts: Vec<Drift> =
+            of_windows.iter().map(|counts| Drift::watched(&bins, &whole, counts)).collect();
+        let numbered = windows.numbers.iter().copied().zip(&of_windows);
+        let filled: Vec<(i64, &Counts)> = numbered.filter(|(_, counts)| counts.values() > 0).collect();
+        let variations = filled.iter().map(|(_, counts)| variation(&whole, counts));
+        let course = Course::of(&bins, &whole, &filled);
+        Reference {
+            usual_distance: usual(drifts.iter().filter_map(|drift| drift.distance).collect()).unwrap_or(0.0),
+            usual_missing: usual(drifts.iter().filter_map(|drift| drift.missing).collect()).unwrap_or(0.0),
+            usual_variation: usual(variations.map(|(value, noise)| (value - noise).max(0.0)).collect())
+                .unwrap_or(0.0),
+            regular: RegularValues::of(&bins, &whole, &filled, &course),
+            known: rare.finish(),
+            course,
+            bins,
+            counts: whole,
+        }
+    }
+}
+
+impl Reference {
+    /// Whether values of a kind can be counted.
+    pub fn accepts(&self, kind: Kind) -> bool {
+        self.bins.kind == Kind::Nested || self.bins.kind.common(kind) == Some(self.bins.kind)
+    }
+
+    /// Why the distribution of the values is not compared, if it is not. `stated` is as in [`Self::measures`].
+    pub fn why_not_compared(&self, stated: Option<f64>) -> Option<&'static str> {
+        match (&self.bins.shape, &self.course) {
+            (Shape::Whole, _) => Some("only missing values are counted for its type"),
+            (_, Course::Calendar) if stated.is_none() => Some("it follows the calendar in the training set"),
+            _ => None,
+        }
+    }
+
+    /// Whether the limits allow for a trend.
+    pub fn has_trend(&self) -> bool {
+        matches!(self.course, Course::Trend(_))
+    }
+
+    /// No values in the window with this number.
+    pub fn tally(&self, window: i64) -> Tally {
+        Tally {
+            window,
+            counts: rare::no_rows(&self.bins),
+            plausible: self.course.plausible(&self.bins, window),
+            implausible: 0,
+            sampled: 0,
+            new: 0,
+            unlisted: Majority::default(),
+        }
+    }
+
+    /// Adds served values to a tally.
+    ///
+    /// # Errors
+    /// They cannot be read as values of this kind.
+    pub fn count(&self, column: &ArrayRef, tally: &mut Tally) -> Result<()> {
+        let Tally { counts, plausible, implausible, sampled, new, unlisted, .. } = tally;
+        if let Some(plausible) = plausible {
+            let kind = self.bins.kind;
+            kind.keys(column, |key| {
+                *implausible += u64::from(key.is_some_and(|key| !plausible.contains(&kind.number(key))));
+            })?;
+        }
+        rare::visit(&self.bins, column, |bin, text| {
+            counts.add(bin);
+            let Some(text) = text else { return };
+            unlisted.add(text);
+            if let Some(is_known) = self.known.contains(text) {
+                *sampled += 1;
+                *new += u64::from(!is_known);
+            }
+        })
+    }
+
+    /// The statistics of a window. A `stated` limit replaces the learned ones, and allows for no trend or calendar.
+    pub fn measures(&self, tally: &Tally, stated: Option<f64>) -> Vec<Measure> {
+        let (whole, served) = (&self.counts, &tally.counts);
+        let drift = Drift::watched(&self.bins, whole, served);
+        let learned = |usual: f64| limit(usual, whole.values(), served.values());
+        let measure = |statistic: &'static str, value: f64, limit: f64| Measure {
+            statistic,
+            value,
+            limit: stated.unwrap_or(limit),
+        };
+        let missing_limit = limit(self.usual_missing, whole.rows(), served.rows());
+        let missing = drift.missing.map(|value| measure("missing", value, missing_limit));
+        let Some(distance) = drift.distance else { return Vec::from_iter(missing) };
+        let implausible = tally.plausible.as_ref().map(|_| tally.implausible as f64 / served.values() as f64);
+        let course = if stated.is_some() { &Course::Steady } else { &self.course };
+        let (distances, outside) = match course {
+            Course::Steady => (vec![(distance, self.usual_distance)], drift.outside),
+            Course::Trend(trend) => {
+                (trend.distances(whole, tally, self.usual_distance).to_vec(), implausible)
+            }
+            Course::Calendar => (Vec::new(), implausible),
+        };
+        let mut measures: Vec<Measure> =
+            distances.into_iter().map(|(value, usual)| measure("distance", value, learned(usual))).collect();
+        measures.extend(missing);
+        measures.extend(outside.map(|value| measure("outside", value, learned(0.0))));
+        if matches!((&self.bins.shape, course), (Shape::Values { .. }, Course::Steady)) {
+            // These two are far from zero without any drift, so a stated limit can only raise theirs.
+            let noisy = |statistic: &'static str, value: f64, limit: f64| Measure {
+                statistic,
+                value,
+                limit: limit.max(stated.unwrap_or(0.0)),
+            };
+            let (value, noise) = variation(whole, served);
+            measures.push(noisy("variation", value, learned(self.usual_variation + noise)));
+            if outside.is_none() && tally.sampled > 0 {
+                let value = rare::share(&self.bins, served) * tally.new as f64 / tally.sampled as f64;
+                let usual = rare::share(&self.bins, whole) * self.known.usually_new;
+                measures.push(noisy("outside", value, limit(usual, whole.values(), tally.sampled)));
+            }
+        }
+        measures.push(measure("lost", self.regular.lost_share(whole, served), 0.0));
+        measures
+    }
+}
+
+impl Tally {
+    /// Adds rows without a value.
+    pub fn add_missing(&mut self, rows: u64) {
+        self.counts.missing += rows;
+    }
+}
+
+impl Measure {
+    /// Whether it is above its limit.
+    pub fn is_above(&self) -> bool {
+        self.value > self.limit
+    }
+
+    /// Its value as a multiple of its limit. Any value counts as just above a limit of zero.
+    pub fn excess(&self) -> f64 {
+        match self.limit > 0.0 {
+            true => self.value / self.limit,
+            false if self.is_above() => 1.0 + f64::EPSILON,
+            false => 0.0,
+        }
+    }
+}
+
+/// The share of the values in each bin.
+fn shares(counts: &Counts) -> impl Iterator<Item = f64> {
+    let values = counts.values().max(1) as f64;
+    counts.bins.iter().map(move |count| *count as f64 / values)
+}
+
+/// The bin with the most values.
+fn mode(counts: &Counts) -> usize {
+    counts.bins.iter().enumerate().max_by_key(|(_, count)| **count).map_or(0, |(bin, _)| bin)
+}
+
+/// The total variation distance, and its mean for two samples of these sizes from one distribution.
+fn variation(whole: &Counts, window: &Counts) -> (f64, f64) {
+    let scale = (1.0 / whole.values() as f64 + 1.0 / window.values() as f64) / std::f64::consts::TAU;
+    let distance = shares(whole).zip(shares(window)).map(|(p, q)| (p - q).abs()).sum::<f64>() / 2.0;
+    (distance, shares(whole).map(|p| (p * (1.0 - p) * scale).sqrt()).sum())
+}

@@ -1,0 +1,284 @@
+//! Finds the training sets and models that late rows may reach in a way that cannot be compared without computing something again.
+//!
+//! - A refresh, query or run has missed the rows, and they were made from its result.
+//! - A later refresh, fill, release or query has stored the rows in a view. These are late rows of that view.
+//! - The rows wait for a release or a fill.
+//! - They were made from a training set that changes, or may change.
+//!
+//! All edges are those of [`lineate_node::impact`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use lineate_ledger::record::Kind;
+use lineate_node::{
+    Cancellation, Node, WantedRows,
+    impact::{self, Doubt, Impact, Origin},
+};
+use lineate_state::{catalog::watches::holds_rows_of, meta::DatasetState};
+use lineate_types::{Hash, HistoryId, TimestampUs, VersionedName, ViewDefinition};
+
+use super::{Corrections, arrivals::Arrivals, late_rows::Changes};
+use crate::{Result, join::times_of, spine::StoredSpine};
+
+/// What corrections may change, beside what [`recall`](super::recall) has compared.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Uncompared {
+    /// The records of training sets and models, each with the first reason that was found.
+    pub reasons: BTreeMap<Hash, String>,
+    /// Why records may be missing.
+    pub incomplete: Option<Doubt>,
+}
+
+/// Rows of one history.
+struct RowsOfView {
+    view: ViewDefinition,
+    arrivals: Arrivals,
+}
+
+/// Rows that a history has got, or can get, because of the corrections.
+struct FurtherRows {
+    history: HistoryId,
+    arrivals: Arrivals,
+    reason: String,
+}
+
+struct Search {
+    node: Node,
+    corrections: Corrections,
+    cancellation: Cancellation,
+    further: Vec<FurtherRows>,
+    found: Uncompared,
+}
+
+/// `records` are the loads or the seal with the corrections, or none if these are all rows of their period. `changed` are the training
+/// sets that are known to change.
+///
+/// # Errors
+/// A segment or a spine is damaged.
+#[doc(hidden)]
+pub async fn uncompared(
+    node: &Node,
+    corrections: Corrections,
+    records: Vec<Hash>,
+    changed: Vec<Hash>,
+) -> Result<Uncompared> {
+    let (mut opened, period) = (Vec::new(), (corrections.after, corrections.up_to));
+    for view in histories(node, &corrections) {
+        let opening =
+            node.reads().open_rows(Arc::new(view.clone()), period.1, WantedRows::EVERYTHING, Arc::default());
+        opened.push((view, opening.await?));
+    }
+    let reader = node.clone();
+    let find = move |cancellation: Cancellation| -> Result<Uncompared> {
+        let mut rows = Vec::new();
+        for (view, stored) in opened {
+            let arrivals = Changes::new(&reader, view.history, stored, period).arrivals(&cancellation)?;
+            rows.push(RowsOfView { view, arrivals });
+        }
+        let search = Search {
+            node: reader,
+            corrections,
+            cancellation,
+            further: Vec::new(),
+            found: Uncompared::default(),
+        };
+        search.run(&rows, &records, &changed)
+    };
+    node.tasks()
+        .work(|cancellation| async move { tokio::task::spawn_blocking(move || find(cancellation)).await? })
+        .await
+}
+
+/// The newest version of each history of the corrected view, and of the view of its held rows.
+fn histories(node: &Node, corrections: &Corrections) -> Vec<ViewDefinition> {
+    let meta = node.meta().read();
+    let views = meta.catalog().views().filter(|view| is_corrected(view, corrections));
+    let newest: BTreeMap<_, _> = views.map(|view| (view.history, view)).collect();
+    newest.into_values().cloned().collect()
+}
+
+fn is_corrected(view: &ViewDefinition, corrections: &Corrections) -> bool {
+    view.project == corrections.project
+        && (view.name == corrections.view || holds_rows_of(view) == Some(corrections.view.as_str()))
+}
+
+impl Search {
+    fn run(mut self, rows: &[RowsOfView], records: &[Hash], changed: &[Hash]) -> Result<Uncompared> {
+        self.follow(rows, records)?;
+        self.add_waiting(rows);
+        let datasets: Vec<DatasetState> = self.node.meta().read().datasets().cloned().collect();
+        for dataset in &datasets {
+            self.cancellation.check()?;
+            if !self.found.reasons.contains_key(&dataset.record)
+                && let Some(reason) = self.reason_of_further_rows(dataset)?
+            {
+                self.found.reasons.insert(dataset.record, reason);
+            }
+        }
+        let named: Vec<Hash> = self.found.reasons.keys().chain(changed).copied().collect();
+        let made = self.walk(Origin::Records(&named))?;
+        self.name_all(&made, changed, "it was made from a training set that these rows may change");
+        Ok(self.found)
+    }
+
+    /// Names what has missed the rows, and then what has missed a load that depends on them. Each load is followed once.
+    fn follow(&mut self, rows: &[RowsOfView], records: &[Hash]) -> Result<()> {
+        let (mut seen, mut open) = (BTreeSet::new(), Vec::new());
+        let by_name: BTreeMap<_, _> = rows.iter().map(|one| (&one.view.name, &one.view)).collect();
+        for view in by_name.into_values() {
+            let versions = rows.iter().filter(|one| one.view.name == view.name);
+            let arrivals = Arrivals::union(versions.map(|one| &one.arrivals));
+            if arrivals.last().is_none() {
+                continue;
+            }
+            let origin = if records.is_empty() {
+                Origin::View { view, feature: None }
+            } else {
+                Origin::Records(records)
+            };
+            let made = self.walk(origin)?;
+            open.extend(self.loads_of(&made, self.corrections.after, &mut seen));
+            // A release does not change if more rows are held after it.
+            if holds_rows_of(view).is_none() {
+                open.push(RowsOfView { view: view.clone(), arrivals });
+            }
+        }
+        while let Some(RowsOfView { view, arrivals }) = open.pop() {
+            let Some(up_to) = arrivals.last() else { continue };
+            let (project, name, earliest) = (&view.project, &view.name, &arrivals.earliest());
+            let missed = self.walk(Origin::LateRows { project, view: name, up_to, earliest })?;
+            let reason = format!(
+                "it depends on a refresh, fill, query or run that read {project}/{name} without these rows"
+            );
+            self.name_all(&missed, &[], &reason);
+            open.extend(self.loads_of(&missed, TimestampUs::MIN, &mut seen));
+        }
+        Ok(())
+    }
+
+    /// Notes and returns the rows of the reached loads that were committed after a time, count, and are not among the corrections.
+    fn loads_of(
+        &mut self,
+        impact: &Impact,
+        after: TimestampUs,
+        seen: &mut BTreeSet<Hash>,
+    ) -> Vec<RowsOfView> {
+        let reached: BTreeSet<Hash> = impact.of_kind(Kind::Load).iter().map(|one| one.node.id).collect();
+        let (meta, mut found) = (self.node.meta().read(), BTreeMap::new());
+        for (id, load) in meta.loads().filter(|(_, load)| reached.contains(&load.record)) {
+            let Some(view) = meta.catalog().view_by_id(load.view) else { continue };
+            let is_compared =
+                is_corrected(view, &self.corrections) && load.commit_time <= self.corrections.up_to;
+            let counts = meta.withdrawn_at(load).is_none() && meta.completed_refresh(id).is_none();
+            if counts && !is_compared && load.commit_time > after && seen.insert(load.record) {
+                let empty = || RowsOfView { view: view.clone(), arrivals: Arrivals::default() };
+                let rows = found.entry(load.history).or_insert_with(empty);
+                rows.arrivals.add(load.commit_time, load.refreshed_for.unwrap_or(TimestampUs::MIN));
+            }
+        }
+        for RowsOfView { view, arrivals } in found.values() {
+            let (project, name) = (&view.project, &view.name);
+            let reason = format!(
+                "a later load of {project}/{name} depends on these rows; compare it with `lineate recall view:{project}/{name}`"
+            );
+            self.further.push(FurtherRows { history: view.history, arrivals: arrivals.clone(), reason });
+        }
+        found.into_values().collect()
+    }
+
+    /// Notes the rows that were held, and those that only the source of a fill has got.
+    fn add_waiting(&mut self, rows: &[RowsOfView]) {
+        let meta = self.node.meta().read();
+        let catalog = meta.catalog();
+        for RowsOfView { view, arrivals } in rows {
+            if let Some(name) = holds_rows_of(view) {
+                let reason = format!(
+                    "some of these rows were held in {}/{}, and count once they are released",
+                    view.project, view.name
+                );
+                let versions =
+                    catalog.views().filter(|one| one.project == view.project && one.name.as_str() == name);
+                for history in versions.map(|one| one.history).collect::<BTreeSet<_>>() {
+                    self.further.push(FurtherRows {
+                        history,
+                        arrivals: arrivals.clone(),
+                        reason: reason.clone(),
+                    });
+                }
+                continue;
+            }
+            for target in rows {
+                let loads =
+                    meta.loads().map(|(_, load)| load).filter(|load| load.history == target.view.history);
+                let fills = loads.filter(|load| {
+                    let source = load.filled_from.and_then(|from| catalog.view_by_id(from.view));
+                    source.is_some_and(|source| source.history == view.history)
+                });
+                if let Some(filled_at) = fills.map(|load| load.commit_time).max() {
+                    self.further.push(FurtherRows {
+                        history: target.view.history,
+                        arrivals: arrivals.missing_in(&target.arrivals, filled_at),
+                        reason: format!(
+                            "{} was filled from {view}, and gets these rows if it is filled again",
+                            target.view
+                        ),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
+    fn reason_of_further_rows(&self, dataset: &DatasetState) -> Result<Option<String>> {
+        let read = self.histories_of(dataset)?;
+        let rows = self.further.iter().filter(|rows| read.contains(&rows.history));
+        let late = rows
+            .filter_map(|rows| Some((rows.arrivals.earliest_after(dataset.draft.snapshot)?, &rows.reason)));
+        let Some((earliest, reason)) = late.min() else { return Ok(None) };
+        Ok(self.has_label_from(dataset, earliest)?.then(|| reason.clone()))
+    }
+
+    /// The histories that the service of a training set reads, at any depth.
+    fn histories_of(&self, dataset: &DatasetState) -> Result<BTreeSet<HistoryId>> {
+        let (meta, draft) = (self.node.meta().read(), &dataset.draft);
+        let catalog = meta.catalog();
+        let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+        let service = catalog.service(&draft.project, &name).map_err(lineate_node::Error::from)?;
+        let views: BTreeSet<_> = service.features.iter().map(|feature| feature.view).collect();
+        let read = views.into_iter().filter_map(|view| catalog.view_by_id(view));
+        Ok(read.flat_map(|view| catalog.with_inputs(view)).map(ViewDefinition::recorded_history).collect())
+    }
+
+    fn has_label_from(&self, dataset: &DatasetState, earliest: TimestampUs) -> Result<bool> {
+        let draft = &dataset.draft.spine;
+        self.node.files().ensure_intact(&draft.physical)?;
+        let spine = StoredSpine::open(self.node.files().blobs().as_ref(), &draft.physical)?;
+        let column = spine.schema().index_of(&draft.time_column)?;
+        for window in spine.windows() {
+            for labels in spine.read(&window, &[column])? {
+                if times_of(&[labels?], &draft.time_column)?.iter().any(|time| *time >= earliest) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn walk(&mut self, origin: Origin<'_>) -> Result<Impact> {
+        self.cancellation.check()?;
+        let impact = impact::downstream(self.node.meta(), origin);
+        self.found.incomplete = self.found.incomplete.or(impact.incomplete());
+        Ok(impact)
+    }
+
+    fn name_all(&mut self, impact: &Impact, except: &[Hash], reason: &str) {
+        let reached = [Kind::Dataset, Kind::Model].into_iter().flat_map(|kind| impact.of_kind(kind));
+        for record in reached.map(|one| one.node.id).filter(|record| !except.contains(record)) {
+            self.found.reasons.entry(record).or_insert_with(|| reason.to_owned());
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Reduces SQL to the tokens that one result column depends on, so that a new layout or an added column is no change.
+//!
+//! This crate has no SQL parser. Only items of the outermost select list are removed, and whatever is not understood stays.
+
+/// With these, an item of the select list can change the rows.
+const COMBINING: [&str; 4] = ["distinct", "union", "except", "intersect"];
+
+/// The words in lower case, the quoted texts and the other characters, without spaces and comments.
+pub(super) fn tokens(sql: &str) -> Vec<String> {
+    let is_word = |character: char| character.is_alphanumeric() || character == '_';
+    let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
+    while let Some(first) = rest.chars().next() {
+        let end = match first {
+            '\'' | '"' => rest.match_indices(first).nth(1).map(|(end, _)| end + 1),
+            _ if rest.starts_with("--") => rest.find('\n'),
+            _ if rest.starts_with("/*") => rest.find("*/").map(|end| end + 2),
+            _ if is_word(first) => rest.find(|next: char| !is_word(next)),
+            _ => Some(first.len_utf8()),
+        };
+        let (token, after) = rest.split_at(end.unwrap_or(rest.len()));
+        if !token.starts_with("--") && !token.starts_with("/*") {
+            tokens.push(if is_word(first) { token.to_lowercase() } else { token.to_owned() });
+        }
+        rest = after.trim_start();
+    }
+    tokens
+}
+
+/// The tokens of a query without the result columns that have certain names, unless a later clause may refer to them.
+pub(super) fn without(sql: &str, is_unwanted: impl Fn(&str) -> bool) -> Vec<String> {
+    let all = tokens(sql);
+    let mut depth = 0_i32;
+    let mut nested: Vec<(i32, &str)> = Vec::new();
+    for token in all.iter().map(String::as_str) {
+        depth += i32::from(matches!(token, "(" | "[" | "{")) - i32::from(matches!(token, ")" | "]" | "}"));
+        nested.push((depth, token));
+    }
+    let find = |word: &str| nested.iter().position(|(depth, token)| *depth == 0 && *token == word);
+    let is_plain = COMBINING.into_iter().all(|word| find(word).is_none());
+    let Some((select, from)) =
+        find("select").zip(find("from")).filter(|(select, from)| is_plain && select < from)
+    else {
+        return all;
+    };
+    let (head, clauses) = nested.split_at(from);
+    let (start, list) = head.split_at(select + 1);
+    let mut kept = start.to_vec();
+    for item in list.split(|token| *token == (0, ",")) {
+        let is_removed = match item {
+            [(_, name)] | [_, (_, "."), (_, name)] => is_unwanted(name.trim_matches('"')),
+            [.., (_, name)] => {
+                is_unwanted(name.trim_matches('"')) && clauses.iter().all(|(_, token)| token != name)
+            }
+            [] => true,
+        };
+        if !is_removed {
+            kept.extend_from_slice(item);
+            kept.push((0, ","));
+        }
+    }
+    kept.iter().chain(clauses).map(|(_, token)| (*token).to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_a_column_depends_on_is_compared() {
+        let same =
+            |old: &str, new: &str| without(old, |name| name == "b") == without(new, |name| name == "b");
+        let old = "SELECT id, sum(x) AS a FROM t WHERE k = 'A'";
+        assert!(same(old, "select id, f(x, 1) as b, -- it's new\n SUM(x) AS a from t where k='A'"));
+        assert!(!same(old, &old.replace("sum", "max")) && !same(old, &old.replace("'A'", "'a'")));
+        assert!(!same(
+            "SELECT a, f(x) AS b FROM t QUALIFY b = 1",
+            "SELECT a, g(x) AS b FROM t QUALIFY b = 1"
+        ));
+        assert!(!same("SELECT DISTINCT a FROM t", "SELECT DISTINCT a, b FROM t"));
+    }
+}

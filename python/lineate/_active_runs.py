@@ -1,0 +1,68 @@
+"""The runs whose `with` blocks are open, and which of them a training set is read in."""
+
+from __future__ import annotations
+
+import contextvars
+import os
+import threading
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._client import Client
+    from .runs import Run
+
+
+@dataclass(frozen=True)
+class _Block:
+    process: int
+    earlier_threads: frozenset[threading.Thread] | None
+    """`None` in an event loop, whose threads also work for other tasks, and get the context of each."""
+
+    def has_started(self, thread: threading.Thread) -> bool:
+        return self.earlier_threads is not None and thread not in self.earlier_threads
+
+
+_enclosing: contextvars.ContextVar[tuple[Run, ...]] = contextvars.ContextVar("lineate_runs", default=())
+_open: dict[Run, _Block] = {}
+
+
+def enter(run: Run, *, is_async: bool) -> contextvars.Token[tuple[Run, ...]]:
+    """Opens the block of a run."""
+    _open[run] = _Block(os.getpid(), None if is_async else frozenset(threading.enumerate()))
+    return _enclosing.set((*_enclosing.get(), run))
+
+
+def leave(run: Run, token: contextvars.Token[tuple[Run, ...]]) -> None:
+    """Closes the block of a run."""
+    _open.pop(run, None)
+    _enclosing.reset(token)
+
+
+def innermost() -> Run | None:
+    """The run in whose block the caller is."""
+    return next(reversed(_enclosing.get()), None)
+
+
+def record_read(client: Client, training_sets: Iterable[str]) -> None:
+    """Makes the nodes of some training sets inputs of the run that reads them, if there is one."""
+    if run := _reader(client):
+        for node in training_sets:
+            run._uses(node, "training")
+
+
+def _reader(client: Client) -> Run | None:
+    """A new thread has no context. It belongs to a run if it was started while only that one was open."""
+    addresses = set(client.connection.addresses)
+    blocks = {
+        run: block
+        for run, block in _open.copy().items()
+        if block.process == os.getpid()
+        and not run._has_ended
+        and not addresses.isdisjoint(run._store._client.connection.addresses)
+    }
+    if enclosing := _enclosing.get():
+        return next((run for run in reversed(enclosing) if run in blocks), None)
+    starters = [run for run, block in blocks.items() if block.has_started(threading.current_thread())]
+    return starters[0] if len(starters) == 1 else None

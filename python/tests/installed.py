@@ -1,0 +1,65 @@
+"""Programs of others that a test installs when it first needs them, in `target/tools`."""
+
+import fcntl
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from program import ROOT
+
+TOOLS = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "tools"
+
+
+def directory(name: str, pins: str, install: Callable[[Path], object]) -> Path:
+    """Returns the directory of a tool. `install` fills it, unless it has done so for the same pins."""
+    TOOLS.mkdir(parents=True, exist_ok=True)
+    path, stamp = TOOLS / name, TOOLS / name / "pins.txt"
+    with (TOOLS / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not stamp.exists() or stamp.read_text() != pins:
+            shutil.rmtree(path, ignore_errors=True)
+            path.mkdir()
+            install(path)
+            stamp.write_text(pins)
+    return path
+
+
+def required(program: str) -> str:
+    """Returns a program that the machine must have."""
+    found = shutil.which(program)
+    assert found, f"this test needs `{program}` on the PATH"
+    return found
+
+
+def azurite() -> Path:
+    """Returns Azurite's server for blobs."""
+    lists = Path(__file__).parent / "azurite"
+
+    def install(path: Path) -> None:
+        shutil.copytree(lists, path, dirs_exist_ok=True)
+        subprocess.run([required("npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=path, check=True)
+
+    return directory("azurite", (lists / "package-lock.json").read_text(), install) / "node_modules/.bin/azurite-blob"
+
+
+def crate(name: str, version: str, features: str) -> Path:
+    """Returns the directory with the programs of a crate."""
+    words = ["install", "--locked", "--debug", f"{name}@{version}", "--features", features]
+
+    def install(path: Path) -> None:
+        subprocess.run([required("cargo"), *words, "--root", path], check=True)
+
+    return directory(name, " ".join(words), install) / "bin"
+
+
+def jar(group: str, name: str, version: str) -> Path:
+    """Returns a jar from Maven, without its dependencies."""
+    artifact = f"{group}:{name}:{version}"
+
+    def install(path: Path) -> None:
+        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy", f"-Dartifact={artifact}"]
+        subprocess.run([required("mvn"), "--batch-mode", "--quiet", *copy, f"-DoutputDirectory={path}"], check=True)
+
+    return directory(name, artifact, install) / f"{name}-{version}.jar"
