@@ -28,7 +28,8 @@ def binary() -> Path:
     """The program: `LINEATE_BIN`, or what `cargo build` left."""
     default = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "quick/lineate"
     program = Path(os.environ.get("LINEATE_BIN", default))
-    assert program.exists(), f"there is no {program}; run `cargo build --profile quick -p lineate`, or name one in LINEATE_BIN"
+    advice = "run `cargo build --profile quick -p lineate`, or name one in LINEATE_BIN"
+    assert program.exists(), f"there is no {program}; {advice}"
     return program.resolve()
 
 
@@ -208,7 +209,14 @@ def serving(directory: Path, data_dir: str = "store", **variables: str) -> Itera
 
 @contextlib.contextmanager
 def clustered(directory: Path) -> Iterator[list[str]]:
-    """The addresses of three servers that are one store. A busy machine does not replace their leader.
+    """The addresses of the servers of a `running_cluster`."""
+    with running_cluster(directory) as started:
+        yield started["addresses"]
+
+
+@contextlib.contextmanager
+def running_cluster(directory: Path) -> Iterator[dict]:
+    """What `cluster up` says about three servers that are one store. A busy machine does not replace their leader.
 
     Only one cluster runs at a time in all processes of the tests, so a test must not start one inside of another.
     """
@@ -218,7 +226,7 @@ def clustered(directory: Path) -> Iterator[list[str]]:
         yield from _cluster(directory)
 
 
-def _cluster(directory: Path) -> Iterator[list[str]]:
+def _cluster(directory: Path) -> Iterator[dict]:
     variables = environment(LINEATE_ELECTION_TIMEOUT="4s")
     words = ["cluster", "up", "--data-dir", "cluster", "--port", str(free_port(1, 10, 11, 20, 21)), "--format", "json"]
     log = directory / "cluster.log"
@@ -227,7 +235,7 @@ def _cluster(directory: Path) -> Iterator[list[str]]:
             [binary(), *words], cwd=directory, stdout=subprocess.PIPE, stderr=stderr, env=variables
         )
     try:
-        yield _started(process, log)["addresses"]
+        yield _started(process, log)
     finally:
         process.send_signal(signal.SIGTERM)
         process.wait(DEADLINE_S)

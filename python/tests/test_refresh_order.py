@@ -173,6 +173,21 @@ def test_a_repetition_changes_no_answer_at_the_time_of_its_snapshot(place):
         assert (values(store, "s", at=before, mode="known"), values(store, "s")) == ([10], [15])
 
 
+def test_a_shorter_retention_names_the_services_whose_derived_values_change(shared):
+    def reading(*views):
+        return lineate.Service("kept", list(views))
+
+    events, shorter = payments("kept", ttl="1d"), payments("kept", ttl="1d", retention="2d")
+    sums = derived("kept_sums", SPENT.format("kept"))
+    shared.apply(events, sums, reading(sums), quiet=True)
+    shared.push("kept", [paid(1, 1, 10)])
+    lacks = "rows of kept older than 2d are removed, so later refreshes of kept_sums@v1 lack them"
+    assert any("kept@v1" in line and lacks in line for line in shared.plan(shorter).confirmations)
+    # Callers of the first version still get the sums.
+    shared.apply(reading(events), yes=True, quiet=True)
+    assert any("kept@v1" in line and lacks in line for line in shared.plan(shorter).confirmations)
+
+
 def chain(store, name: str, sql: str = "2 * spent") -> None:
     """Payments, their sums, twice these, and a service with the name of the payments."""
     twice = derived(f"{name}_twice", f"SELECT card_id, {sql} AS twice FROM {name}_sums")
