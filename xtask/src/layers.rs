@@ -115,8 +115,19 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "service",
         may_import: &[
-            "types", "os", "ledger", "segment", "intake", "state", "node", "training", "proto", "tls",
-            "evidence", "watch",
+            "types",
+            "os",
+            "ledger",
+            "segment",
+            "intake",
+            "state",
+            "node",
+            "training",
+            "proto",
+            "tls",
+            "evidence",
+            "statistics",
+            "watch",
         ],
     },
     Layer {
