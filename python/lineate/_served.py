@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import Any
 
 from . import _wire
 from ._client import Client
@@ -22,14 +23,19 @@ def service_of(client: Client, name: str, at_us: int | None) -> str:
     if at_us is not None and alias and not re.fullmatch("v[0-9]+", alias):
         node = _promoted(client, model, alias, at_us)
     shown = client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=node))
-    sets = [one.node.title.removeprefix("dataset:") for one in shown.related if one.node.kind == "dataset"]
-    found = [client.connection.read("Datasets.Show", _wire.ShowDatasetRequest(dataset=one)) for one in sets]
-    services = sorted({f"{one.project}/{one.service}" for one in found})
+    services = trained_services(client, shown)
     if not services:
         raise NotFoundError(f"{shown.node.title} has no training set; name a service instead")
     if len(services) > 1:
         raise InvalidError(f"{shown.node.title} was trained with {', '.join(services)}; name one of them instead")
     return services[0]
+
+
+def trained_services(client: Client, shown: Any) -> list[str]:
+    """The services of the training sets of a model, as `project/name@vN`."""
+    sets = [one.node.title.removeprefix("dataset:") for one in shown.related if one.node.kind == "dataset"]
+    found = [client.connection.read("Datasets.Show", _wire.ShowDatasetRequest(dataset=one)) for one in sets]
+    return sorted({f"{one.project}/{one.service}" for one in found})
 
 
 def _promoted(client: Client, model: str, alias: str, at_us: int) -> str:

@@ -13,6 +13,7 @@ never change; `crates/replica/src/foreign_keys/prediction_logs.rs` computes them
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import random
 import threading
@@ -27,6 +28,7 @@ import pyarrow as pa
 from . import _columns, _fork, _types, _wire
 from ._names import name, names
 from ._push import Push
+from ._served import trained_services
 from ._values import plain
 from ._yaml import definitions_yaml
 from .definitions import Duration, Entity, Feature, View
@@ -34,6 +36,7 @@ from .errors import (
     AlreadyExistsError,
     ConflictError,
     InvalidError,
+    LineateError,
     MissingColumnError,
     NotFoundError,
     UnavailableError,
@@ -192,6 +195,9 @@ class _Table:
     def _columns_of(self, service: str) -> Mapping[str, tuple[str, str]]:
         """Adds what a service looks up, and what it is asked with."""
         found = self._store._describe("service", service).service
+        # A writer that may not read the training sets still logs.
+        with contextlib.suppress(LineateError):
+            self._warn_if_redefined(found)
         types = {column.name: column.type for column in found.keys}
         types |= {feature.column: feature.type for feature in found.features}
         types |= {column.name: column.type for column in found.request}
@@ -200,6 +206,38 @@ class _Table:
         places = {one: (columns[titles[one]], data_type) for one, data_type in types.items()}
         sources = self._key_sources(found)
         return places | {source: places[key] for source, key in sources.items() if source not in places}
+
+    def _warn_if_redefined(self, served: Any) -> None:
+        """Warns if a service defines a feature differently than the model's training sets. A monitor does the same, and
+        also follows derived views and the inputs of features."""
+        client, title = self._store._client, f"{served.project}/{served.name}@v{served.version}"
+        shown = client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=f"model:{self.model}"))
+        trained = trained_services(client, shown)
+        if not trained or title in trained:
+            return
+        before = [self._definitions(self._store._describe("service", one).service) for one in trained]
+        changed = []
+        for column, now in self._definitions(served).items():
+            known = [definitions[column] for definitions in before if column in definitions]
+            if known and now not in known:
+                changed.append(column)
+        if changed:
+            message = "%s was trained on %s, but gets another definition of %s from %s"
+            _log.warning(message, self.model, " and ".join(trained), ", ".join(changed), title)
+
+    def _definitions(self, service: Any) -> dict[str, object]:
+        """For each feature of a service, a value that is equal if it is defined in the same way."""
+        titles = {one.view for one in service.features if one.view}
+        views = {title: self._store._describe("view", f"{service.project}/{title}").view for title in titles}
+        found: dict[str, object] = {}
+        for one in service.features:
+            own = [one.type, "".join(one.expression.lower().split()), list(one.key_columns)]
+            if one.view:
+                view = views[one.view]
+                aggregates = dict(zip((feature.name for feature in view.features), view.aggregates, strict=False))
+                own += [view.name, view.ttl_us, view.events.partition("@")[0], aggregates.get(one.feature)]
+            found[one.column] = own
+        return found
 
     def _key_sources(self, service: Any) -> dict[str, str]:
         """The keys of a service by the names that they have in the data, which a lookup may use instead."""

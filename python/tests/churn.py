@@ -65,8 +65,6 @@ def serve(store: lineate.Store, model: str) -> pd.DataFrame:
     log, served = store.log_predictions(model), []
     for number in SERVED:
         features = store.get("churn", {"customer_id": list(range(CUSTOMERS))}, at=day(number), mode="event")
-        # As if it had been asked on that day. The log has the time of the lookup.
-        features._reply.as_of_us = int(day(number).timestamp()) * 1_000_000
         outputs = scores(features.to_arrow()["usage__amount"])
         served.append(pd.DataFrame({"prediction_id": log.add(features, outputs), "day": number, "output": outputs}))
     assert log.flush(30) and log.left_out == 0

@@ -31,6 +31,7 @@ PAGES = [
     "node?name=view:sales",
     "node?name=model:churn",
     "node?name=model:idle",
+    "check?project=shop&name=model:churn@production&column=sales__town",
 ]
 
 
@@ -77,6 +78,16 @@ def test_model_shows_its_drift_by_window_without_colour(visit: Visit) -> None:
     )
     expect(row(monitor, "sales__items")).not_to_contain_text("▲")
     expect(row(monitor, "(age)")).to_contain_text("passed")
+
+
+def test_failed_column_is_drawn_as_trained_and_as_served(visit: Visit) -> None:
+    chart = card(visit("node?name=model:churn"), "Monitor").locator("table.paired")
+    expect(chart.locator("th").first).to_have_text("sales__amount")
+    # Of 400 amounts in cents, 4 are not above the greatest one of the training set.
+    expect(chart.locator("tbody tr").last.locator("td")).to_have_text(["x > 399.5", "", "0%", "99.0%"])
+    page = visit("node?name=model:churn", script=False)
+    card(page, "Monitor").get_by_role("link", name="sales__town").click()
+    expect(row(page.locator("table.paired"), HOSTILE[:20])).to_contain_text("50.0%50.0%")
 
 
 def test_model_shows_its_evaluation_and_the_gate_that_was_overruled(visit: Visit) -> None:

@@ -1,6 +1,7 @@
 """Inputs that look ordinary, but would give wrong values: they are read correctly, reported or refused."""
 
 import dataclasses
+import gzip
 import os
 from datetime import datetime
 from pathlib import Path
@@ -32,6 +33,21 @@ def define(store, name, features=None, **more):
 
 def stored(store, view, column):
     return store.history(view).to_arrow().sort_by("id")[column].to_pylist()
+
+
+def test_padded_gzip_is_read_and_a_wide_zstd_window_is_not_called_damage(shared):
+    define(shared, "packed")
+    text = b"id,ts,x\n1,2024-01-01T00:00:00Z,5\n"
+    first, second = gzip.compress(text), gzip.compress(b"2,2024-01-01T00:00:00Z,6\n")
+    # A frame with a window of 2 GiB, and one block that is not compressed.
+    wide = bytes.fromhex("28b52ffd00a8") + (len(text) << 3 | 1).to_bytes(3, "little") + text
+    for content, why in ((first + bytes(512) + second, "zeros between its members"), (wide, "zstd -d --long=31")):
+        Path("rows").write_bytes(content)
+        with pytest.raises(lineate.InvalidError, match=why):
+            shared.ingest("packed", "rows")
+    Path("rows").write_bytes(first + second + bytes(100_000))
+    shared.ingest("packed", "rows")
+    assert stored(shared, "packed", "x") == [5, 6]
 
 
 def test_every_path_of_the_package_refuses_urls(shared):

@@ -296,6 +296,14 @@ def test_variables_say_what_is_exported(prepared, collector, variable, value, si
     assert found == signals and "OTEL_" not in warnings
 
 
+def test_the_name_of_the_service_can_be_among_the_attributes(prepared, collector):
+    attributes = {"OTEL_RESOURCE_ATTRIBUTES": "team=risk,service.name=features"}
+    for own, name in (("", "features"), ("store", "store")):
+        collector.services.clear()
+        exported(prepared, collector, **collector.endpoint(), **attributes, OTEL_SERVICE_NAME=own)
+        assert collector.services == {name}
+
+
 def test_a_signal_can_have_an_endpoint_of_its_own(prepared, collector):
     own = {"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"127.0.0.1:{collector.port}", "OTEL_EXPORTER_OTLP_INSECURE": "true"}
     assert exported(prepared, collector, **own)[0] == {"traces"}

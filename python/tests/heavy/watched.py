@@ -51,7 +51,7 @@ class Watched:
         self.store.promote(registered, "production")
         keys = [name for name in served.columns if "__" not in name and name != TIME]
         log, features = self.store.log_predictions(registered), self.store.get(dataset, served[keys].dropna().head(1))
-        # The package logs only at the present time. Its first prediction gives the log its columns.
+        # The first prediction gives the log its columns. The others are loaded, since each has a time of its own.
         log.add(features, 0.5)
         assert log.flush(60) and log.left_out == 0
         rows = served.rename(columns=lambda name: "as_of" if name == TIME else name.replace("__", "_"))

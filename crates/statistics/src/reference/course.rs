@@ -42,10 +42,15 @@ pub(super) struct Trend {
 impl Course {
     /// `windows` are those with values, ascending.
     pub(super) fn of(bins: &Bins, whole: &Counts, windows: &[(i64, &Counts)]) -> Self {
-        if depends_only_on_time(whole, windows) && !has_cycled(bins, windows) {
+        let is_learnable = windows.len() >= LEAST_WINDOWS && has_cycled(bins, windows);
+        if depends_only_on_time(whole, windows) && !is_learnable {
             return Self::Calendar;
         }
-        Trend::of(whole, windows).filter(|_| bins.kind.is_ordered()).map_or(Self::Steady, Self::Trend)
+        // Two values, such as those of a flag, are ordered either way.
+        let is_flag =
+            matches!(&bins.shape, Shape::Values { values, is_complete: true, .. } if values.len() == 2);
+        let is_ordered = bins.kind.is_ordered() || is_flag;
+        Trend::of(whole, windows).filter(|_| is_ordered).map_or(Self::Steady, Self::Trend)
     }
 
     /// The numbers that a window may have, unless they are those between the extremes.

@@ -1,5 +1,7 @@
 //! Values that the training set has in every window, and that are no longer served. A rare one moves no distance.
 
+use std::cmp::Reverse;
+
 use super::{course::Course, mode};
 use crate::{Bins, Counts, bins::Shape};
 
@@ -10,7 +12,7 @@ const ABSENT_PART: f64 = 0.05;
 /// Chance loses a value of a column in one of so many windows.
 const ODDS: f64 = 100.0;
 
-/// The values whose absence says something.
+/// The values whose absence says something, the most frequent ones first.
 #[derive(Debug)]
 pub(super) struct RegularValues(Vec<Selection>);
 
@@ -19,6 +21,8 @@ enum Selection {
     Bin(usize),
     /// All but the most frequent value, such as the amounts that are not zero.
     Except(usize),
+    /// All but the window's own most frequent value. They are absent if the column is stuck at any value.
+    Variety,
 }
 
 impl RegularValues {
@@ -34,22 +38,37 @@ impl RegularValues {
             }
             (Shape::Ranges { .. }, _) => 0,
         };
-        let all = (0..categories).map(Selection::Bin).chain([Selection::Except(mode(whole))]);
-        Self(all.filter(|values| values.rows(whole) > 0 && values.is_regular(whole, windows)).collect())
+        let mut all: Vec<Selection> = (0..categories).map(Selection::Bin).collect();
+        // For a flag, this would repeat the bin of its rarer value.
+        if categories == 0 || whole.bins.iter().filter(|rows| **rows > 0).count() > 2 {
+            all.push(Selection::Except(mode(whole)));
+        }
+        // A trend can take all values into one bin.
+        if matches!(course, Course::Steady) && Selection::Variety.share(whole) > 0.5 {
+            all.push(Selection::Variety);
+        }
+        all.retain(|values| values.rows(whole) > 0 && values.is_regular(whole, windows));
+        // A trend may also use up what it has been reducing.
+        all.retain(|values| matches!(course, Course::Steady) || !values.is_shrinking(windows));
+        all.sort_by_key(|values| Reverse(values.rows(whole)));
+        Self(all)
     }
 
     /// The share that the lost values have in the training set.
     pub(super) fn lost_share(&self, whole: &Counts, served: &Counts) -> f64 {
         // If both have one distribution, each row with a value is in the training set with the chance n / (n + m).
         let surprise_per_row = (served.values() as f64 / whole.values() as f64).ln_1p();
-        let least_rows = (ODDS * self.0.len() as f64).ln() / surprise_per_row;
-        let (mut of_bins, mut of_rest) = (0.0_f64, 0.0_f64);
+        let (mut chance, mut of_bins, mut of_rest) = (0.0_f64, 0.0_f64, 0.0_f64);
         for values in &self.0 {
+            chance += (-surprise_per_row * values.rows(whole) as f64).exp();
+            if chance * ODDS > 1.0 {
+                break;
+            }
             let share = values.share(whole);
-            if values.rows(whole) as f64 >= least_rows && values.is_absent(share, served) {
+            if values.is_absent(share, served) {
                 match values {
                     Selection::Bin(_) => of_bins += share,
-                    Selection::Except(_) => of_rest = share,
+                    Selection::Except(_) | Selection::Variety => of_rest = of_rest.max(share),
                 }
             }
         }
@@ -62,6 +81,7 @@ impl Selection {
         match self {
             Self::Bin(bin) => counts.bins.get(bin).copied().unwrap_or(0),
             Self::Except(bin) => counts.values() - Self::Bin(bin).rows(counts),
+            Self::Variety => Self::Except(mode(counts)).rows(counts),
         }
     }
 
@@ -71,6 +91,13 @@ impl Selection {
 
     fn is_absent(self, expected_share: f64, window: &Counts) -> bool {
         self.share(window) < ABSENT_PART * expected_share
+    }
+
+    /// Whether the later half of the windows has a lower share than the earlier one.
+    fn is_shrinking(self, windows: &[(i64, &Counts)]) -> bool {
+        let shares = || windows.iter().map(|(_, counts)| self.share(counts));
+        let half = windows.len() / 2;
+        shares().rev().take(half).sum::<f64>() < shares().take(half).sum::<f64>()
     }
 
     /// Whether no more windows lack the values than their sizes explain, within three standard deviations.

@@ -207,7 +207,7 @@ impl Reference {
         let (distances, outside) = match course {
             Course::Steady => (vec![(distance, self.usual_distance)], drift.outside),
             Course::Trend(trend) => {
-                (trend.distances(whole, tally, self.usual_distance).to_vec(), implausible)
+                (trend.distances(whole, tally, self.usual_distance).to_vec(), implausible.or(drift.outside))
             }
             Course::Calendar => (Vec::new(), implausible),
         };

@@ -1,9 +1,11 @@
 //! The statistics against brute force, and against figures of other programs.
 
+mod reference;
+
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array, Int64Array, StringArray, UInt64Array};
-use lineate_statistics::{Drift, Kind, Profile, Values, histogram, limit, metrics, usual};
+use lineate_statistics::{Drift, Kind, Profile, Summary, Values, histogram, limit, metrics, usual};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 fn floats(values: impl IntoIterator<Item = f64>) -> ArrayRef {
@@ -71,6 +73,18 @@ fn extreme_values_stay_exact() {
 }
 
 #[test]
+fn a_summary_in_parts_has_the_figures_of_the_profile() {
+    let column = floats([f64::NAN, 1.0, f64::INFINITY, -2.5, 0.0, 7.0, f64::NEG_INFINITY]);
+    let (whole, mut summary) = (profile(&column), Summary::new(Kind::Float));
+    for (start, rows) in [(0, 1), (1, 3), (4, 3)] {
+        summary.add(&column.slice(start, rows)).expect("reads");
+    }
+    assert_eq!((summary.rows, summary.missing), (7, whole.counts.missing));
+    assert_eq!(summary.range().map(|(least, greatest)| format!("{least} … {greatest}")), whole.range);
+    assert_near(summary.mean, 1.375);
+}
+
+#[test]
 fn a_frequent_value_hides_no_change_beside_it() {
     let around_zero = |other: f64| floats([0.0; 80].into_iter().chain([other; 20]));
     let found = drift(&around_zero(1.0), &around_zero(-1.0));
@@ -98,6 +112,15 @@ fn limits_follow_the_windows_and_the_sample() {
     assert_eq!(limit(0.0, 1_000_000, 1_000_000), 0.1);
     assert!((limit(0.2, 10_000, 1_000) - 0.264_657).abs() < 1e-6);
     assert!((metrics::tolerance(5_496, 32) - 0.100).abs() < 5e-5);
+}
+
+#[test]
+fn scores_that_are_no_probabilities_have_no_accuracy() {
+    for (low, high) in [(120.0, 870.0), (12.5, 87.5), (-2.0, 3.0), (-0.3, 0.4), (2.0, 5.0), (0.0, 100.0)] {
+        let pairs = [(0.0, low), (1.0, high)];
+        assert!(metrics::accuracy(&pairs, metrics::are_scores(&pairs)).is_err(), "{pairs:?}");
+        assert_eq!(metrics::auc(&pairs), Ok(1.0));
+    }
 }
 
 #[test]

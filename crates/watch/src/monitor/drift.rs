@@ -96,8 +96,9 @@ impl Compared<'_> {
         if windows >= 14 {
             passed += &format!("; limits from {windows} windows of the training set");
         } else if is_compared {
+            let unit = if windows == 1 { "window" } else { "windows" };
             caveats
-                .push(format!("the training set has only {windows} windows, too few to learn what is usual"));
+                .push(format!("the training set has only {windows} {unit}, too few to learn what is usual"));
         }
         let skipped = served.columns.iter().filter(|column| column.why_not_compared().is_some());
         let skipped =
@@ -126,16 +127,27 @@ impl Compared<'_> {
 
     /// Reads back as far as the outcome depends on it. `later` says which columns are above a limit in the judged window.
     async fn earlier(&self, features: &[Arc<Feature>], mut later: Vec<bool>) -> Result<Earlier> {
-        let (mut earlier, mut window) = (Earlier::default(), self.window);
+        let (mut earlier, mut window, mut has_gap) = (Earlier::default(), self.window, false);
+        if !later.contains(&true) {
+            return Ok(earlier);
+        }
         for back in 1..MOST_WINDOWS {
-            if !later.contains(&true) {
-                break;
-            }
             window = Window::before(window.start, self.monitor.window);
             let served = self.served(features, window).await?;
-            let above = if served.rows < LEAST_ROWS { Vec::new() } else { served.above() };
+            if served.rows < LEAST_ROWS {
+                if back == 1 {
+                    return Ok(earlier);
+                }
+                // Such a window neither begins a failure nor ends one.
+                (later, has_gap) = (Vec::new(), true);
+                continue;
+            }
+            let above = served.above();
             if back == 1 {
                 earlier.above.clone_from(&above);
+            }
+            if !above.contains(&true) {
+                return Ok(earlier);
             }
             if above.iter().zip(&later).any(|(first, second)| *first && *second) {
                 // If a column fails by itself, the result names no others.
@@ -143,7 +155,7 @@ impl Compared<'_> {
             }
             later = above;
         }
-        Ok(Earlier { is_failing: later.contains(&true), ..earlier })
+        Ok(Earlier { is_failing: !has_gap, ..earlier })
     }
 
     /// A finding for each name in `limits` and `ignore` that means nothing.

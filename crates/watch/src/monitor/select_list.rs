@@ -4,6 +4,8 @@
 
 /// With these, an item of the select list can change the rows.
 const COMBINING: [&str; 4] = ["distinct", "union", "except", "intersect"];
+/// With `GROUP BY ALL`, an item that begins with one of these is known not to be a key.
+const AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
 /// The words in lower case, the quoted texts and the other characters, without spaces and comments.
 pub(super) fn tokens(sql: &str) -> Vec<String> {
@@ -45,8 +47,16 @@ pub(super) fn without(sql: &str, is_unwanted: impl Fn(&str) -> bool) -> Vec<Stri
     let (head, clauses) = nested.split_at(from);
     let (start, list) = head.split_at(select + 1);
     let mut kept = start.to_vec();
-    for item in list.split(|token| *token == (0, ",")) {
+    let groups_by_all = clauses.windows(2).any(|pair| pair == [(0, "by"), (0, "all")]);
+    for (item, position) in list.split(|token| *token == (0, ",")).zip(1_u32..) {
+        let is_key =
+            groups_by_all && !matches!(item, [(_, function), (_, "("), ..] if AGGREGATES.contains(function));
+        let is_numbered = clauses.windows(2).any(|pair| match pair {
+            [(0, "by" | ","), (0, number)] => number.parse::<u32>() == Ok(position),
+            _ => false,
+        });
         let is_removed = match item {
+            _ if is_key || is_numbered || item.iter().any(|(_, token)| *token == "unnest") => false,
             [(_, name)] | [_, (_, "."), (_, name)] => is_unwanted(name.trim_matches('"')),
             [.., (_, name)] => {
                 is_unwanted(name.trim_matches('"')) && clauses.iter().all(|(_, token)| token != name)
@@ -76,6 +86,12 @@ mod tests {
             "SELECT a, f(x) AS b FROM t QUALIFY b = 1",
             "SELECT a, g(x) AS b FROM t QUALIFY b = 1"
         ));
+        for rest in ["GROUP BY 1, 2", "GROUP BY ALL"] {
+            let grouped = format!("SELECT id, f(x) AS b, sum(x) AS a FROM t {rest}");
+            assert!(!same(&grouped, &grouped.replace("f(x)", "g(x)")), "{rest}");
+            assert!(same(&grouped, &grouped.replace("AS a", "AS a, max(x) AS b")), "{rest}");
+        }
+        assert!(!same("SELECT a FROM t", "SELECT a, unnest(x) AS b FROM t"));
         assert!(!same("SELECT DISTINCT a FROM t", "SELECT DISTINCT a, b FROM t"));
     }
 }

@@ -1,0 +1,128 @@
+//! The limits of monitors: how often chance exceeds them, and which movements they allow for.
+
+use lineate_statistics::reference::{Learner, Reference, Tally, Windows};
+
+use super::*;
+
+/// Numbers from 0 to below 1 (SplitMix64).
+struct Chance(u64);
+
+impl Chance {
+    fn next(&mut self) -> f64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed >> 11) as f64 / (1_u64 << 53) as f64
+    }
+
+    fn numbers(&mut self, rows: usize, of: impl Fn(f64) -> f64) -> ArrayRef {
+        floats((0..rows).map(|_| of(self.next())))
+    }
+
+    fn texts(&mut self, rows: usize, of: impl Fn(f64) -> f64) -> ArrayRef {
+        Arc::new(StringArray::from_iter_values((0..rows).map(|_| of(self.next()).floor().to_string())))
+    }
+}
+
+/// Learns from the windows 0, 1 and so on.
+fn learned(windows: u32, mut column: impl FnMut(u32) -> ArrayRef) -> Reference {
+    let columns: Vec<ArrayRef> = (0..windows).map(&mut column).collect();
+    let of_rows = columns.iter().zip(0..).flat_map(|(column, window)| vec![window; column.len()]).collect();
+    let windows = Windows { numbers: (0..i64::from(windows)).collect(), of_rows };
+    let whole =
+        arrow::compute::concat(&columns.iter().map(AsRef::as_ref).collect::<Vec<_>>()).expect("joins");
+    let mut learner = Learner::new(profile(&whole), &windows);
+    learner.add(&whole).expect("reads");
+    learner.finish()
+}
+
+fn counted(reference: &Reference, window: u32, column: &ArrayRef) -> Tally {
+    let mut tally = reference.tally(i64::from(window));
+    reference.count(column, &mut tally).expect("reads");
+    tally
+}
+
+/// The statistics that are above their limits.
+fn above(reference: &Reference, window: u32, column: &ArrayRef) -> Vec<&'static str> {
+    let measures = reference.measures(&counted(reference, window, column), None);
+    measures.into_iter().filter(|measure| measure.is_above()).map(|measure| measure.statistic).collect()
+}
+
+#[test]
+fn chance_exceeds_a_limit_in_few_windows() {
+    let mut chance = Chance(1);
+    for (values, windows, rows) in
+        [(3.0, 1, 100), (60.0, 20, 200), (150.0, 5, 400), (5_000.0, 20, 100), (1e9, 20, 200)]
+    {
+        // Small numbers are frequent, and there is a long tail.
+        let skewed = |share: f64| values * share.powi(3);
+        let reference = learned(windows, |_| chance.texts(rows, skewed));
+        let alarms =
+            (0..200).filter(|_| !above(&reference, 30, &chance.texts(rows, skewed)).is_empty()).count();
+        assert!(alarms <= 4, "{alarms} of 200 windows, with {values} values");
+    }
+}
+
+#[test]
+fn a_change_that_is_spread_over_many_texts_is_noticed() {
+    let mut chance = Chance(2);
+    let reference = learned(20, |_| chance.texts(1_000, |share| 5_000.0 * share));
+    assert_eq!(above(&reference, 20, &chance.texts(1_000, |share| 200.0 * share)), ["variation"]);
+    assert_eq!(above(&reference, 20, &chance.texts(1_000, |share| 5_000.0 * (1.0 + share))), ["outside"]);
+}
+
+#[test]
+fn a_value_is_lost_only_if_it_was_to_be_expected() {
+    let flags = |rows: u32, set: u32| floats((0..rows).map(|row| f64::from(u8::from(row < set))));
+    let daily = learned(28, |_| flags(1_000, 10));
+    assert_eq!(above(&daily, 28, &flags(600, 0)), ["lost"]);
+    assert!(above(&daily, 28, &flags(200, 0)).is_empty());
+    let on_workdays = learned(28, |day| flags(1_000, if day % 7 < 5 { 20 } else { 0 }));
+    assert!(above(&on_workdays, 33, &flags(1_000, 0)).is_empty());
+}
+
+#[test]
+fn a_trend_may_go_on_but_neither_jump_nor_start_anew() {
+    let mut chance = Chance(3);
+    for sign in [1.0, -1.0] {
+        let mut total =
+            |day: u32, factor: f64| chance.numbers(300, |rate| sign * factor * rate * f64::from(day + 10));
+        let reference = learned(30, |day| total(day, 1.0));
+        assert!(reference.has_trend());
+        for day in [30, 60, 400] {
+            assert!(above(&reference, day, &total(day, 1.0)).is_empty(), "{day}");
+            assert!(above(&reference, day, &total(day, 100.0)).contains(&"outside"), "{day}");
+            assert!(above(&reference, day, &total(day, 0.0)).contains(&"distance"), "{day}");
+        }
+    }
+}
+
+#[test]
+fn parts_of_dates_pass_however_much_of_their_cycle_was_seen() {
+    let parts: [fn(u32) -> u32; 3] = [|day| day % 7, |day| day % 30, |day| day / 30 % 12];
+    for (part, days) in parts.into_iter().flat_map(|part| [10, 45, 400, 1_100].map(|days| (part, days))) {
+        for as_text in [false, true] {
+            let column = |day: u32| match (part(day + 25), as_text) {
+                (value, true) => texts(&[value.to_string().as_str(); 100]),
+                (value, false) => floats([f64::from(value); 100]),
+            };
+            let reference = learned(days, column);
+            let alarms = (days..days + 360).filter(|day| !above(&reference, *day, &column(*day)).is_empty());
+            assert_eq!(alarms.count(), 0, "{} after {days} days, as text: {as_text}", part(359));
+        }
+    }
+}
+
+#[test]
+fn bars_count_each_row_once_and_name_the_value_of_a_collapse() {
+    let mut chance = Chance(4);
+    let numbers = learned(2, |_| chance.numbers(500, |share| share));
+    let postcodes = learned(2, |_| chance.texts(500, |share| 5_000.0 * share));
+    for (reference, served, label) in
+        [(numbers, floats([7.0; 40]), "x > 0.9"), (postcodes, texts(&["unknown"; 40]), "unknown")]
+    {
+        let bars = reference.bars(&counted(&reference, 2, &served));
+        assert_eq!(bars.iter().map(|bar| bar.trained).sum::<u64>(), 1_000);
+        assert!(bars.iter().any(|bar| bar.served == 40 && bar.label.starts_with(label)), "{bars:?}");
+    }
+}

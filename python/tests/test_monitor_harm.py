@@ -1,0 +1,271 @@
+"""A monitor fails for harm, and passes harmless changes. Days are counted from the first one of the training set."""
+
+import datetime
+import logging
+import re
+
+import lineate
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pytest
+from program import serving
+from shop import ask
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+START = datetime.datetime(2024, 1, 18, tzinfo=datetime.UTC)
+DAY = datetime.timedelta(days=1)
+USER = lineate.Entity("user", {"id": "int64"})
+ROWS, TRAINED_DAYS = 400, 21
+CLEAN, HARMED = (21, 22, 23, 24, 80, 81, 350, 351), (30, 31)
+TYPES = {
+    "postcode": "string",
+    "renamed": "string",
+    "order": "string",
+    "channel": "string",
+    "code": "int64",
+    "flag": "bool",
+    "refund": "float64",
+    "wind": "float64",
+    "dead": "vector<float32,4>",
+    "constant": "vector<float32,4>",
+    "tags": "list<string>",
+    "basket": "list<int64>",
+    "total": "float64",
+    "cents": "float64",
+    "has_bought": "bool",
+    "weekday": "string",
+    "month": "int64",
+    "seen_at": "timestamp",
+}
+
+
+def day(number):
+    return START + number * DAY
+
+
+def clean(number, chance):
+    def postcodes():
+        return [f"zip-{one}" for one in chance.integers(2_000, size=ROWS)]
+
+    def embeddings():
+        vectors = chance.normal(size=(ROWS, 4))
+        return (vectors / np.linalg.norm(vectors, axis=1, keepdims=True)).astype("float32").tolist()
+
+    def rare():
+        return chance.choice(3, ROWS, p=[0.57, 0.4, 0.03])
+
+    return {
+        "postcode": postcodes(),
+        "renamed": postcodes(),
+        "order": [f"{number}-{row}" for row in range(ROWS)],
+        "channel": np.array(["web", "app", "phone"])[rare()],
+        "code": rare(),
+        "flag": chance.random(ROWS) < 0.02,
+        "refund": np.where(chance.random(ROWS) < 0.03, chance.exponential(20, ROWS), 0),
+        # Its days differ so much that no distance is unusual.
+        "wind": chance.normal(10 * (number % 5), 2, ROWS),
+        "dead": embeddings(),
+        "constant": embeddings(),
+        "tags": [list(chance.choice(["a", "b", "c"], size)) for size in chance.integers(1, 4, ROWS)],
+        "basket": [list(range(size)) for size in chance.integers(1, 6, ROWS)],
+        "total": chance.gamma(4, size=ROWS) * (number + 5),
+        "cents": chance.gamma(4, size=ROWS) * (number + 5),
+        "has_bought": chance.random(ROWS) < 1 - 0.9 * 0.98**number,
+        "weekday": [f"{day(number):%a}"] * ROWS,
+        "month": [day(number).month] * ROWS,
+        "seen_at": [day(number)] * ROWS,
+    }
+
+
+def harmed(columns):
+    return columns | {
+        "postcode": ["unknown"] * ROWS,
+        "renamed": [one.upper() for one in columns["renamed"]],
+        "order": ["none"] * ROWS,
+        "channel": np.where(columns["channel"] == "phone", "web", columns["channel"]),
+        "code": columns["code"] % 2,
+        "flag": [False] * ROWS,
+        "refund": [0.0] * ROWS,
+        "wind": [20.0] * ROWS,
+        "dead": [[0.0] * 4] * ROWS,
+        "constant": [[0.5] * 4] * ROWS,
+        "tags": [["other"] * len(one) for one in columns["tags"]],
+        "basket": [one[:1] for one in columns["basket"]],
+        "total": [0.0] * ROWS,
+        "cents": columns["cents"] * 100,
+        "has_bought": [False] * ROWS,
+        "weekday": ["?"] * ROWS,
+    }
+
+
+def keys(number):
+    return {"id": list(range(number * ROWS, (number + 1) * ROWS)), "event_timestamp": [day(number)] * ROWS}
+
+
+def watch(store, model, training, settings=""):
+    """Gives a new version the alias that is monitored, and returns its log."""
+    version = store.register_model(model, datasets=[training])
+    store.promote(version, "production")
+    store.apply(f"project: main\nmonitors: [{{model: {model}@production, {settings}}}]", quiet=True)
+    return store.log_predictions(version)
+
+
+def serve(store, log, service, ids, **when):
+    features = store.get(service, {"id": ids}, **when)
+    log.add(features, [0.5] * len(ids))
+    assert log.flush(60) and log.left_out == 0
+    return features
+
+
+def judged(store, model, at):
+    (result,) = [one for one in store.check(f"model:{model}@production", at=at).results if model in one.check]
+    return result
+
+
+def failed(result):
+    return {one.column: one for one in result.findings if one.state != "passed"}
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """With a server, which has a console."""
+    with serving(tmp_path_factory.mktemp("harm")) as server, lineate.connect(server.address) as store:
+        yield store
+
+
+@pytest.fixture(scope="module")
+def store(shared):
+    view, chance = lineate.View("v", USER, TYPES), np.random.default_rng(48)
+    shared.apply(lineate.Service("wide", [view]), quiet=True)
+    days = {number: clean(number, chance) for number in (*range(TRAINED_DAYS), *CLEAN, *HARMED)}
+    days |= {number: harmed(days[number]) for number in HARMED}
+    tables = [pa.table(keys(number) | columns) for number, columns in days.items()]
+    shared.ingest(view, pa.concat_tables(tables))
+    labels = pa.concat_tables(pa.table(keys(number)) for number in range(TRAINED_DAYS))
+    log = watch(shared, "wide", shared.training_set(labels, "wide", mode="event"))
+    for number in (*CLEAN, *HARMED):
+        serve(shared, log, "wide", keys(number)["id"], at=day(number), mode="event")
+    log.close()
+    return shared
+
+
+def test_clean_days_pass_also_when_trends_and_the_calendar_have_gone_on(store):
+    for number in CLEAN:
+        result = judged(store, "wide", day(number + 1))
+        assert [one for one in result.findings if one.value > one.limit] == [], number
+        assert result.state == "passed", number
+
+
+def test_a_column_that_is_not_compared_is_named(store):
+    result = judged(store, "wide", day(23))
+    assert result.detail.endswith("; not compared: v__month, v__seen_at")
+    details = {one.column: one.detail for one in result.findings}
+    assert "calendar" in details["v__month"] and "only missing values" in details["v__seen_at"]
+    assert "trend" in details["v__total"] and not details["v__postcode"]
+
+
+def test_each_kind_of_harm_fails_its_column(store):
+    found = failed(judged(store, "wide", day(32)))
+    assert found.keys() == {f"v__{name}" for name in TYPES} - {"v__month", "v__seen_at"}
+    assert {one.state for one in found.values()} == {"failed"}
+    for name in ("channel", "code", "flag", "refund", "wind"):
+        assert found[f"v__{name}"].statistic == "lost", name
+    for name, aspect in (("dead", "norm"), ("constant", "projection"), ("tags", "first element"), ("basket", "length")):
+        assert found[f"v__{name}"].statistic.endswith(f"({aspect})"), name
+    assert (found["v__renamed"].statistic, found["v__renamed"].value) == ("outside", pytest.approx(1))
+
+
+def test_a_lookup_of_the_past_is_logged_with_its_time(store):
+    features = store.get("wide", {"id": 0}, at=day(3), mode="event")
+    assert features.at == day(3) < features.as_of
+    present = store.get("wide", {"id": 0})
+    assert present.at == present.as_of
+    logged = store.sql("SELECT DISTINCT as_of FROM wide_predictions__history").to_arrow()["as_of"].to_pylist()
+    assert sorted(logged) == sorted(day(number) for number in (*CLEAN, *HARMED))
+
+
+def test_a_failure_ends_only_with_a_window_within_all_limits(shared):
+    view = lineate.View("turns", USER, {"a": "float64", "b": "float64"})
+    shared.apply(lineate.Service("turns", [view]), quiet=True)
+    # The column that is far off on each day. `-` is a clean day, and a space one without predictions.
+    faults, ids = "-aabab-baa bab", list(range(100))
+    rows = [
+        {"id": one, "event_timestamp": day(number), "a": one + 1e3 * (bad == "a"), "b": one + 1e3 * (bad == "b")}
+        for number, bad in enumerate(faults)
+        for one in ids
+    ]
+    shared.ingest(view, pa.Table.from_pylist(rows))
+    training = shared.training_set(pd.DataFrame({"id": ids, "event_timestamp": START}), "turns", mode="event")
+    log = watch(shared, "turns", training, "limits: {turns__a: 0.3, turns__b: 0.3}")
+    for number in (number for number, bad in enumerate(faults) if bad != " "):
+        serve(shared, log, "turns", ids, at=day(number), mode="event")
+    states = "".join(judged(shared, "turns", day(number + 1)).state[0] for number in range(len(faults)))
+    assert states == "ppffffpppfuuff"
+
+    # A past window is judged for the version that had the alias then.
+    shared.promote(shared.register_model("turns", datasets=[training]), "production")
+    result = judged(shared, "turns", day(3))
+    assert (result.state, result.models) == ("failed", ["turns@v1"])
+
+
+def test_only_a_change_of_what_the_model_reads_fails_its_definitions(shared, caplog):
+    now, ids = datetime.datetime.now(datetime.UTC), list(range(100))
+
+    def apply(over=("7d",), total="x", share="stats__total_7d / 99", doubled="2 * x AS doubled", more=None):
+        events = lineate.View("events", USER, {"x": "float64", **(more or {})}, identity=[])
+        stats = lineate.Aggregates("stats", USER, events, {"total": lineate.Sum(total, over=list(over))})
+        shared.apply(events, quiet=True, yes=True)
+        derived = lineate.View("twice", USER, sql=f"SELECT id, {doubled} FROM events")
+        service = lineate.Service("sums", [stats, derived], on_demand={"share": share})
+        shared.apply(service, quiet=True, yes=True)
+
+    def served(model, service="sums"):
+        """What fails after a new model of the first training set was served, and what its log has warned of."""
+        caplog.clear()
+        with caplog.at_level(logging.WARNING, "lineate"):
+            at = serve(shared, watch(shared, model, training), service, ids).as_of + DAY
+        return {
+            name: one.detail for name, one in failed(judged(shared, model, at)).items() if name[0] == "("
+        }, caplog.text
+
+    apply()
+    shared.ingest("events", pd.DataFrame({"id": ids, "event_timestamp": now - DAY, "x": np.array(ids, float)}))
+    shared.refresh("twice")
+    training = shared.training_set(
+        pd.DataFrame({"id": ids, "event_timestamp": datetime.datetime.now(datetime.UTC)}), "sums"
+    )
+
+    apply(
+        over=("1d", "7d"), share="stats__total_7d/99", doubled="3 * x AS tripled, 2 * x AS doubled", more={"y": "int64"}
+    )
+    assert served("added") == ({}, "")
+
+    # Its distribution stays the same.
+    apply(share="1 - stats__total_7d / 99", more={"y": "int64"})
+    found, warned = served("mirrored")
+    assert list(found) == ["(service sums@v3)"] and "another definition of share;" in found["(service sums@v3)"]
+    assert "trained on main/sums@v1, but gets another definition of share from main/sums@v3" in warned
+    assert served("pinned", "sums@v1") == ({}, "")
+
+    apply(total="x + 0.001", doubled="2.001 * x AS doubled", more={"y": "int64"})
+    found, warned = served("redefined")
+    assert found.keys() == {"(service sums@v4)", "(view stats)", "(view twice)"}
+    assert "of share, stats__total_7d, twice__doubled;" in found["(service sums@v4)"]
+    assert "stats__total_7d" in warned
+
+
+def test_the_console_profiles_as_sql_does_and_shows_vectors_and_queries_as_such(shared):
+    def shown(path, form=None):
+        return " ".join(re.sub("<[^>]*>", " ", ask(shared.address, path, form).text).split())
+
+    view = lineate.View("odd", USER, {"x": "float64", "embedding": "vector<float32,64>"})
+    shared.apply(lineate.Service("odd", [view]), quiet=True)
+    rows = {"id": [0, 1, 2, 3], "event_timestamp": [START] * 4, "x": [1.5, 4.5, np.inf, np.nan]}
+    shared.ingest(view, pa.table(rows | {"embedding": [[place + 0.5 for place in range(64)]] * 4}))
+    (profile,) = shared.profile("SELECT x FROM odd").to_arrow().to_pylist()
+    assert [profile[name] for name in ("missing", "min", "mean", "max")] == [2, 1.5, 3, 4.5]
+    assert "Missing 50.0% (2) Least 1.5 Mean 3 Greatest 4.5" in shown("/profile?name=view:odd&feature=x")
+    assert "[0.5,1.5,2.5,3.5,…] 64 values" in shown("/lookup", b"name=service:odd&key.id=1")
+    shared.training_set(shared.sql("SELECT id, event_timestamp FROM odd WHERE x / 2 = 0.75"), "odd", mode="event")
+    assert "FROM odd WHERE x / 2 = 0.75 Query 1 before" in shown("/lineage?name=dataset:odd")
