@@ -1,10 +1,12 @@
-# docker build --tag lineate --file cluster/Dockerfile .
+# docker build --tag lineate --build-arg BUILD_COMMIT=$(git rev-parse HEAD) --file cluster/Dockerfile .
 
 FROM rust:1.95-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
 ENV RUSTUP_TOOLCHAIN=1.95.0
 WORKDIR /src
 COPY . .
+# For `lineate --version`, since the checkout is copied without `.git`.
+ARG BUILD_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --release --locked --package lineate && cp target/release/lineate /usr/local/bin/

@@ -36,6 +36,11 @@ fn main() {
 
 /// Returns the commit that is checked out, and watches the files that change with it.
 fn commit() -> Option<String> {
+    // The build of an image has no checkout.
+    println!("cargo::rerun-if-env-changed=BUILD_COMMIT");
+    if let Some(named) = env::var("BUILD_COMMIT").ok().filter(|named| is_commit(named)) {
+        return named.get(..COMMIT_DIGITS).map(str::to_owned);
+    }
     let commit = git(&["rev-parse", "--verify", "HEAD"])?;
     // A packed branch has no file until its next commit, which also changes its log and its directory.
     let branch = git(&["symbolic-ref", "HEAD"]).and_then(|branch| {
@@ -45,6 +50,10 @@ fn commit() -> Option<String> {
         println!("cargo::rerun-if-changed={}", file.display());
     }
     commit.get(..COMMIT_DIGITS).map(str::to_owned)
+}
+
+fn is_commit(text: &str) -> bool {
+    text.len() >= COMMIT_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 /// The path of a file of Git, if it exists. A worktree shares some of them with its repository.

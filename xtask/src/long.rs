@@ -16,7 +16,6 @@ pub(crate) const RUST: &[&str] = &[
     "a_trial_cluster_starts_without_a_node_that_lost_its_disk",
     "all_nodes_are_restarted_in_turn_without_a_failed_request",
     "damage_in_a_ledger_file_is_named_until_the_file_is_back",
-    "flights_training_set_does_not_depend_on_the_loads",
     "lookups_go_to_the_leader_once_it_is_known_and_to_others_when_it_dies",
     "one_two_and_three_nodes_make_the_same_set_and_resume_after_a_kill",
     "the_tasks_of_a_worker_that_dies_are_run_again",

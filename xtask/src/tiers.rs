@@ -24,6 +24,9 @@ const ROWS: &[(&str, &str, Tier)] = &[
     // These two stores have definitions with SQL.
     ("lineate", "released::store_and_backup_of_level_6_", Tier::Rest),
     ("lineate", "released::stores_and_backups_of_both_revisions_", Tier::Rest),
+    // The build that ships must open an old cluster and backup, too.
+    ("lineate", "released::backup_of_format_4_", Tier::Rest),
+    ("lineate", "released::cluster_of_format_4_", Tier::Rest),
     ("lineate", "released::", Tier::Quick),
     // The other tests of the program get the build with SQL.
     ("lineate", "", Tier::Rest),
@@ -43,6 +46,7 @@ const ROWS: &[(&str, &str, Tier)] = &[
     // These need root, or files from elsewhere.
     ("lineate-aggregate", "chronon::", Tier::Rest),
     ("lineate-storage", "disk_full::", Tier::Rest),
+    ("lineate-training", "flights::", Tier::Rest),
 ];
 
 /// The tests that start clusters or break servers, named in the same way.

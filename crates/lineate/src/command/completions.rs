@@ -26,7 +26,8 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments, output: &mut Output) -> Result<Outcome, Error> {
     // The generator panics if it cannot write, as to a closed pipe.
     let mut script: Vec<u8> = Vec::new();
-    clap_complete::generate(arguments.shell, &mut Cli::command(), "lineate", &mut script);
+    let mut program = Cli::command().mut_arg("format", |format| format.value_parser(["text", "json"]));
+    clap_complete::generate(arguments.shell, &mut program, "lineate", &mut script);
     output.text(&String::from_utf8_lossy(&script))?;
     Ok(Outcome::Done)
 }
