@@ -33,7 +33,9 @@ class RowsSource:
         """Unknown."""
 
     def chunks(self) -> Iterator[bytes]:
-        return arrow_chunks(self.rows.schema, self.rows.batches())
+        # A query is recorded as a whole. A training set that it only takes labels from is no training data of the run.
+        batches = self.rows._unrecorded_batches() if isinstance(self.rows, Query) else self.rows.batches()
+        return arrow_chunks(self.rows.schema, batches)
 
 
 def query_of(data: object) -> Query | None:

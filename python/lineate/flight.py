@@ -91,6 +91,11 @@ class Query(Stream):
 
     def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
         _active_runs.record_read(self._client, self._training_sets())
+        yield from self._unrecorded_batches(columns, rows)
+
+    def _unrecorded_batches(
+        self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS
+    ) -> Iterator[pa.RecordBatch]:
         is_empty = True
         for batch in super().batches(columns=columns, rows=rows):
             is_empty = is_empty and not batch.num_rows

@@ -51,7 +51,7 @@ pub struct Summary {
 /// # Errors
 /// A record is damaged.
 pub fn summaries(app: &App, is_wanted: impl Fn(&ModelState) -> bool) -> Result<Vec<Summary>> {
-    let marks = WithdrawalMarks::at(app, u64::MAX)?;
+    let marks = WithdrawalMarks::at(app, u64::MAX);
     let meta = app.node().meta().read();
     let graph = meta.ledger().graph();
     let summary = |model: &ModelState| {

@@ -23,7 +23,7 @@ use lineate_state::{
     level::Level,
     meta::DatasetState,
 };
-use lineate_types::{Hash, HistoryId, Requester, TimestampUs};
+use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs};
 
 use crate::{
     Error, Result,
@@ -31,6 +31,9 @@ use crate::{
     queries::{FoundQueries, find_queries, titles},
     spine::{CopiedTable, StoredSpine, copy_marked},
 };
+
+/// The most training sets that a message names.
+const NAMED_DATASETS: usize = 1_000;
 
 /// What an erasure of entity keys has removed, or would remove.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,8 +45,10 @@ pub struct ErasureReport {
     pub queries: Vec<String>,
     /// The titles of the records that could not be searched for queries, because they or their texts are lost or damaged.
     pub unsearched: Vec<String>,
-    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found.
-    pub copies: Vec<String>,
+    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found. Each has their
+    /// project, unless it names none.
+    #[doc(hidden)]
+    pub copies: Vec<(Option<Name>, String)>,
 }
 
 /// The rows of some entity keys: either those that exist, or those that were erased.
@@ -388,8 +393,11 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
         .filter(|(_, load)| loads.contains(&load.record))
         .map(|(_, load)| load.history)
         .collect();
-    let copies =
-        catalog.views().filter(|view| loaded.contains(&view.history) && !histories.contains(&view.history));
+    let copies = catalog.views().filter(|view| {
+        let was_searched = histories.contains(&view.history)
+            || keys.contains_key(&(view.project.clone(), view.entity.clone()));
+        loaded.contains(&view.history) && !was_searched
+    });
     let newest: BTreeMap<_, _> = copies.map(|view| (view.history, view)).collect();
     report.copies.extend(newest.values().map(|view| {
         let (project, entity) = (&view.project, &view.entity);
@@ -397,15 +405,30 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
             true => "if they identify a person, remove the view".to_owned(),
             false => format!("if they are copies, erase their keys of entity {project}/{entity}, too"),
         };
-        format!("view {project}/{view} keeps values that may be computed from these rows; {advice}")
+        let message =
+            format!("view {project}/{view} keeps values that may be computed from these rows; {advice}");
+        (Some(project.clone()), message)
     }));
-    let elsewhere = stored.iter().filter(|set| keys.keys().all(|(project, _)| *project != set.draft.project));
-    report.copies.extend(elsewhere.filter(|set| impact.may_affect(&set.record) && !losing.contains(&set.record)).map(|set| {
-        format!("training set {} may have copies of such rows; erase the keys in its project, too, or remove it", title(set))
+    let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
+    for set in stored.iter().filter(|set| impact.may_affect(&set.record) && !titles.contains(&title(set))) {
+        keeping.entry(&set.draft.project).or_default().push(title(set));
+    }
+    report.copies.extend(keeping.into_iter().map(|(project, mut sets)| {
+        let others = sets.split_off(sets.len().min(NAMED_DATASETS)).len();
+        sets.extend((others > 0).then(|| format!("and {others} more")));
+        let advice = match keys.keys().any(|(erased_in, _)| erased_in == project) {
+            true => "if the values identify a person, remove the training sets",
+            false => "erase the keys in that project, too, or remove the training sets",
+        };
+        let message = format!(
+            "training sets keep values that may be computed from these rows: {}; {advice}",
+            sets.join(", ")
+        );
+        (Some(project.clone()), message)
     }));
-    report.copies.extend(
-        impact.incomplete().map(|doubt| format!("there may be more models and copies, because {doubt}")),
-    );
+    let doubt =
+        impact.incomplete().map(|doubt| format!("there may be more models and copies, because {doubt}"));
+    report.copies.extend(doubt.map(|message| (None, message)));
     report
 }
 

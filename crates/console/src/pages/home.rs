@@ -64,7 +64,7 @@ fn overview(app: &App, health: &HealthReply, checked: &[CheckResult]) -> Result<
         .figure("Training sets", count("dataset"))
         .figure("Models", count("model"))
         .wide(checks::open(checked, app.now()))
-        .main(attention(app, health, &live, checked)?)
+        .main(attention(app, health, &live, checked))
         .main(live_models(app, &live, checked))
         .below(changes(app))
         .side(Section::new("Store", store).beside(Cell::link("Operations", "operations".into())))
@@ -96,7 +96,7 @@ fn first_steps() -> Page {
         .side(demo.and(Block::code("Terminal", "lineate demo --data-dir demo\nlineate ui --data-dir demo")))
 }
 
-fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[CheckResult]) -> Result<Section> {
+fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[CheckResult]) -> Section {
     let row = |state: &str, tone, what: Cell| vec![what, Cell::badge(state, tone)];
     let faults = health
         .reasons
@@ -109,7 +109,7 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[Check
         let why = format!("{}, and was {}.", is(model), model.withdrawal.as_ref()?);
         Some(row("withdrawn rows", Tone::Bad, Cell::node(&model.title).below(&why)))
     });
-    let served = activity::serving_withdrawn(app)?.into_iter().map(|(view, why)| {
+    let served = activity::serving_withdrawn(app).into_iter().map(|(view, why)| {
         row(
             "withdrawn rows",
             Tone::Bad,
@@ -147,8 +147,7 @@ fn attention(app: &App, health: &HealthReply, live: &[Summary], checked: &[Check
         if checked.iter().all(results::has_passed) { "nothing" } else { "nothing else" }
     );
     let count = (all > 0).then(|| Cell::number(all as u64));
-    Ok(Section::new("Needs attention", Table::new(&["What", "Why"]).or(&nothing).rows(rows))
-        .beside(count.into()))
+    Section::new("Needs attention", Table::new(&["What", "Why"]).or(&nothing).rows(rows)).beside(count.into())
 }
 
 fn live_models(app: &App, live: &[Summary], checked: &[CheckResult]) -> Section {

@@ -55,8 +55,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
         // The log still says what the model got.
         let failure = answer.as_ref().err().filter(|_| lookup.prediction.is_none());
         let looked_up = failure.is_none().then(|| lookup.shown(answer.as_ref()));
-        let page =
-            service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app)?);
+        let page = service::page(&visit, &lookup.subject, looked_up)?.notices(lookup.withdrawals(&visit.app));
         let page = page
             .notices(logged.as_ref().and_then(logged_rows::notice))
             .wide(logged.as_ref().and_then(logged_rows::section));
@@ -153,7 +152,7 @@ impl Lookup {
     }
 
     /// Warns if the answer may have come from rows that were withdrawn since, or was computed from withdrawn rows.
-    fn withdrawals(&self, app: &App) -> Result<Vec<Notice>> {
+    fn withdrawals(&self, app: &App) -> Vec<Notice> {
         let names: BTreeSet<&str> =
             self.service.features.iter().map(|feature| feature.view.as_str()).collect();
         let defined = |name: &str| catalog::view_named(app, &format!("{}/{name}", self.subject.project)).ok();
@@ -163,7 +162,7 @@ impl Lookup {
             .filter(|view| self.at.is_some_and(|at| activity::has_lost_rows_since(app, view, at)));
         let lost = lost.map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let lost = (!lost.is_empty()).then(|| format!("Rows of {lost} were withdrawn after this time"));
-        let (marks, at) = (WithdrawalMarks::at(app, u64::MAX)?, self.at.unwrap_or_else(|| app.now()));
+        let (marks, at) = (WithdrawalMarks::at(app, u64::MAX), self.at.unwrap_or_else(|| app.now()));
         // Unless it repeats a prediction, a lookup of a past time can see later loads.
         let known = if self.prediction.is_some() { at } else { TimestampUs::MAX };
         let computed = views.iter().filter_map(|view| {
@@ -171,7 +170,7 @@ impl Lookup {
         });
         let warning =
             |what: String| Notice::warning(format!("{what}. “Rows” shows whether a value came from them."));
-        Ok(lost.into_iter().chain(computed).map(warning).collect())
+        lost.into_iter().chain(computed).map(warning).collect()
     }
 
     fn row(

@@ -161,11 +161,25 @@ pub(super) fn standing(model: &Summary) -> Cell {
     approved.and(model.withdrawal.as_deref().map(|why| Cell::badge("withdrawn rows", Tone::Bad).hint(why)))
 }
 
-pub(super) fn used_by((users, doubts): &(Users, Doubts)) -> Section {
-    let name = |title: &String| match doubts.of_users.get(title) {
+/// A user, with the reason if it is only a possible one.
+pub(super) fn user(title: &str, doubts: &Doubts) -> Cell {
+    match doubts.of_users.get(title) {
         Some(doubt) => Cell::node(title).below(&format!("Possibly: {doubt}.")),
         None => Cell::node(title),
-    };
+    }
+}
+
+/// The section with a table of users. `nothing` is only said if none can be missing.
+pub(super) fn users_section(table: Table, nothing: &str, doubts: &Doubts) -> Section {
+    match &doubts.incomplete {
+        Some(doubt) => Section::new("Used by", table.or("none that can be listed"))
+            .and(Block::quiet(&format!("There may be more: {doubt}."))),
+        None => Section::new("Used by", table.or(nothing)),
+    }
+}
+
+pub(super) fn used_by((users, doubts): &(Users, Doubts)) -> Section {
+    let name = |title: &String| user(title, doubts);
     let model = |model: &Summary| vec![name(&model.title), "Model".into(), aliases(&model.aliases)];
     let service = |(title, is_retired): &(String, bool)| {
         vec![name(title), "Service".into(), is_retired.then(|| Cell::badge("retired", Tone::Plain)).into()]
@@ -174,15 +188,12 @@ pub(super) fn used_by((users, doubts): &(Users, Doubts)) -> Section {
     let live = users.models.iter().take_while(|model| !model.aliases.is_empty()).count();
     let others = users.services.len() + users.views.len() + LISTED_OLD_MODELS;
     let table = Table::new(&["Name", "Kind", "State"])
-        .or("nothing yet; lookups and training sets read features through a service")
         .at_most(live + others.min(LISTED))
         .rows(users.models.iter().take(live).map(model))
         .rows(users.services.iter().rev().map(service))
         .rows(users.views.iter().map(view))
         .rows(users.models.iter().skip(live).map(model));
-    let incomplete =
-        doubts.incomplete.as_ref().map(|doubt| Block::quiet(&format!("There may be more: {doubt}.")));
-    Section::new("Used by", table).and_all(incomplete)
+    users_section(table, "nothing yet; lookups and training sets read features through a service", doubts)
 }
 
 /// Which part of a long list a page has, with links to the others. None if it has all.

@@ -35,7 +35,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
     let feature = visit.field("feature");
     let found = key_rows::read(&visit.app, &view, &key, (at, mode), feature).await?;
     let app = visit.app.clone();
-    let marks = blocking(move || Ok(WithdrawalMarks::at(&app, u64::MAX)?)).await?;
+    let marks = blocking(move || Ok(WithdrawalMarks::at(&app, u64::MAX))).await?;
     let pairs = view
         .keys
         .iter()

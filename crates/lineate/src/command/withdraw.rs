@@ -129,7 +129,7 @@ impl Report for WithdrawalReport {
             "loads that were computed from them, and stay until you withdraw them:",
             computed.collect(),
         );
-        if self.datasets.is_empty() && self.models.is_empty() {
+        if self.datasets.is_empty() && self.models.is_empty() && self.left_out == 0 {
             page.note("no training set or model in the store was made from these rows");
         }
         if self.left_out > 0 {

@@ -8,7 +8,7 @@ use std::{
 
 use lineate_ledger::{
     Record,
-    graph::{Direction, Relation, Walker},
+    graph::{Direction, Node, Relation, Walker},
     record::{Kind, Role},
 };
 use lineate_state::{
@@ -17,6 +17,9 @@ use lineate_state::{
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
+
+/// The job under which clients record queries.
+const QUERY_JOB: &str = "sql";
 
 /// How a record depends on another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +73,16 @@ pub struct Dependencies {
     readers: BTreeMap<HistoryId, Vec<Reader>>,
     /// For each run, the records that depend on one of its events without naming it.
     of_runs: BTreeMap<Hash, Vec<(Hash, Edge)>>,
+    unlisted: Unlisted,
+}
+
+/// The far ends of [`Dependency::CouldRead`], by history. Every load can have such an edge to every run, so a walk lists each end once.
+#[derive(Debug, Default)]
+struct Unlisted {
+    are_taken: bool,
+    readers: BTreeMap<HistoryId, Vec<Reader>>,
+    /// Loads and seals, with the commit times at which they could be read.
+    rows: BTreeMap<HistoryId, Vec<(Hash, Range<TimestampUs>)>>,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +93,7 @@ struct ViewIndex {
 }
 
 /// A record that names a view but no rows, with the commit times between which it can have read.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Reader {
     record: Hash,
     first: TimestampUs,
@@ -99,14 +112,23 @@ impl Dependencies {
         Self { size, ..Self::default() }
     }
 
+    /// Begins a walk that follows all edges that it lists, which a trace with a greatest depth does not.
+    pub fn begin_walk(&mut self) {
+        self.unlisted = Unlisted { are_taken: true, ..Unlisted::default() };
+    }
+
     /// Advances a trace like [`Walker::advance`], but also along the dependencies that no record states.
     pub fn advance(&mut self, meta: &Meta, walker: &mut Walker, most: usize) -> bool {
         walker.advance_with(meta.ledger().graph(), most, &mut |id, kind, direction| {
-            self.inferred(meta, id, kind, direction).into_iter().map(|(_, far)| far).collect()
+            let mut edges = self.inferred(meta, id, kind, direction);
+            if direction == Direction::Down {
+                edges.extend(self.possible_readers(meta, id, kind));
+            }
+            edges.into_iter().map(|(_, far)| far).collect()
         })
     }
 
-    /// All edges of a record in one direction.
+    /// All edges of a record in one direction, except [`Self::possible_readers`].
     pub(super) fn of(&mut self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
         let mut edges = self.recorded(meta, id, kind, direction);
         edges.extend(self.inferred(meta, id, kind, direction));
@@ -122,6 +144,28 @@ impl Dependencies {
             edges.extend(self.between_views(meta, view, direction));
         }
         edges
+    }
+
+    /// The edges from a load or seal to the records that name its view, and could read it.
+    pub(super) fn possible_readers(&mut self, meta: &Meta, id: Hash, kind: Kind) -> Vec<Edge> {
+        let history = matches!(kind, Kind::Load | Kind::Seal).then(|| self.history_of(meta, id)).flatten();
+        let Some(history) = history else { return Vec::new() };
+        if !self.unlisted.readers.contains_key(&history) {
+            let readers = self.readers(meta, history).to_vec();
+            self.unlisted.readers.insert(history, readers);
+        }
+        // Without readers, the record of a seal need not be read.
+        let readers = self.unlisted.readers.get_mut(&history).filter(|readers| !readers.is_empty());
+        let Some(readers) = readers else { return Vec::new() };
+        let visible = visible(meta, id);
+        let listed = list(readers, self.unlisted.are_taken, |one| one.could_read(&visible));
+        listed.into_iter().map(|one| (Dependency::CouldRead, one.record)).collect()
+    }
+
+    /// The view versions that a training set was joined with.
+    pub(super) fn joined_views<'m>(&self, meta: &'m Meta, dataset: Hash) -> Vec<&'m ViewDefinition> {
+        let plans = self.related(meta, dataset, Direction::Up, Role::HadPlan);
+        plans.into_iter().filter_map(|plan| self.view(meta, plan)).collect()
     }
 
     /// The definition of the view version with this record.
@@ -228,13 +272,6 @@ impl Dependencies {
     /// The edges that follow from what a run reported, and when.
     fn inferred(&mut self, meta: &Meta, id: Hash, kind: Kind, direction: Direction) -> Vec<Edge> {
         match (direction, kind) {
-            (Direction::Down, Kind::Load | Kind::Seal) => {
-                // Without readers, the record of a seal need not be read.
-                let history =
-                    self.history_of(meta, id).filter(|history| !self.readers(meta, *history).is_empty());
-                let readers = history.map(|history| self.could_read(meta, history, &visible(meta, id)));
-                readers.into_iter().flatten().map(|reader| (Dependency::CouldRead, reader)).collect()
-            }
             (Direction::Down, Kind::RunEvent) => {
                 let run = self.run_of(meta, id);
                 let own = self.of_run(meta, run).iter().filter(|(_, (_, event))| *event == id);
@@ -266,11 +303,13 @@ impl Dependencies {
         let views = served.chain(named.iter().copied()).filter_map(|view| self.view(meta, view));
         for history in views.map(ViewDefinition::recorded_history).collect::<BTreeSet<_>>() {
             let Some(reader) = self.reader(meta, id, history) else { continue };
-            let rows = self
-                .rows_of(meta, history)
-                .into_iter()
-                .filter(|rows| reader.could_read(&visible(meta, *rows)));
-            edges.extend(rows.map(|rows| (Dependency::CouldRead, rows)));
+            if !self.unlisted.rows.contains_key(&history) {
+                let rows = self.rows_of(meta, history).into_iter().map(|rows| (rows, visible(meta, rows)));
+                self.unlisted.rows.insert(history, rows.collect());
+            }
+            let rows = self.unlisted.rows.entry(history).or_default();
+            let listed = list(rows, self.unlisted.are_taken, |(_, visible)| reader.could_read(visible));
+            edges.extend(listed.into_iter().map(|(rows, _)| (Dependency::CouldRead, rows)));
         }
         edges
     }
@@ -295,11 +334,13 @@ impl Dependencies {
         self.readers.get(&history).map_or(&[], Vec::as_slice)
     }
 
-    /// `None` if the record says which rows of the history it has read, as a query does.
+    /// `None` for a query that says which rows of the history it has read. Another run can name a load, and read others too.
     fn reader(&self, meta: &Meta, record: Hash, history: HistoryId) -> Option<Reader> {
         let (graph, entry) = (meta.ledger().graph(), meta.ledger().entry(&record)?);
         let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
-        if rows.any(|input| self.history_of(meta, input.far) == Some(history)) {
+        if graph.node(record).is_some_and(|node| is_query(&node))
+            && rows.any(|input| self.history_of(meta, input.far) == Some(history))
+        {
             return None;
         }
         // A run can name its inputs first, and read them at any time before its last output.
@@ -360,6 +401,11 @@ impl Dependencies {
     }
 }
 
+/// Whether a record is the run that stands for a query.
+pub(super) fn is_query(node: &Node) -> bool {
+    node.kind == Some(Kind::Run) && node.name.as_ref().is_some_and(|job| job.as_str() == QUERY_JOB)
+}
+
 /// The load with this record.
 pub(super) fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
     let name = meta.ledger().graph().node(record).filter(|node| node.kind == Some(Kind::Load))?.name?;
@@ -411,6 +457,14 @@ fn visible(meta: &Meta, rows: Hash) -> Range<TimestampUs> {
     match meta.ledger().record(&rows) {
         Ok(Some(Record::Seal(seal))) => seal.first_commit..TimestampUs::MAX,
         _ => TimestampUs::MIN..TimestampUs::MAX,
+    }
+}
+
+/// Returns the wanted items, and removes them if they are taken.
+fn list<T: Clone>(items: &mut Vec<T>, are_taken: bool, is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
+    match are_taken {
+        true => items.extract_if(.., |item| is_wanted(item)).collect(),
+        false => items.iter().filter(|item| is_wanted(item)).cloned().collect(),
     }
 }
 

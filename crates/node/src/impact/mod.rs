@@ -1,7 +1,7 @@
 //! The impact analysis: what depends on some rows or a feature, and what a record depends on (`docs/design/impact.md`).
 //!
 //! `dependencies` lists the edges of a record, `columns` maps features across an edge, `origin` finds the first records, and `walk`
-//! decides what each edge passes on.
+//! decides what each edge passes on. `withdrawn` combines the walks of all withdrawals, and `searched` says where that of an erasure ends.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -12,7 +12,9 @@
 mod columns;
 mod dependencies;
 mod origin;
+mod searched;
 mod walk;
+mod withdrawn;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,15 +23,13 @@ use std::{
 
 use lineate_ledger::{graph::Node, record::Kind};
 use lineate_replica::Shared;
-use lineate_state::{
-    command::WithdrawnRows,
-    meta::{Meta, Withdrawal},
-};
+use lineate_state::{command::WithdrawnRows, meta::Meta};
 use lineate_types::{Hash, ViewId};
 
 pub use dependencies::Dependencies;
 pub use origin::Origin;
 use walk::Walk;
+pub use withdrawn::{WithdrawalImpact, WithdrawnInput, withdrawals_behind};
 
 /// Whether a record depends on the origin of a walk. A path has the least verdict of its edges, and a record the greatest of its paths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +47,7 @@ pub enum Verdict {
 #[allow(missing_docs)]
 pub enum Doubt {
     CutOff,
+    ManyWithdrawals,
     Damaged,
     UnrecordedWrite,
     UnrecordedRead,
@@ -78,15 +79,6 @@ pub struct Reached {
     pub depth: u32,
 }
 
-/// Withdrawn rows that have reached a record.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WithdrawnInput {
-    /// Such as `load:flights/l2`.
-    pub title: String,
-    /// Never [`Verdict::NotAffected`].
-    pub verdict: Verdict,
-}
-
 /// Finds what depends on an origin.
 pub fn downstream(meta: &Shared<Meta>, origin: Origin<'_>) -> Impact {
     let size = meta.read().ledger().size();
@@ -99,30 +91,12 @@ pub fn upstream(meta: &Shared<Meta>, record: Hash) -> Impact {
     Walk::up(meta, &mut Dependencies::at(size), record)
 }
 
-/// Walks down from each withdrawal, oldest first, within the first `size` entries of the ledger.
-pub fn of_withdrawals(meta: &Shared<Meta>, size: u64) -> impl Iterator<Item = (Withdrawal, Impact)> {
-    let locked = meta.read();
-    let size = size.min(locked.ledger().size());
-    let seq = |withdrawal: &Withdrawal| Some(locked.ledger().entry(&withdrawal.record?)?.seq);
-    let withdrawals: Vec<Withdrawal> =
-        locked.withdrawals().iter().filter(|one| seq(one).is_some_and(|seq| seq < size)).cloned().collect();
-    let mut dependencies = Dependencies::at(size);
-    withdrawals.into_iter().map(move |withdrawal| {
-        let impact = Walk::down(meta, &mut dependencies, Origin::Withdrawn(&withdrawal));
-        (withdrawal, impact)
-    })
-}
-
-/// The withdrawals whose rows have reached a record, oldest first.
-pub fn withdrawals_behind(meta: &Shared<Meta>, record: Hash) -> Vec<WithdrawnInput> {
-    let input = |(withdrawal, impact): (Withdrawal, Impact)| {
-        let (verdict, meta) = (impact.verdict(&record), meta.read());
-        // The rows of a refresh that the store has replaced by its copy still count.
-        let is_copied = matches!(withdrawal.rows, WithdrawnRows::Load(id) if meta.load_or_copy(id) != id);
-        (verdict != Verdict::NotAffected && !is_copied)
-            .then(|| WithdrawnInput { title: title_of_rows(&meta, &withdrawal.rows), verdict })
-    };
-    of_withdrawals(meta, u64::MAX).filter_map(input).collect()
+/// Like [`downstream`] for each of some records, in their order.
+pub fn downstream_of_each(meta: &Shared<Meta>, records: Vec<Hash>) -> impl Iterator<Item = (Hash, Impact)> {
+    let mut dependencies = Dependencies::at(meta.read().ledger().size());
+    records
+        .into_iter()
+        .map(move |record| (record, Walk::down(meta, &mut dependencies, Origin::Records(&[record]))))
 }
 
 /// Names some rows, such as `load:flights/l2` or `pushes to view:flights/weather`.
@@ -185,6 +159,7 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::CutOff => "the lineage is too large to follow to its end",
+            Self::ManyWithdrawals => "only the first withdrawals that reach a record are followed",
             Self::Damaged => "a lineage record is damaged, which `lineate verify` reports",
             Self::UnrecordedWrite => {
                 "a run or link names a view as its output, but not the rows that it wrote"

@@ -18,6 +18,9 @@ use super::{
 };
 use crate::{Result, api::EntityKeys};
 
+/// The verdict of a record that names a view, and could have read the rows.
+pub(super) const UNRECORDED: Verdict = Verdict::Possibly(Doubt::UnrecordedRead);
+
 /// What a walk down starts from.
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
@@ -44,7 +47,7 @@ pub enum Origin<'a> {
         /// For their commit times, the least event time of those committed then or later. A refresh for an earlier time misses nothing.
         earliest: &'a BTreeMap<TimestampUs, TimestampUs>,
     },
-    /// The rows of some keys. Views of their entities, and training sets of these histories, count only if the erasure found rows there.
+    /// The rows of some keys. A view or training set that keeps them with these keys counts only if the erasure found rows there.
     Erased {
         /// The keys.
         keys: &'a EntityKeys,
@@ -88,29 +91,15 @@ impl Origin<'_> {
         let mut add = |records: Vec<Hash>, part: Part, verdict: Verdict| {
             starts.extend(records.into_iter().map(|record| (record, part.clone(), verdict)));
         };
-        let unrecorded = Verdict::Possibly(Doubt::UnrecordedRead);
         match self {
             Self::Records(records) => add(records.to_vec(), Part::Whole, Verdict::Affected),
             Self::Withdrawn(withdrawal) => {
-                let mut own = meta.records_withdrawn_by(withdrawal)?;
-                if let WithdrawnRows::Load(id) = withdrawal.rows {
-                    own.extend(
-                        meta.copied_refresh(id)
-                            .and_then(|original| meta.load(original))
-                            .map(|load| load.record),
-                    );
-                }
-                add(own, Part::OwnRows, Verdict::Affected);
-                // By their history, because pushed rows have no record until they are sealed.
-                for (history, spans) in &withdrawal.spans {
-                    let first = spans.iter().map(|span| span.first).min().unwrap_or(withdrawal.at);
-                    add(dependencies.views_of(meta, *history), Part::Answers, Verdict::Affected);
-                    add(
-                        dependencies.could_read(meta, *history, &(first..withdrawal.at)),
-                        Part::Whole,
-                        unrecorded,
-                    );
-                }
+                return Ok(withdrawn_starts(
+                    meta,
+                    dependencies,
+                    withdrawal,
+                    meta.records_withdrawn_by(withdrawal)?,
+                ));
             }
             Self::View { view, feature } => {
                 for version in meta.catalog().view_versions(&view.project, &view.name) {
@@ -135,12 +124,42 @@ impl Origin<'_> {
                         Part::OwnRows,
                         Verdict::Possibly(Doubt::NotSearched),
                     );
-                    add(dependencies.could_read(meta, *history, &always), Part::Whole, unrecorded);
+                    add(dependencies.could_read(meta, *history, &always), Part::Whole, UNRECORDED);
                 }
             }
         }
         Ok(starts)
     }
+}
+
+/// `own` are the loads or seals that have the withdrawn rows.
+pub(super) fn withdrawn_starts(
+    meta: &Meta,
+    dependencies: &mut Dependencies,
+    withdrawal: &Withdrawal,
+    own: Vec<Hash>,
+) -> Vec<Arrival> {
+    let mut starts: Vec<Arrival> =
+        own.into_iter().map(|record| (record, Part::OwnRows, Verdict::Affected)).collect();
+    starts.extend(match withdrawal.rows {
+        WithdrawnRows::Load(id) => {
+            let original = meta.copied_refresh(id).and_then(|original| meta.load(original));
+            original.map(|load| (load.record, Part::OwnRows, Verdict::Affected))
+        }
+        // A later query that reads an earlier snapshot has the record of the withdrawal as an input.
+        WithdrawnRows::Pushed { .. } => {
+            withdrawal.record.map(|record| (record, Part::Whole, Verdict::Affected))
+        }
+    });
+    // By their history, because pushed rows have no record until they are sealed.
+    for (history, spans) in &withdrawal.spans {
+        let first = spans.iter().map(|span| span.first).min().unwrap_or(withdrawal.at);
+        let views = dependencies.views_of(meta, *history).into_iter();
+        starts.extend(views.map(|view| (view, Part::Answers, Verdict::Affected)));
+        let readers = dependencies.could_read(meta, *history, &(first..withdrawal.at)).into_iter();
+        starts.extend(readers.map(|reader| (reader, Part::Whole, UNRECORDED)));
+    }
+    starts
 }
 
 /// The loads of other views, and the runs, that have read some histories before a commit time, even if these were empty then.

@@ -8,28 +8,41 @@ use lineate_ledger::{
     record::{InputRole, Kind, Run, RunEvent},
 };
 use lineate_replica::Shared;
-use lineate_state::{command::WithdrawnRows, meta::Meta};
-use lineate_types::{Hash, MatchMode, ViewDefinition};
+use lineate_state::{
+    command::WithdrawnRows,
+    meta::{Meta, Withdrawal},
+};
+use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
 
 use super::{
     Dependencies, Doubt, Impact, Origin, Reached, Verdict,
     columns::{self, Columns},
-    dependencies::{Dependency, load_of, read_up_to},
-    origin::{Arrival, Part},
+    dependencies::{Dependency, is_query, load_of, read_up_to},
+    origin::{Arrival, Part, withdrawn_starts},
+    searched::stays_with_keys,
 };
 
 /// The most visits of one walk, which bounds its memory. A record is visited again if more of it is reached, or more surely.
 const VISITS: usize = 500_000;
-/// The job under which clients record queries.
-const QUERY_JOB: &str = "sql";
+/// The most withdrawals that are followed through one record, for each verdict.
+pub(super) const FOLLOWED: usize = 8;
+
+/// What was reached of each record, and how surely.
+type Visits = BTreeMap<Hash, Vec<(Part, Verdict)>>;
+
+/// The visits of the walks from earlier withdrawals, at most one of each walk for a part of a record.
+#[derive(Debug, Default)]
+pub(super) struct EarlierWalks(Visits);
 
 /// A walk in progress.
-pub(super) struct Walk {
+pub(super) struct Walk<'a> {
     impact: Impact,
-    seen: BTreeMap<Hash, Vec<(Part, Verdict)>>,
+    seen: Visits,
     /// Each with its depth.
     queue: VecDeque<(Arrival, u32)>,
     visits_left: usize,
+    /// With the withdrawal that this walk starts from.
+    earlier: Option<(&'a EarlierWalks, &'a Withdrawal)>,
 }
 
 /// An edge that a walk is about to follow.
@@ -46,42 +59,76 @@ struct Crossing<'a> {
 /// What is reached at the far end of an edge, and the verdict of that edge alone. `None` if the walk does not follow it.
 type Passed = Option<(Part, Verdict)>;
 
-impl Walk {
+impl<'a> Walk<'a> {
     pub(super) fn down(meta: &Shared<Meta>, dependencies: &mut Dependencies, origin: Origin<'_>) -> Impact {
-        let Ok(starts) = origin.starts(&meta.read(), dependencies) else {
-            return Impact { incomplete: Some(Doubt::Damaged), ..Impact::default() };
+        let Ok(starts) = origin.starts(&meta.read(), dependencies) else { return damaged() };
+        let mut walk = Self::new(starts, VISITS, None);
+        walk.run(meta, dependencies, Some(origin));
+        walk.impact
+    }
+
+    /// Like [`Self::down`], without what enough earlier withdrawals have reached. `own` are the withdrawn loads, if they are known.
+    pub(super) fn withdrawn(
+        meta: &Shared<Meta>,
+        dependencies: &mut Dependencies,
+        withdrawal: &Withdrawal,
+        own: Option<Vec<Hash>>,
+        earlier: &mut EarlierWalks,
+    ) -> Impact {
+        let origin = Origin::Withdrawn(withdrawal);
+        let starts = match own {
+            Some(own) => Ok(withdrawn_starts(&meta.read(), dependencies, withdrawal, own)),
+            None => origin.starts(&meta.read(), dependencies),
         };
-        Self::new(starts, VISITS).run(meta, dependencies, Direction::Down, |edge| edge.down(origin))
+        let Ok(starts) = starts else { return damaged() };
+        let mut walk = Walk::new(starts, VISITS, Some((&*earlier, withdrawal)));
+        walk.run(meta, dependencies, Some(origin));
+        let Walk { impact, seen, .. } = walk;
+        earlier.add(seen, withdrawal);
+        impact
     }
 
     pub(super) fn up(meta: &Shared<Meta>, dependencies: &mut Dependencies, record: Hash) -> Impact {
         let start = meta.read().ledger().last_of_run(&record).unwrap_or(record);
-        let starts = vec![(start, Part::Whole, Verdict::Affected)];
-        Self::new(starts, VISITS).run(meta, dependencies, Direction::Up, |edge| edge.up())
+        let mut walk = Self::new(vec![(start, Part::Whole, Verdict::Affected)], VISITS, None);
+        walk.run(meta, dependencies, None);
+        walk.impact
     }
 
-    fn new(starts: Vec<Arrival>, visits_left: usize) -> Self {
-        let mut walk =
-            Self { impact: Impact::default(), seen: BTreeMap::new(), queue: VecDeque::new(), visits_left };
+    fn new(
+        starts: Vec<Arrival>,
+        visits_left: usize,
+        earlier: Option<(&'a EarlierWalks, &'a Withdrawal)>,
+    ) -> Self {
+        let mut walk = Self {
+            impact: Impact::default(),
+            seen: Visits::new(),
+            queue: VecDeque::new(),
+            visits_left,
+            earlier,
+        };
         for start in starts {
             walk.enqueue(start, 0);
         }
         walk
     }
 
-    fn run(
-        mut self,
-        shared: &Shared<Meta>,
-        dependencies: &mut Dependencies,
-        direction: Direction,
-        pass: impl Fn(&Crossing<'_>) -> Passed,
-    ) -> Impact {
+    /// Walks down from an origin, or up without one.
+    fn run(&mut self, shared: &Shared<Meta>, dependencies: &mut Dependencies, origin: Option<Origin<'_>>) {
+        let direction = if origin.is_some() { Direction::Down } else { Direction::Up };
+        let follows_loads = origin.is_some_and(|origin| !matches!(origin, Origin::View { .. }));
+        dependencies.begin_walk();
         while let Some(((id, part, verdict), depth)) = self.queue.pop_front() {
             let locked = shared.read();
             let meta: &Meta = &locked;
             let Some(near) = meta.ledger().graph().node(id) else { continue };
             let Some(kind) = near.kind else { continue };
-            for (dependency, far) in dependencies.of(meta, id, kind, direction) {
+            let mut edges = dependencies.of(meta, id, kind, direction);
+            // The origin has started at the readers of its own rows, whose times it knows better.
+            if follows_loads && part != Part::OwnRows {
+                edges.extend(dependencies.possible_readers(meta, id, kind));
+            }
+            for (dependency, far) in edges {
                 // Checked first, because a view can have very many loads.
                 let is_other_rows =
                     part == Part::Answers && matches!(dependency, Dependency::WrittenTo | Dependency::Stores);
@@ -90,7 +137,8 @@ impl Walk {
                 }
                 let Some(far) = meta.ledger().graph().node(far) else { continue };
                 let edge = Crossing { meta, dependencies, dependency, near: &near, part: &part, far: &far };
-                if let Some((reached, of_edge)) = pass(&edge) {
+                if let Some((reached, of_edge)) = origin.map_or_else(|| edge.up(), |origin| edge.down(origin))
+                {
                     self.enqueue((far.id, reached, verdict.min(of_edge)), depth + 1);
                 }
             }
@@ -103,7 +151,6 @@ impl Walk {
             let reached = self.impact.reached.entry(id).or_insert(Reached { node: near, verdict, depth });
             reached.verdict = reached.verdict.max(verdict);
         }
-        self.impact
     }
 
     fn has_seen(&self, id: &Hash, part: &Part, verdict: Verdict) -> bool {
@@ -112,7 +159,10 @@ impl Walk {
     }
 
     fn enqueue(&mut self, (id, part, verdict): Arrival, depth: u32) {
-        if self.has_seen(&id, &part, verdict) {
+        let is_passed = self.earlier.is_some_and(|(earlier, withdrawal)| {
+            is_common(&part, withdrawal) && earlier.have_passed(&id, &part, verdict)
+        });
+        if is_passed || self.has_seen(&id, &part, verdict) {
             return;
         }
         if self.visits_left == 0 {
@@ -122,6 +172,28 @@ impl Walk {
         self.visits_left -= 1;
         self.seen.entry(id).or_default().push((part.clone(), verdict));
         self.queue.push_back(((id, part, verdict), depth));
+    }
+}
+
+impl EarlierWalks {
+    fn add(&mut self, seen: Visits, withdrawal: &Withdrawal) {
+        for (id, mut visits) in seen {
+            let known = self.0.entry(id).or_default();
+            let before = known.len();
+            // A later visit of the same part is surer.
+            while let Some((part, verdict)) = visits.pop() {
+                if is_common(&part, withdrawal) && known.iter().skip(before).all(|(other, _)| *other != part)
+                {
+                    known.push((part, verdict));
+                }
+            }
+        }
+    }
+
+    fn have_passed(&self, id: &Hash, part: &Part, verdict: Verdict) -> bool {
+        let is_as_sure = |surely: Verdict| surely == Verdict::Affected || verdict != Verdict::Affected;
+        let visits = self.0.get(id).into_iter().flatten();
+        visits.filter(|(seen, surely)| seen == part && is_as_sure(*surely)).count() >= FOLLOWED
     }
 }
 
@@ -153,10 +225,8 @@ impl Crossing<'_> {
             Dependency::Held => possibly(self.mapped(columns::copied)?, Doubt::Held),
             Dependency::Serves => surely(self.served()?),
             Dependency::Joined => surely(Part::Whole),
-            Dependency::ReadRows | Dependency::CouldRead if by_definitions => None,
+            Dependency::ReadRows if by_definitions => None,
             Dependency::ReadRows => Some((Part::Whole, self.saw_rows(origin)?)),
-            // The origin has started at these readers, with the times of its own rows.
-            Dependency::CouldRead if *self.part == Part::OwnRows => None,
             Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
             Dependency::Names | Dependency::Input | Dependency::MadeFrom
                 if matches!(self.part, Part::Features(_)) =>
@@ -165,8 +235,7 @@ impl Crossing<'_> {
             }
             Dependency::Names => surely(Part::Whole),
             Dependency::Input => {
-                let is_query = self.far.name.as_ref().is_some_and(|job| job.as_str() == QUERY_JOB);
-                let is_training = self.near.kind == Some(Kind::Dataset) && !is_query;
+                let is_training = self.near.kind == Some(Kind::Dataset) && !is_query(self.far);
                 let verdict = self.saw_rows(origin)?.min(self.by_purpose(origin));
                 Some((if is_training { Part::Training } else { Part::Whole }, verdict))
             }
@@ -234,17 +303,28 @@ impl Crossing<'_> {
         }
     }
 
-    /// Whether an erasure has looked for its keys in the far record. If it found any, the walk has started there.
+    /// Whether an erasure has looked in the far record for all that it has of the erased rows. If it found any, the walk has started there.
     fn was_searched(&self, origin: Origin<'_>) -> bool {
         let Origin::Erased { keys, histories, .. } = origin else { return false };
-        match load_of(self.meta, self.far.id).and_then(|(_, load)| self.meta.catalog().view_by_id(load.view))
-        {
-            Some(view) => {
+        if self.dependency != Dependency::ReadRows || *self.part != Part::OwnRows {
+            return false;
+        }
+        let Some((_, load)) = load_of(self.meta, self.far.id) else {
+            // Windows by another key have the erased events in the values of others.
+            return self.dependencies.joined_views(self.meta, self.far.id).into_iter().all(|view| {
+                view.aggregates().is_none()
+                    || !histories.contains(&view.recorded_history())
+                    || stays_with_keys(view, keys)
+            });
+        };
+        self.meta.catalog().view_by_id(load.view).is_some_and(|view| match view.derived() {
+            Some(_) => stays_with_keys(view, keys),
+            // A fill or a release copies whole rows.
+            None => {
                 histories.contains(&view.history)
                     || keys.contains_key(&(view.project.clone(), view.entity.clone()))
             }
-            None => self.dependency == Dependency::ReadRows && *self.part == Part::OwnRows,
-        }
+        })
     }
 
     /// Whether a reader of a seal saw its withdrawn rows; `None` if not. A withdrawn load is no input of those that cannot see it.
@@ -255,18 +335,27 @@ impl Crossing<'_> {
         let WithdrawnRows::Pushed { first, .. } = withdrawal.rows else { return Some(Verdict::Affected) };
         let read_at = match (self.far.kind, load_of(self.meta, self.far.id)) {
             (_, Some((id, load))) => read_up_to(self.meta, id, load),
-            (Some(Kind::Dataset), _) => match self.meta.ledger().record(&self.far.id) {
+            (Some(Kind::Dataset), _) => match self.snapshot_and_mode() {
                 // Its earlier labels see rows that were withdrawn by its snapshot.
-                Ok(Some(Record::Dataset(set))) if set.mode == Some(MatchMode::Served) => {
-                    set.snapshot.min(first)
-                }
-                Ok(Some(Record::Dataset(set))) => set.snapshot,
-                _ => return Some(Verdict::Possibly(Doubt::Damaged)),
+                Some((snapshot, Some(MatchMode::Served))) => snapshot.min(first),
+                Some((snapshot, _)) => snapshot,
+                None => return Some(Verdict::Possibly(Doubt::Damaged)),
             },
             // A query is recorded when it is planned.
             _ => self.meta.ledger().entry(&self.far.id).map_or(first, |entry| entry.commit_time),
         };
         (first..withdrawal.at).contains(&read_at).then_some(Verdict::Affected)
+    }
+
+    /// Those of the far training set. Its record is only read if it was removed.
+    fn snapshot_and_mode(&self) -> Option<(TimestampUs, Option<MatchMode>)> {
+        let versions = self.meta.dataset_versions(self.far.project.as_ref()?, self.far.name.as_ref()?);
+        let place = versions.binary_search_by_key(&self.far.version?, |set| set.version).ok();
+        if let Some(set) = place.and_then(|place| versions.get(place)) {
+            return Some((set.draft.snapshot, set.draft.mode));
+        }
+        let Record::Dataset(set) = self.meta.ledger().record(&self.far.id).ok()?? else { return None };
+        Some((set.snapshot, set.mode))
     }
 
     /// A model has not learned from the withdrawn rows of its test set, but may have been chosen by them.
@@ -285,6 +374,15 @@ impl Crossing<'_> {
     }
 }
 
+/// Whether a part leads to the same records for all withdrawals. A seal does not, because each takes other rows of it.
+fn is_common(part: &Part, withdrawal: &Withdrawal) -> bool {
+    *part != Part::OwnRows || matches!(withdrawal.rows, WithdrawnRows::Load(_))
+}
+
+fn damaged() -> Impact {
+    Impact { incomplete: Some(Doubt::Damaged), ..Impact::default() }
+}
+
 fn surely(part: Part) -> Passed {
     Some((part, Verdict::Affected))
 }
@@ -300,7 +398,7 @@ mod tests {
     #[test]
     fn a_walk_that_is_cut_off_clears_no_record() {
         let starts = [b"a", b"b", b"a"].map(|name| (Hash::of(name), Part::Whole, Verdict::Affected));
-        let verdict = |visits| Walk::new(starts.to_vec(), visits).impact.verdict(&Hash::of(b"other"));
+        let verdict = |visits| Walk::new(starts.to_vec(), visits, None).impact.verdict(&Hash::of(b"other"));
         assert_eq!([verdict(1), verdict(2)], [Verdict::Possibly(Doubt::CutOff), Verdict::NotAffected]);
     }
 }

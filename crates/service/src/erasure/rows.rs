@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use crate::{
     App, Error, Result,
     admin::members::{self, Reported},
+    lineage,
     messages::{self, parse},
     streams::{Events, work},
 };
@@ -146,7 +147,19 @@ fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasur
     let ErasureReport {
         rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, copies, ..
     } = report;
-    left.extend(copies);
+    let is_named = |project: Option<&Name>| project.is_none_or(|project| lineage::may_name(app, project));
+    let project_of = |title: &str| Name::new(title.strip_prefix("model:")?.split_once('/')?.0).ok();
+    let (models, hidden_models): (Vec<_>, Vec<_>) =
+        models.into_iter().partition(|model| is_named(project_of(model).as_ref()));
+    let (copies, hidden_copies): (Vec<_>, Vec<_>) =
+        copies.into_iter().partition(|(project, _)| is_named(project.as_ref()));
+    left.extend(copies.into_iter().map(|(_, message)| message));
+    if !hidden_models.is_empty() || !hidden_copies.is_empty() {
+        left.push(format!(
+            "{}, as copies or in models; tell an operator of the whole store",
+            lineage::HIDDEN
+        ));
+    }
     left.extend(unsearched.into_iter().map(|record| {
         format!("{record} is damaged, perhaps with a query that has such a key; repeat the command after it is repaired")
     }));

@@ -21,7 +21,7 @@ use lineate_ledger::{
 use lineate_node::impact::Dependencies;
 use lineate_proto::v1::{Direction, Drawing, Edge, Node, TraceReply, TraceRequest, Unsealed};
 use lineate_state::meta::LedgerState;
-use lineate_types::{Hash, NodeRef, TimestampUs, limits};
+use lineate_types::{AccessRole, Hash, Name, NodeRef, TimestampUs, limits};
 
 use crate::{
     App, Error, Result,
@@ -32,6 +32,14 @@ use crate::{
 const GRAPH_SLICE: usize = 1_024;
 /// How many facts about the reading of a file a tree shows.
 const DRAWN_FACTS: usize = 4;
+
+/// Why an answer lacks some of what the rows have reached.
+pub(crate) const HIDDEN: &str = "the rows may reach a project that you cannot read";
+
+/// Whether the report of a withdrawal or an erasure may name what is in a project.
+pub(crate) fn may_name(app: &App, project: &Name) -> bool {
+    app.caller().has_in(AccessRole::Read, project) || !app.protects_records()
+}
 
 /// Parses a node that the caller may ask for. Finds agents also by name, for which it reads from disk, so it must run on a blocking
 /// thread.
@@ -111,12 +119,19 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     match request.drawing() {
         // These events repeat what runs have reported, and cannot mark an input as inferred.
         Drawing::Openlineage => in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?,
-        _ => fill_page(app, &mut Dependencies::at(walker.size()), &mut walker),
+        _ => {
+            let mut dependencies = Dependencies::at(walker.size());
+            // A cursor can have a greatest depth, too.
+            if cursor.is_none() && request.depth.is_none() {
+                dependencies.begin_walk();
+            }
+            fill_page(app, &mut dependencies, &mut walker);
+        }
     }
     let walk = walker.page();
     let unsealed = runs.beside(&walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
-    let marks = withdrawn::WithdrawalMarks::at(app, walk.size)?;
+    let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
     let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));
     let context = RenderContext { note: &note, unsealed: &unsealed, root: Some(root) };
     let mut folded = false;

@@ -1,6 +1,9 @@
 //! Finds what late rows would change: training sets, their columns, and the models that were made with them.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use lineate_ledger::{
     Record,
@@ -9,7 +12,7 @@ use lineate_ledger::{
 };
 use lineate_node::{
     api::{Freshness, OnProgress},
-    impact::{self, Origin},
+    impact::{self, Impact},
 };
 use lineate_proto::v1::{
     RecallEvent, RecallReply, RecallRequest,
@@ -113,6 +116,14 @@ fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(
 
 fn reply(app: &App, view: String, recall: Recall, uncompared: Uncompared) -> RecallReply {
     let Recall { rows, checked, changed } = recall;
+    let is_dataset = |record: &&Hash| {
+        app.node().meta().read().ledger().entry(record).is_some_and(|entry| entry.kind == Kind::Dataset)
+    };
+    let records: Vec<Hash> = changed.iter().map(|one| one.dataset.record).collect();
+    let named = records.iter().chain(uncompared.reasons.keys().filter(is_dataset));
+    let made = impact::downstream_of_each(app.node().meta(), named.copied().collect());
+    let models: BTreeMap<Hash, Vec<String>> =
+        made.map(|(record, made)| (record, models_of(app, &made))).collect();
     let datasets = changed.into_iter().map(|changed| {
         let DatasetState { version, record, draft, .. } = changed.dataset;
         let column = |(name, changed)| ChangedColumn { name, changed };
@@ -121,11 +132,11 @@ fn reply(app: &App, view: String, recall: Recall, uncompared: Uncompared) -> Rec
             rows: draft.rows,
             changed: changed.labels,
             columns: changed.columns.into_iter().map(column).collect(),
-            models: models_of(app, record),
+            models: models.get(&record).cloned().unwrap_or_default(),
         }
     });
     let datasets: Vec<ChangedDataset> = datasets.collect();
-    let (possibly_changed, incomplete) = possible_changes(app, uncompared, &datasets);
+    let (possibly_changed, incomplete) = possible_changes(app, uncompared, &records, &models);
     RecallReply {
         view,
         rows,
@@ -141,7 +152,8 @@ fn reply(app: &App, view: String, recall: Recall, uncompared: Uncompared) -> Rec
 fn possible_changes(
     app: &App,
     uncompared: Uncompared,
-    changed: &[ChangedDataset],
+    changed: &[Hash],
+    models: &BTreeMap<Hash, Vec<String>>,
 ) -> (Vec<PossibleChange>, String) {
     let kept = uncompared.reasons.into_iter().filter_map(|(record, reason)| {
         let meta = app.node().meta().read();
@@ -151,24 +163,24 @@ fn possible_changes(
     let (mut readable, hidden): (Vec<(Node, String)>, Vec<_>) =
         kept.partition(|(node, _)| is_readable(app, node));
     readable.sort_by_key(|(node, _)| node.seq);
-    let entry = |(node, reason): (Node, String)| {
-        let models = if node.kind == Some(Kind::Dataset) { models_of(app, node.id) } else { Vec::new() };
-        PossibleChange { node: node.title(), reason, models }
+    let listed = readable.iter().map(|(node, _)| &node.id).chain(changed);
+    let named: BTreeSet<&String> = listed.filter_map(|dataset| models.get(dataset)).flatten().collect();
+    let entry = |(node, reason): (Node, String)| PossibleChange {
+        node: node.title(),
+        reason,
+        models: models.get(&node.id).cloned().unwrap_or_default(),
     };
     let mut possible: Vec<PossibleChange> = readable.into_iter().map(entry).collect();
-    let models = changed.iter().map(|one| &one.models).chain(possible.iter().map(|one| &one.models));
-    let named: BTreeSet<String> = models.flatten().cloned().collect();
     possible.retain(|one| !named.contains(&one.node));
     let incomplete = match uncompared.incomplete {
         Some(doubt) => doubt.to_string(),
         None if hidden.is_empty() => String::new(),
-        None => "the rows may reach a project that you cannot read".to_owned(),
+        None => lineage::HIDDEN.to_owned(),
     };
     (possible, incomplete)
 }
 
-fn models_of(app: &App, dataset: Hash) -> Vec<String> {
-    let made = impact::downstream(app.node().meta(), Origin::Records(&[dataset]));
+fn models_of(app: &App, made: &Impact) -> Vec<String> {
     let meta = app.node().meta().read();
     let models = made.of_kind(Kind::Model).into_iter().map(|one| &one.node);
     let kept = models.filter(|node| is_readable(app, node) && meta.ledger().removed_at(&node.id).is_none());

@@ -52,7 +52,7 @@ pub fn node(app: &App, name: &str) -> Result<NodeDetail> {
         ..Edge::default()
     });
     let (run, run_state) = run_of(&app.node().meta().read(), found.node.id, found.record.as_ref())?.unzip();
-    let marks = lineage::withdrawn::WithdrawalMarks::at(app, u64::MAX)?;
+    let marks = lineage::withdrawn::WithdrawalMarks::at(app, u64::MAX);
     Ok(NodeDetail {
         withdrawal: marks.of(&found.node.id).unwrap_or_default(),
         run: run.as_ref().map(message),

@@ -116,15 +116,12 @@ pub fn expired(app: &App) -> Vec<ViewDefinition> {
 }
 
 /// The views that a service reads, and that answer with values computed from withdrawn rows, each with a message. Blocks.
-///
-/// # Errors
-/// A withdrawn load is missing.
 #[doc(hidden)]
-pub fn serving_withdrawn(app: &App) -> Result<Vec<(ViewDefinition, String)>> {
-    let (marks, now) = (WithdrawalMarks::at(app, u64::MAX)?, app.now());
+pub fn serving_withdrawn(app: &App) -> Vec<(ViewDefinition, String)> {
+    let (marks, now) = (WithdrawalMarks::at(app, u64::MAX), app.now());
     let marked =
         |view: ViewDefinition| marks.of_answers(app, &view, now, TimestampUs::MAX).map(|why| (view, why));
-    Ok(served(app).into_iter().filter_map(marked).collect())
+    served(app).into_iter().filter_map(marked).collect()
 }
 
 /// The view versions that live services read, in the projects of the caller.
@@ -155,7 +152,7 @@ pub fn failed_refreshes(app: &App) -> Vec<(ViewDefinition, String)> {
 /// The caller lacks the role in the project of the view.
 pub fn loads(app: &App, view: &ViewDefinition, skipped: usize, most: usize) -> Result<(Vec<Load>, usize)> {
     app.check_project(&view.project)?;
-    let marks = WithdrawalMarks::at(app, u64::MAX)?;
+    let marks = WithdrawalMarks::at(app, u64::MAX);
     let (meta, history) = (app.node().meta().read(), view.recorded_history());
     let all: Vec<(LoadId, &LoadState)> = meta.loads().filter(|(_, load)| load.history == history).collect();
     let load = |(_, load): &(LoadId, &LoadState)| {

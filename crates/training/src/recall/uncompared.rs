@@ -121,7 +121,11 @@ impl Search {
         }
         let named: Vec<Hash> = self.found.reasons.keys().chain(changed).copied().collect();
         let made = self.walk(Origin::Records(&named))?;
-        self.name_all(&made, changed, "it was made from a training set that these rows may change");
+        self.name_all(
+            &made,
+            &changed.iter().copied().collect(),
+            "it was made from a training set that these rows may change",
+        );
         Ok(self.found)
     }
 
@@ -154,7 +158,7 @@ impl Search {
             let reason = format!(
                 "it depends on a refresh, fill, query or run that read {project}/{name} without these rows"
             );
-            self.name_all(&missed, &[], &reason);
+            self.name_all(&missed, &BTreeSet::new(), &reason);
             open.extend(self.loads_of(&missed, TimestampUs::MIN, &mut seen));
         }
         Ok(())
@@ -275,7 +279,7 @@ impl Search {
         Ok(impact)
     }
 
-    fn name_all(&mut self, impact: &Impact, except: &[Hash], reason: &str) {
+    fn name_all(&mut self, impact: &Impact, except: &BTreeSet<Hash>, reason: &str) {
         let reached = [Kind::Dataset, Kind::Model].into_iter().flat_map(|kind| impact.of_kind(kind));
         for record in reached.map(|one| one.node.id).filter(|record| !except.contains(record)) {
             self.found.reasons.entry(record).or_insert_with(|| reason.to_owned());

@@ -21,7 +21,7 @@ const LISTED_MODELS: usize = 100;
 pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page> {
     let reference = subject.reference();
     let (dataset, versions) = (datasets::show(app, &reference)?, subject.versions(app)?);
-    let models = users::of_dataset(app, subject.node.id, LISTED_MODELS)?;
+    let (models, doubts) = users::of_dataset_with_doubts(app, subject.node.id, LISTED_MODELS)?;
     let profiles = Deferred {
         address: links::page("profile", &[("name", &subject.title)]),
         text: "Show the profile of each column",
@@ -53,7 +53,7 @@ pub(super) fn page(app: &App, subject: &Subject, detail: &Detail) -> Result<Page
         )
         .wide(Section::new("Profiles", profiles))
         .main(matches(subject, &dataset))
-        .main(used_by(app, &models))
+        .main(used_by(app, &models, &doubts))
         .main(hashes(&dataset))
         .side(Section::new("How it was made", facts(app, subject, &dataset, detail)))
         .side(detail.verification("Repeats the join from the stored rows, and compares every hash."))
@@ -75,17 +75,21 @@ fn matches(subject: &Subject, dataset: &Dataset) -> Section {
     Section::new("Matches", table.rows(dataset.matches.iter().map(row)))
 }
 
-fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)]) -> Section {
+fn used_by(app: &App, models: &[(Summary, Vec<InputRole>)], doubts: &users::Doubts) -> Section {
     let row = |(model, roles): &(Summary, Vec<InputRole>)| {
         let roles = Cell::joined(roles.iter().map(|role| role.to_string().into()), ", ").or("indirectly");
-        vec![Cell::node(&model.title).and(parts::aliases(&model.aliases)), roles, parts::metrics(app, model)]
+        vec![
+            parts::user(&model.title, doubts).and(parts::aliases(&model.aliases)),
+            roles,
+            parts::metrics(app, model),
+        ]
     };
     let tests = models.iter().filter(|(_, roles)| roles.contains(&InputRole::Test)).count() as u64;
-    let table = Table::new(&["Model", "Used for", "Metrics"])
-        .or("no model yet; `lineate model register NAME --dataset` records one");
+    let table = Table::new(&["Model", "Used for", "Metrics"]).rows(models.iter().map(row));
+    let nothing = "no model yet; `lineate model register NAME --dataset` records one";
     let tests =
         (tests > 0).then(|| Cell::from(format!("the test set of {}", words::counted(tests, "model"))));
-    Section::new("Used by", table.rows(models.iter().map(row))).beside(tests.into())
+    parts::users_section(table, nothing, doubts).beside(tests.into())
 }
 
 fn hashes(dataset: &Dataset) -> Section {

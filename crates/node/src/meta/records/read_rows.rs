@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_replica::Replica;
-use lineate_state::{command::Command, level::Level};
+use lineate_state::{
+    command::{Command, WithdrawnRows},
+    level::Level,
+};
 use lineate_types::{
     ErrorKind, HasKind, Hash, HistoryId, NodeKind, NodeRef, Principal, TimestampUs, VersionedName, ViewId,
 };
@@ -56,4 +59,15 @@ pub(crate) async fn records_of_rows(
     // A collection is recorded once, so the command needs no session.
     replica.commands.propose(principal, None, Command::CollectRows { view, up_to }).await?;
     recorded()?.ok_or_else(|| Error::Internal("a collection is missing after it was recorded".into()))
+}
+
+/// The records of the withdrawals of pushed rows that a history still had at a commit time. A seal does not say which of its rows were read.
+pub(crate) fn withdrawals_since(replica: &Replica, history: HistoryId, up_to: TimestampUs) -> Vec<Hash> {
+    let meta = replica.meta();
+    let later = meta.withdrawals().iter().rev().take_while(|withdrawal| withdrawal.at > up_to);
+    let seen = later.filter(|withdrawal| {
+        matches!(withdrawal.rows, WithdrawnRows::Pushed { first, .. } if first <= up_to)
+            && withdrawal.spans.contains_key(&history)
+    });
+    seen.filter_map(|withdrawal| withdrawal.record).collect()
 }

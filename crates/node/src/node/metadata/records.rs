@@ -80,7 +80,7 @@ impl RecordsHandle<'_> {
     }
 
     /// Returns the loads and seals, or collections of them, with the rows that a view or service had up to a commit time, for the inputs
-    /// of a run. Seals streamed rows first.
+    /// of a run. Seals streamed rows first. If pushed rows among them were withdrawn since, also returns the records of these withdrawals.
     ///
     /// # Errors
     /// The node is not a view or service that exists, the time is in the future, or a run cannot be sealed.
@@ -94,8 +94,9 @@ impl RecordsHandle<'_> {
         let views = meta::histories_of(replica, read)?;
         self.node.reads().snapshot(Some(up_to), &views.keys().copied().collect::<Vec<_>>()).await?;
         let mut records = Vec::new();
-        for view in views.into_values() {
+        for (history, view) in views {
             records.extend(meta::records_of_rows(replica, principal, view, up_to).await?);
+            records.extend(meta::withdrawals_since(replica, history, up_to));
         }
         Ok(records)
     }

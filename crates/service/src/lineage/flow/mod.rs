@@ -76,7 +76,7 @@ pub fn of(app: &App, node: &str, options: FlowOptions) -> Result<Flow> {
         let graph = meta.ledger().graph();
         (graph.resolve(&wanted, meta.catalog().default_project(), at)?, graph.size_at(at))
     };
-    let marks = WithdrawalMarks::at(app, size)?;
+    let marks = WithdrawalMarks::at(app, size);
     let mut flow = fold::fold(Walked::of(app, start, options, size)?, options, &marks);
     for one in flow.nodes.iter_mut().filter(|one| one.count == 1 && one.node.kind == Some(Kind::Source)) {
         one.path = note(app, one.node.id);

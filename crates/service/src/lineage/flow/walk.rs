@@ -87,6 +87,7 @@ impl<'a> Walked<'a> {
     fn walk(&mut self, starts: impl IntoIterator<Item = Hash>, direction: Direction) -> Result<()> {
         let (options, mut visited) = (WalkOptions { direction, at: self.at, ..WalkOptions::default() }, 0);
         let mut dependencies = Dependencies::at(self.size);
+        dependencies.begin_walk();
         for start in starts {
             let mut walker = Walker::begin(self.app.node().meta().read().ledger().graph(), start, &options)?;
             loop {

@@ -1,6 +1,9 @@
 //! Says what a withdrawal concerns: views, services, training sets, models, and loads that were computed from its rows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::record::Kind;
@@ -17,7 +20,7 @@ use lineate_state::{
 };
 use lineate_types::{Hash, HistoryId, Name, ViewDefinition};
 
-use crate::{App, Result, messages};
+use crate::{App, Result, lineage, messages};
 
 /// The most entries of each list.
 const LISTED: usize = 1_000;
@@ -37,28 +40,36 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
-    let is_kept = |record: &Hash| {
-        impact.may_affect(record) && !own.contains(record) && meta.ledger().removed_at(record).is_none()
+    let hidden = RefCell::new(BTreeSet::<Hash>::new());
+    let is_named = |record: &Hash| {
+        let project = meta.ledger().graph().node(*record).and_then(|node| node.project);
+        let is_named = project.is_none_or(|project| lineage::may_name(app, &project));
+        hidden.borrow_mut().extend((!is_named).then_some(*record));
+        is_named
     };
-    let loads = meta.loads().filter(|(_, load)| is_kept(&load.record) && meta.withdrawn_at(load).is_none());
+    let is_kept = |record: &Hash| {
+        let is_reached = impact.may_affect(record) && !own.contains(record);
+        is_reached && meta.ledger().removed_at(record).is_none() && is_named(record)
+    };
+    let loads = meta.loads().filter(|(_, load)| meta.withdrawn_at(load).is_none() && is_kept(&load.record));
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
     notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
     let made = meta.models().map(|model| model.record).chain(meta.datasets().map(|dataset| dataset.record));
-    notices.extend(doubts(
-        &meta,
-        &impact,
-        made.filter(is_kept).chain(loads.iter().map(|(_, load)| load.record)),
-    ));
+    let services: Vec<Hash> = services(&meta, &impact).filter(is_named).collect();
+    let reached = made.filter(is_kept).chain(loads.iter().map(|(_, load)| load.record));
+    notices.extend(doubts(&meta, &impact, reached.chain(services.iter().copied())));
+    let mut left_out = hidden.borrow().len() as u64;
+    notices.extend((left_out > 0).then(|| notice(NoticeKind::Unknown, lineage::HIDDEN.to_owned())));
     let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
     let models = meta.models().filter(|model| is_kept(&model.record)).map(|model| Model {
         model: title(&model.record),
         aliases: model.aliases.iter().map(Name::to_string).collect(),
     });
     let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
-    let (repetitions, mut left_out) = (repetitions(&meta), 0);
+    let repetitions = repetitions(&meta);
     Ok(WithdrawalReport {
         title: impact::title_of_rows(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
@@ -66,7 +77,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
             WithdrawnRows::Pushed { last, .. } => Some(time_us(last)),
             WithdrawnRows::Load(_) => None,
         },
-        services: listed(services(&meta, &impact), &mut left_out),
+        services: listed(services.iter().map(title), &mut left_out),
         datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
         models: listed(models, &mut left_out),
         computed: listed(
@@ -96,12 +107,13 @@ fn newest_views(meta: &Meta, withdrawal: &Withdrawal) -> Vec<ViewDefinition> {
     withdrawal.spans.keys().filter_map(versions).collect()
 }
 
-/// The live versions of services that answer with the rows, or with what was computed from them.
-fn services(meta: &Meta, impact: &Impact) -> impl Iterator<Item = String> {
-    let reached: BTreeSet<String> =
-        impact.of_kind(Kind::Service).iter().map(|one| one.node.title()).collect();
+/// The records of the live versions of services that answer with the rows, or with what was computed from them.
+fn services(meta: &Meta, impact: &Impact) -> impl Iterator<Item = Hash> {
+    let nodes = meta.ledger().entries_of(Kind::Service).filter(|entry| impact.may_affect(&entry.record));
+    let nodes = nodes.filter_map(|entry| meta.ledger().graph().node(entry.record));
+    let reached: BTreeMap<String, Hash> = nodes.map(|node| (node.title(), node.id)).collect();
     let live = meta.catalog().live_services().map(|service| format!("service:{}/{service}", service.project));
-    live.filter(move |title| reached.contains(title) || impact.incomplete().is_some())
+    live.filter_map(move |title| reached.get(&title).copied())
 }
 
 /// Says which of the listed records are only possibly affected, once for each reason.

@@ -1,0 +1,156 @@
+//! What all withdrawals have reached, in time that is linear in the size of the lineage.
+//!
+//! Each withdrawal has its own walk. A walk stops at a record that [`FOLLOWED`] earlier ones have passed, because these have also
+//! reached all that lies behind it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_ledger::record::Kind;
+use lineate_replica::Shared;
+use lineate_state::{
+    LoadId,
+    command::WithdrawnRows,
+    meta::{LoadState, Meta, Withdrawal},
+};
+use lineate_types::{Hash, HistoryId, TimestampUs};
+
+use super::{
+    Dependencies, Doubt, Impact, Verdict,
+    dependencies::load_of,
+    title_of_rows,
+    walk::{EarlierWalks, FOLLOWED, Walk},
+};
+
+/// The kinds of records that are marked.
+const MADE: [Kind; 3] = [Kind::Load, Kind::Dataset, Kind::Model];
+
+/// Withdrawn rows that have reached a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WithdrawnInput {
+    /// Such as `load:flights/l2`.
+    pub title: String,
+    /// Never [`Verdict::NotAffected`].
+    pub verdict: Verdict,
+}
+
+/// The loads that are withdrawn, and the loads, training sets and models that withdrawn rows have reached.
+#[derive(Debug, Default)]
+pub struct WithdrawalImpact {
+    loads: BTreeSet<Hash>,
+    /// One entry for each withdrawal, oldest first.
+    reached: BTreeMap<Hash, Vec<WithdrawnInput>>,
+    /// The histories of the reached loads that are not withdrawn by the same withdrawal.
+    computed: BTreeSet<HistoryId>,
+    is_incomplete: bool,
+}
+
+impl WithdrawalImpact {
+    /// For the withdrawals within the first `size` entries of the ledger.
+    pub fn at(meta: &Shared<Meta>, size: u64) -> Self {
+        let (withdrawals, mut loads, copied, size) = {
+            let meta = meta.read();
+            let size = size.min(meta.ledger().size());
+            let seq = |withdrawal: &Withdrawal| Some(meta.ledger().entry(&withdrawal.record?)?.seq);
+            let within = meta.withdrawals().iter().filter(|one| seq(one).is_some_and(|seq| seq < size));
+            let withdrawals: Vec<Withdrawal> = within.cloned().collect();
+            if withdrawals.is_empty() {
+                return Self::default();
+            }
+            let copied: BTreeSet<LoadId> =
+                meta.loads().filter_map(|(id, _)| meta.copied_refresh(id)).collect();
+            (withdrawals, withdrawn_loads(&meta), copied, size)
+        };
+        let (mut found, mut dependencies, mut earlier) =
+            (Self::default(), Dependencies::at(size), EarlierWalks::default());
+        for withdrawal in &withdrawals {
+            let own = match withdrawal.rows {
+                WithdrawnRows::Load(id) => {
+                    let own = loads.remove(&withdrawal.at).unwrap_or_default();
+                    found.loads.extend(&own);
+                    // The rows of a refresh that the store has replaced by its copy still count.
+                    if copied.contains(&id) {
+                        continue;
+                    }
+                    Some(own)
+                }
+                WithdrawnRows::Pushed { .. } => None,
+            };
+            let impact = Walk::withdrawn(meta, &mut dependencies, withdrawal, own, &mut earlier);
+            found.add(&meta.read(), withdrawal, &impact);
+        }
+        found
+    }
+
+    /// Whether a record is a load that was withdrawn.
+    pub fn is_withdrawn(&self, record: &Hash) -> bool {
+        self.loads.contains(record)
+    }
+
+    /// Whether a history may have a load that was computed from withdrawn rows.
+    pub fn may_have_computed(&self, history: HistoryId) -> bool {
+        self.is_incomplete || self.computed.contains(&history)
+    }
+
+    /// The withdrawals whose rows have reached a record, oldest first. If there may be more, a last entry says so.
+    pub fn behind(&self, record: &Hash) -> Vec<WithdrawnInput> {
+        let all = self.reached.get(record).map_or(&[][..], Vec::as_slice);
+        let mut distinct: Vec<WithdrawnInput> = Vec::new();
+        // Pushes to one view have one title.
+        for input in all {
+            if !distinct.contains(input) {
+                distinct.push(input.clone());
+            }
+        }
+        distinct.extend((all.len() >= FOLLOWED).then(|| WithdrawnInput {
+            title: "rows of other loads or pushes".to_owned(),
+            verdict: Verdict::Possibly(Doubt::ManyWithdrawals),
+        }));
+        distinct
+    }
+
+    fn add(&mut self, meta: &Meta, withdrawal: &Withdrawal, impact: &Impact) {
+        let reached =
+            impact.reached.values().filter(|one| one.node.kind.is_some_and(|kind| MADE.contains(&kind)));
+        let mut records: Vec<Hash> = reached.map(|one| one.node.id).collect();
+        let computed = records.iter().filter(|record| !self.loads.contains(*record));
+        self.computed.extend(computed.filter_map(|record| Some(load_of(meta, *record)?.1.history)));
+        if impact.incomplete().is_some() && !self.is_incomplete {
+            self.is_incomplete = true;
+            records = MADE
+                .into_iter()
+                .flat_map(|kind| meta.ledger().entries_of(kind))
+                .map(|one| one.record)
+                .collect();
+        }
+        let title = title_of_rows(meta, &withdrawal.rows);
+        for record in records {
+            let input = WithdrawnInput { title: title.clone(), verdict: impact.verdict(&record) };
+            self.reached.entry(record).or_default().push(input);
+        }
+    }
+}
+
+/// The withdrawals whose rows have reached a load, a training set or a model, as in [`WithdrawalImpact::behind`].
+pub fn withdrawals_behind(meta: &Shared<Meta>, record: Hash) -> Vec<WithdrawnInput> {
+    WithdrawalImpact::at(meta, u64::MAX).behind(&record)
+}
+
+/// What [`Meta::records_withdrawn_by`] returns for each withdrawn load, by the time of its withdrawal.
+fn withdrawn_loads(meta: &Meta) -> BTreeMap<TimestampUs, Vec<Hash>> {
+    // A command can also have written to a version that was removed since, which has no withdrawn spans.
+    let command = |load: &LoadState| {
+        let view = meta.catalog().view_by_id(load.view)?;
+        Some((load.commit_time, &view.project, &view.name))
+    };
+    let commands: BTreeMap<_, _> = meta
+        .loads()
+        .filter_map(|(_, load)| meta.withdrawn_at(load).and_then(|at| Some((command(load)?, at))))
+        .collect();
+    let mut loads: BTreeMap<TimestampUs, Vec<Hash>> = BTreeMap::new();
+    for (_, load) in meta.loads() {
+        if let Some(at) = meta.withdrawn_at(load).or_else(|| commands.get(&command(load)?).copied()) {
+            loads.entry(at).or_default().push(load.record);
+        }
+    }
+    loads
+}
