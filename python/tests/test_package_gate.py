@@ -228,7 +228,7 @@ def test_each_statement_of_annex_iv_names_a_record_that_exists(server, store, li
         ("1", "It follows churn@v1"),
         ("1", "Its training ran with"),
         ("2", "model:main/churn@v1 in the role base_model"),
-        ("2", "seen@v1 has 4,000 rows"),
+        ("2", "seen@v1 was made with 4,000 rows"),
         ("2", "did not compute: auc 0.99"),
         ("2", "with churned of main/holdout@v1: accuracy 0.9"),
         ("3", "For the group region = south, accuracy is 0.9"),

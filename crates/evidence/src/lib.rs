@@ -15,6 +15,8 @@
 
 pub mod archive;
 mod bundle;
+#[doc(hidden)]
+pub mod certificate;
 mod checkpoint;
 mod error;
 mod keys;

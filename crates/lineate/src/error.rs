@@ -81,6 +81,14 @@ pub(crate) enum Error {
     /// A key that signs checkpoints cannot be made.
     #[error(transparent)]
     Evidence(#[from] lineate_evidence::Error),
+    /// The checker of a certificate would reject it, so it is not written.
+    #[error("{dataset} cannot be certified: {why}")]
+    Uncertifiable {
+        /// The training set.
+        dataset: String,
+        /// Why not.
+        why: String,
+    },
     /// A backup cannot be made, read or restored.
     #[error(transparent)]
     Backup(#[from] lineate_backup::Error),
@@ -213,6 +221,7 @@ impl HasKind for Error {
         match self {
             Self::Usage(_) | Self::Input(_) | Self::Rows { .. } => ErrorKind::Invalid,
             Self::Exists { .. } => ErrorKind::AlreadyExists,
+            Self::Uncertifiable { .. } => ErrorKind::NotFound,
             Self::WriteProtected { .. } => ErrorKind::PermissionDenied,
             Self::Record { .. } => ErrorKind::Corrupt,
             Self::Interrupted { .. } | Self::Abandoned { .. } | Self::Cluster(_) => ErrorKind::Unavailable,

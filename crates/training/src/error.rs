@@ -33,6 +33,9 @@ pub enum Error {
     /// The recorded hashes of the training set were erased.
     #[error("the hashes of dataset {0} were erased, so it can be read but not verified")]
     HashesErased(String),
+    /// An erasure of entity keys took values from the labels of others, and with them the hashes of the training set.
+    #[error("an erasure removed values from dataset {0}, so its rows can be read but not verified")]
+    ValuesErased(String),
     /// Rows of the training set were erased because of their entity keys, and with them its hashes.
     #[error("{rows} rows of dataset {dataset} were erased, so the others can be read but not verified")]
     RowsErased {
@@ -78,6 +81,7 @@ impl HasKind for Error {
         match self {
             Self::Invalid(_) | Self::Contract { .. } => ErrorKind::Invalid,
             Self::HashesErased(_)
+            | Self::ValuesErased(_)
             | Self::RowsErased { .. }
             | Self::EventsErased { .. }
             | Self::RowsRemoved { .. } => ErrorKind::NotFound,

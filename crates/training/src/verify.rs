@@ -1,6 +1,11 @@
 //! Verifies training sets: repeats the join from the segments and compares every hash.
 
-use lineate_ledger::{Record, merkle::TreeHash, record};
+use lineate_ledger::{
+    Record,
+    graph::{At, Direction},
+    merkle::TreeHash,
+    record,
+};
 use lineate_node::{Cancellation, Node, ViewPlan, api::OnProgress};
 use lineate_state::{
     command::CreateDataset,
@@ -236,7 +241,13 @@ fn recorded_hashes(node: &Node, dataset: &DatasetState) -> Result<(Vec<Hash>, Ve
         _ => return Err(corrupt("its record is missing")),
     };
     let Some(mut columns) = node.texts().open_hashes(hashes)? else {
-        return Err(match node.meta().read().erased_rows(record) {
+        let meta = node.meta().read();
+        let later = meta.ledger().graph().edges(*record, Direction::Down, At::Newest);
+        let mut later = later.filter_map(|edge| meta.ledger().record(&edge.target).ok()?);
+        return Err(match meta.erased_rows(record) {
+            0 if later.any(|one| matches!(one, Record::Erasure(record::Erasure { rows: Some(_), .. }))) => {
+                Error::ValuesErased(title)
+            }
             0 => Error::HashesErased(title),
             rows => Error::RowsErased { dataset: title, rows },
         });

@@ -58,6 +58,8 @@ def write(facts: Facts) -> Document:
     ]
     if left_out := facts.shown.detail.related_left_out + facts.shown.detail.moves_left_out:
         notes.append(f"{left_out:,} related records were too many to read, and are left out.")
+    if not facts.sources.is_complete:
+        notes.append("Its lineage is too large to read, so views and training sets may be missing.")
     return Document(f"Draft of the technical documentation of {facts.name}", notes, sections)
 
 
@@ -87,14 +89,7 @@ def _development(facts: Facts) -> Iterator[_Statement]:
         yield f"The training run used {title} in the role {role}.", _record(record)
     if facts.shown.detail.withdrawal:
         yield f"It is marked: {facts.shown.detail.withdrawal}.", _record(model.record)
-    for one in facts.datasets:
-        size = f"{one.rows:,} rows and {len(one.columns)} columns, from {', '.join(one.views) or 'no view'}"
-        split = f" It is split by {one.split}." if one.split else ""
-        made = f"as they were at {shown_time(one.snapshot_us)}"
-        yield f"The training set {one.name}@v{one.version} has {size} {made}.{split}", _record(one.record)
-    for view in facts.views:
-        features = ", ".join(column.name for column in view.features)
-        yield f"The view {view.name}@v{view.version} describes {view.entity} with {features}.", _record(view.record)
+    yield from _data(facts)
     if model.metrics:
         stated = f"The trainer has stated these metrics, which the store did not compute: {_pairs(model.metrics)}."
         yield stated, _record(model.record)
@@ -104,9 +99,36 @@ def _development(facts: Facts) -> Iterator[_Statement]:
     for watched in facts.reports:
         despite = f" It was promoted all the same, because: {watched.despite}" if watched.despite else ""
         yield f"{_outcome(watched)}{despite}", watched.source
+    for alias in sorted({one.alias for one in facts.trials} - {one.alias for one in facts.reports}):
+        own = (move for move in facts.shown.detail.moves if (move.alias, move.to) == (alias, f"model:{facts.name}"))
+        if move := next(own, None):
+            yield f"It got the alias {alias} without a gate, which was defined later.", _record(move.record)
     for approval in facts.approvals:
         who = f"{approval.principal or 'Someone'} approved {approval.subject} at {shown_time(approval.time)}"
         yield f"{who}: {approval.note}" if approval.note else f"{who}.", _record(approval.record)
+
+
+def _data(facts: Facts) -> Iterator[_Statement]:
+    for one in facts.datasets:
+        name, shown = f"{one.name}@v{one.version}", facts.show(one.record)
+        # The record has the rows that the model was trained on. An erasure leaves fewer.
+        size = f"{shown.detail.node.rows:,} rows and {len(one.columns)} columns"
+        made = f"from {', '.join(one.views) or 'no view'} as they were at {shown_time(one.snapshot_us)}"
+        split = f" It is split by {one.split}." if one.split else ""
+        yield f"The training set {name} was made with {size}, {made}.{split}", _record(one.record)
+        for rows, erasure in shown.erasures():
+            what = f"{rows:,} of the rows" if rows else "some values"
+            yield f"At {shown_time(erasure.commit_time_us)}, an erasure removed {what} of {name}.", _record(erasure.id)
+    described = {one.record for one in (*facts.datasets, *facts.views)}
+    for view in facts.views:
+        project = "" if view.project == facts.model.project else f"{view.project}/"
+        name, features = f"{project}{view.name}@v{view.version}", ", ".join(one.name for one in view.features)
+        inputs = ", ".join(sorted({one.view for one in view.column_sources}))
+        computed = f" It is computed from {inputs}." if inputs else ""
+        yield f"The view {name} describes {view.entity} with {features}.{computed}", _record(view.record)
+    for node in (*facts.sources.datasets, *facts.sources.views):
+        if node.id not in described:
+            yield f"Its lineage also has {node.title}.", _record(node.id)
 
 
 def _groups(facts: Facts) -> Iterator[_Statement]:

@@ -15,6 +15,11 @@ from ..rows import writing
 _FOR_PEOPLE = "To be written by a person:"
 _MARKUP = re.compile(r"[\\`*\[\]<|&~$]|(?<!\w)_+|_+(?!\w)")
 """What Markdown would act on inside of a line. Underscores inside of a word mean nothing."""
+_LINK = re.compile(
+    r"((?<![\w`])@[\w/-]+|(?:https?://|www\.)[^\s`|<>]+(?<![.,;:])|(?<![\w.+-])[\w.+-]+@[\w-]+(?:\.[\w-]+)+)",
+    re.IGNORECASE,
+)
+"""Mentions and addresses. GitHub finds them even behind a backslash, but not in code."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +73,12 @@ def _markdown(section: Section, level: int) -> Iterator[str]:
 
 
 def _literal(text: str) -> str:
-    return _MARKUP.sub(lambda found: "".join(f"\\{mark}" for mark in found[0]), _text.line(text))
+    parts = _LINK.split(_text.line(text))
+    return "".join(f"`{part}`" if place % 2 else _escaped(part) for place, part in enumerate(parts))
+
+
+def _escaped(text: str) -> str:
+    return _MARKUP.sub(lambda found: "".join(f"\\{mark}" for mark in found[0]), text)
 
 
 def _html(section: Section, level: int) -> Iterator[str]:

@@ -12,8 +12,21 @@ from .. import _wire
 from .._client import Client
 from .._times import Time, from_us
 from ..checks import CheckResult, result_of
-from ..errors import NotFoundError
+from ..errors import NotFoundError, PermissionDeniedError
 from ._records import Approval, Shown
+
+_UP = 1
+_TRACE_PAGES = 100
+"""The most pages of a trace that are read. Each has up to 10,000 records."""
+
+
+@dataclass(frozen=True)
+class Sources:
+    """The nodes of the views and training sets in the lineage of a version, nearest first."""
+
+    views: list[Any]
+    datasets: list[Any]
+    is_complete: bool
 
 
 @dataclass(frozen=True)
@@ -25,6 +38,11 @@ class Watched:
     despite: str = ""
     is_report: bool = False
     """Whether it is the report of a gate that was recorded with a promotion."""
+
+    @property
+    def alias(self) -> str:
+        """The alias of a gate or monitor."""
+        return self.result.check.rpartition("@")[2]
 
     @property
     def source(self) -> str:
@@ -70,14 +88,42 @@ class Facts:
         return [one.service for one in self._described("service", (dataset.service for dataset in self.datasets))]
 
     @cached_property
+    def sources(self) -> Sources:
+        """What the server's trace finds, also behind derived views, windows, queries and other models."""
+        nodes: dict[str, Any] = {}
+        read: set[str] = set()
+        request = _wire.TraceRequest(node=self.model.record, direction=_UP)
+        for _ in range(_TRACE_PAGES):
+            page = self._client.connection.read("Lineage.Trace", request)
+            nodes |= {node.id: node for node in page.nodes if node.kind in ("view", "dataset")}
+            # A trace also has the earlier versions of a view, which need not have given any data.
+            read |= {edge.to for edge in page.edges if edge.role != "was_revision_of"}
+            if page.complete:
+                break
+            request = _wire.TraceRequest(cursor=page.cursor)
+        views = [node for node in nodes.values() if node.kind == "view" and node.id in read]
+        return Sources(views, [node for node in nodes.values() if node.kind == "dataset"], page.complete)
+
+    @cached_property
     def views(self) -> list[Any]:
-        """The versions of the views that these training sets have read."""
-        return [one.view for one in self._described("view", (view for one in self.datasets for view in one.views))]
+        """The definitions of these views, unless they were removed or the caller may not read their project."""
+        names = (node.title.removeprefix("view:") for node in self.sources.views)
+        return [one.view for one in self._described("view", names)]
+
+    def show(self, record: str) -> Shown:
+        """Another node with its related records."""
+        return Shown(self._client, record)
+
+    def had_alias(self, alias: str | None = None) -> bool:
+        """Whether it has had this alias, or any. True if that cannot be ruled out."""
+        detail = self.shown.detail
+        own = (move.alias for move in detail.moves if move.to == detail.node.title)
+        return bool(detail.moves_left_out) or any(alias in (None, one) for one in own)
 
     @cached_property
     def approvals(self) -> list[Approval]:
         """Those of the version, its training sets, and their services and views."""
-        others = [Shown(self._client, one.record) for one in (*self.datasets, *self.services, *self.views)]
+        others = [self.show(one.record) for one in (*self.datasets, *self.services, *self.views)]
         return [approval for shown in (self.shown, *others) for approval in shown.approvals()]
 
     @cached_property
@@ -113,7 +159,7 @@ class Facts:
     def _existing(self, method: str, requests: Iterable[Any]) -> list[Any]:
         found = []
         for request in requests:
-            with contextlib.suppress(NotFoundError):
+            with contextlib.suppress(NotFoundError, PermissionDeniedError):
                 found.append(self._client.connection.read(method, request))
         return found
 

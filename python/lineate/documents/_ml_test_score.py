@@ -103,19 +103,32 @@ def _passed(facts: Facts, since: datetime.datetime) -> Iterator[_Passed]:
             yield "data-1", f"A check of its data has passed: {'; '.join(watched.definition)}", watched
     # A version that overruled a gate is `current` now, and would be compared with itself.
     overruled = {watched.result.check for watched in facts.reports if not watched.result}
+    is_judged_first = _is_judged_first(facts)
     for watched in (*facts.trials, *filter(is_recent, facts.reports)):
         if watched.result and watched.result.check not in overruled:
-            yield "infra-4", f"It has passed the gate: {watched.result.detail}", watched
+            if is_judged_first:
+                yield "infra-4", f"It has passed the gate of {watched.alias}: {watched.result.detail}", watched
             if slices := {finding.column for finding in watched.result.findings if _is_column(finding)}:
                 yield "model-6", f"The expectations of the gate hold in slices such as {min(slices)}", watched
+
+
+def _is_judged_first(facts: Facts) -> bool:
+    """Whether it has had no alias yet, or passed a gate and got no gated alias in another way."""
+    passed = {watched.alias for watched in facts.reports if watched.result}
+    others = {watched.alias for watched in (*facts.trials, *facts.reports)} - passed
+    return not facts.had_alias() or (bool(passed) and not any(map(facts.had_alias, others)))
 
 
 def _of_monitor(watched: Watched) -> Iterator[_Passed]:
     """Each part of a monitor counts by itself."""
     findings = watched.result.findings
     if watched.result:
-        yield "monitor-1", "The monitor has passed, so no view that it watches has a new version", watched
-    columns = [finding for finding in findings if _is_column(finding)]
+        yield (
+            "monitor-1",
+            "The monitor has passed, so no feature that it watches has another definition than in training",
+            watched,
+        )
+    columns = [one for one in findings if _is_column(one) and not (one.detail or "").startswith("not compared")]
     quality = [finding for finding in findings if re.fullmatch(r"\((accuracy|auc|brier|mae|rmse) .*\)", finding.column)]
     parts = {
         "monitor-2": (columns, "No watched feature is too often missing or out of range in two windows in a row"),

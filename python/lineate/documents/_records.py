@@ -15,6 +15,7 @@ _KEPT = 1
 """The state of a sealed text that is returned."""
 _FIELDS = 2
 _PREDICATE, _VALUE, _REPLACED, _PRINCIPAL = 2, 3, 4, 5
+_ERASED_ROWS = 5
 _INPUTS = {"run": 5, "run_event": 4}
 _ENVIRONMENT = {"run": 7, "run_event": 12}
 
@@ -51,6 +52,12 @@ class Shown:
             if fields[_PREDICATE] == "approval" and node.id not in replaced and not is_withdrawal:
                 note, principal = self.text(fields.get(_VALUE)), self.text(fields[_PRINCIPAL])
                 yield Approval(self.detail.node.title, note, principal, from_us(node.commit_time_us), node.id)
+
+    def erasures(self) -> Iterator[tuple[int, Any]]:
+        """The erasures of entities that have changed a training set: how many rows each took, and its node."""
+        for node, fields in self._related("erasure"):
+            if _ERASED_ROWS in fields:
+                yield fields[_ERASED_ROWS], node
 
     def inputs(self) -> Iterator[tuple[str, str, str]]:
         """What the run of a model has used: the title, the role, and the record that says so."""

@@ -70,6 +70,20 @@ class Evidence:
         expect(commitment in self.texts, "the hashes of the data are not in the evidence, or were erased")
         return cbor2.loads(self.texts[commitment])[1]
 
+    def inputs(self, view: list) -> list[tuple[str, dict]]:
+        """The loads and seals that the training set has read from the history of a view. Those behind a derived view are not among them."""
+        found, left, seen = [], list(self.dataset[9]), set()
+        while left:
+            if (record := left.pop()) in seen:
+                continue
+            seen.add(record)
+            kind, fields = self.records[record]
+            if kind == "collection":
+                left += fields[1]
+            elif self.records[fields[1]][1][1] == view[1] and history(self.form(fields[1])) == history(view):
+                found.append((kind, fields))
+        return found
+
     def form(self, record: bytes) -> list:
         expect(record in self.forms, "a definition is not in the evidence: the view or service was removed")
         return self.forms[record]
@@ -99,11 +113,10 @@ def columns(view: list) -> list[tuple[str, str]]:
     return [*keys, *times, *((column, type_text(kind)) for _, kind, column in view[9]), ("__deleted", "bool")]
 
 
-def arrived(rows: pa.Table, kind: str, fields: dict, is_of_files: bool) -> pa.Table:
+def arrived(rows: pa.Table, kind: str, fields: dict) -> pa.Table:
     """The rows that a load or a stream brought, in the order in which they were hashed."""
     if kind == "load":
-        loaded = rows.filter(pc.equal(rows["__load"], fields[3]))
-        return loaded.sort_by("__ordinal") if is_of_files else loaded
+        return rows.filter(pc.equal(rows["__load"], fields[3])).sort_by("__ordinal")
     committed = rows["__commit_time"].cast(pa.int64())
     in_time = pc.and_(pc.greater_equal(committed, fields[3]), pc.less_equal(committed, fields[4]))
     return rows.filter(pc.and_(in_time, rows["__load"].is_null()))
@@ -126,13 +139,10 @@ def visible(rows: pa.Table, dataset: dict) -> int:
 def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> int:
     """Checks that the rows are those of the recorded loads and streams. Returns how many the training set could see."""
     seen = 0
-    for kind, fields in evidence.records.values():
-        if kind not in ("load", "seal") or history(evidence.form(fields[1])) != history(view):
-            continue
+    for kind, fields in evidence.inputs(view):
         is_load, names = kind == "load", columns(evidence.form(fields[1]))
         name = f"load {fields[3]}" if is_load else "a stream"
-        is_of_files = is_load and all(evidence.records[source][0] == "source" for source in fields[2])
-        part = arrived(rows, kind, fields, is_of_files)
+        part = arrived(rows, kind, fields)
         count, commitment = (fields[4], fields[6]) if is_load else (fields[5], fields[7])
         expect(len(part) == count, f"{len(part)} of the {count} rows of {name} are in {view[1]}; were old rows removed?")
         if is_load:
@@ -288,7 +298,9 @@ class Expected:
 
     def __init__(self, evidence: Evidence, labels: pa.Table, service: list):
         self.evidence, self.labels = evidence, labels
-        self.views = {(form[1], form[2]): form for record, form in evidence.forms.items() if evidence.records[record][0] == "view"}
+        forms = (form for record, form in evidence.forms.items() if evidence.records[record][0] == "view")
+        # A query can have read a view with the same name in another project.
+        self.views = {(form[1], form[2]): form for form in forms if form[0] == evidence.dataset[0]}
         self.uses = {alias: (self.views[name, version], keys) for name, version, alias, _, keys in service[3]}
         self.checked, self.matched = {}, {}
 

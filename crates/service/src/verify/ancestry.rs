@@ -73,6 +73,10 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
                 let name = "training sets not compared, their hashes were erased".to_owned();
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
+            Err(lineate_training::Error::ValuesErased(_)) => {
+                let name = "training sets not compared, values in them were erased".to_owned();
+                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
+            }
             Err(lineate_training::Error::RowsErased { .. }) => {
                 let name = "training sets not compared, rows in them were erased".to_owned();
                 add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);

@@ -227,8 +227,13 @@ class Summary {
   identity() {
     const { page, subject, about } = this;
     const { project, rows, columns, snapshot } = fieldsOf(subject);
-    const promotion = (record) => [fieldsOf(record).alias, ' ', element('span', page.signed(record), { class: 'quiet' })];
-    const promotions = about.filter(({ kind }) => kind === 'promotion');
+    const promotions = about.filter(({ kind }) => kind === 'promotion').reverse();
+    const gates = new Map(promotions.map((record) => [record, this.gateOf(record)]));
+    const promotion = (record) => [
+      fieldsOf(record).alias, gates.get(record) && ` (${gates.get(record).outcome})`, ' ', element('span', page.signed(record), { class: 'quiet' }),
+    ];
+    // These stand by themselves, because a long list of promotions is folded.
+    const warnings = [...gates.values()].flatMap((gate) => (gate?.warning ? [element('p', gate.warning, { class: 'open' })] : []));
     const endings = about.filter((record) => record.kind === 'erasure' || isEnding(record));
     return [
       answer(nameOf(subject, this.evidence)),
@@ -237,11 +242,30 @@ class Summary {
         ['size', rows === undefined ? undefined : separated([counted(rows, 'row'), ...(columns ? [counted(columns.length, 'column')] : [])])],
         ['snapshot', snapshot && time(snapshot)],
         ['recorded', page.signed(subject)],
-        ['promoted to', promotions.length ? shortened(promotions.reverse(), promotion) : undefined],
+        ['promoted to', promotions.length ? shortened(promotions, promotion) : undefined],
         ['id', element('code', `b3:${subject.id}`)],
       ]),
+      warnings,
       endings.map((record) => element('p', page.saying(record), { class: 'open' })),
     ];
+  }
+
+  /** What the gate said about a promotion, whose report is the next entry of the ledger. Nothing if the archive has no such report. */
+  gateOf(promotion) {
+    const isReport = (record) => record.kind === 'assertion' && fieldsOf(record).says === 'gate';
+    const record = this.about.find((other) => other.sequence === promotion.sequence + 1 && isReport(other));
+    if (!record) return undefined;
+    const { alias } = fieldsOf(promotion);
+    try {
+      const { summary, findings, despite } = JSON.parse(new TextDecoder().decode(this.evidence.text(fieldsOf(record).value)));
+      if (summary.state === 'passed') return { outcome: 'passed its gate' };
+      const failed = findings.filter(({ state }) => state !== 'passed').slice(0, MOST_LINES).map(({ detail }) => detail);
+      const reasons = [summary.detail, ...failed].filter(Boolean).join('; ');
+      const warning = [`It did not pass the gate of ${alias} (${reasons}). That was overruled `, this.page.signed(promotion), `, because: ${despite}`];
+      return { outcome: 'its gate was overruled', warning };
+    } catch {
+      return { outcome: 'has a gate', warning: `The report of the gate of ${alias} is not in this archive, and may say that it was overruled.` };
+    }
   }
 
   inputs() {

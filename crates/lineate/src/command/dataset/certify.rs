@@ -6,20 +6,33 @@ use std::{
     time::{Duration, Instant},
 };
 
+use arrow::{
+    array::{AsArray, RecordBatch},
+    datatypes::{TimestampMicrosecondType, UInt64Type},
+};
 use clap::Args;
 use lineate_client::{
     Client,
-    v1::{Dataset, definition::Definition},
+    v1::{Dataset, View},
 };
-use lineate_evidence::archive::{LEAK_SCRIPTS, WINDOWS_SCRIPT};
+use lineate_evidence::{
+    archive::{EVIDENCE, LEAK_SCRIPTS, WINDOWS_SCRIPT},
+    certificate::{DatasetEvidence, Obstacle, RowTally},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Outcome, corrected, pull, save};
+use super::{Outcome, corrected, pull};
 use crate::{
     command::evidence,
     error::Error,
-    output::{Output, Page, Report, file::OutputFile, formulas::Formulas, number, receiving::Receiving},
+    output::{
+        Output, Page, Report,
+        file::{OutputFile, RowFile},
+        formulas::Formulas,
+        number,
+        receiving::Receiving,
+    },
 };
 
 const EXAMPLES: &str = "\
@@ -28,7 +41,9 @@ Examples:
   python trips/leaks.py
 
 The directory gets the evidence, the training set, and all rows of its views. leaks.py compares their hashes with the signed ledger, and \
-names every value that is not what was known at the time of its label. It needs no server, and shares no code with this program.";
+names every value that is not what was known at the time of its label. It needs no server, and shares no code with this program.
+
+It writes nothing, and names the cause, if an erasure or a retention has removed rows or hashes that leaks.py needs.";
 
 /// What leaks.py imports.
 const PACKAGES: &str = "blake3 cbor2 cryptography duckdb numpy pyarrow";
@@ -53,10 +68,17 @@ pub(crate) async fn run(
     let Arguments { name, output: directory } = arguments;
     let started = Instant::now();
     let part = begin(&directory)?;
-    let Dataset { project, name, version, rows, views, service, .. } = client.show_dataset(&name).await?;
+    let Dataset { project, name, version, rows, views, service, mode, snapshot_us, files, .. } =
+        client.show_dataset(&name).await?;
     let dataset = format!("{project}/{name}@v{version}");
+    let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
+    let evidence = write_evidence(client, &dataset, part.path()).await?;
+    let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| refusal(obstacle.to_string()))?;
     let views = views_with_rows(client, &project, views).await?;
-    write_evidence(client, &dataset, part.path()).await?;
+    // What the evidence lacks is found before any rows are downloaded.
+    let tallies = views.iter().map(|view| evidence.tally(&view.name, view.version));
+    let tallies: Vec<RowTally> =
+        tallies.collect::<Result<_, _>>().map_err(|obstacle| refusal(obstacle.to_string()))?;
     let corrected = corrected::columns(client, &project, &service).await?;
     if !corrected.is_empty() {
         let path = part.path().join("corrected.txt");
@@ -69,29 +91,86 @@ pub(crate) async fn run(
         &mut Formulas::default(),
     )
     .await?;
-    for view in &views {
-        let file = part.path().join("views").join(format!("{view}.parquet"));
-        let rows = client.pull_recorded_view(&format!("{project}/{view}")).await?;
-        save(Receiving::new(rows), OutputFile::new(file, false), &mut Formulas::default()).await?;
+    for (view, mut tally) in views.iter().zip(tallies) {
+        let file = part.path().join("views").join(format!("{}.parquet", title(view)));
+        write_rows(client, view, file, &mut tally).await?;
+        if let Err(obstacle) = tally.finish() {
+            let view = corrected::view(client, &project, &title(view)).await?;
+            return Err(refusal(with_cause(&obstacle, &view)));
+        }
+    }
+    if client.show_dataset(&dataset).await?.files != files {
+        return Err(refusal("an erasure has changed it meanwhile".to_owned()));
     }
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
-    output.report(&Certified { dataset, directory, rows, views, corrected, elapsed: started.elapsed() })?;
+    let reads_commit_times =
+        |view: &View| (if mode.is_empty() { &view.default_mode } else { &mode }) != "event";
+    let was_clock_ahead = snapshot_us != evidence.snapshot().0 && views.iter().any(reads_commit_times);
+    let (views, elapsed) = (views.iter().map(title).collect(), started.elapsed());
+    output.report(&Certified { dataset, directory, rows, views, corrected, was_clock_ahead, elapsed })?;
     Ok(Outcome::Done)
 }
 
-/// Replaces each view of aggregates with the view of its events.
-async fn views_with_rows(client: &Client, project: &str, views: Vec<String>) -> Result<Vec<String>, Error> {
-    let mut found = Vec::new();
-    for view in views {
-        let view = match client.describe(&format!("view:{project}/{view}")).await?.definition {
-            Some(Definition::View(described)) if !described.events.is_empty() => described.events,
-            _ => view,
-        };
-        if !found.contains(&view) {
+/// Describes views, and replaces each view of aggregates with the view of its events.
+async fn views_with_rows(client: &Client, project: &str, names: Vec<String>) -> Result<Vec<View>, Error> {
+    let mut found: Vec<View> = Vec::new();
+    for name in names {
+        let mut view = corrected::view(client, project, &name).await?;
+        if !view.events.is_empty() {
+            view = corrected::view(client, project, &view.events).await?;
+        }
+        if found.iter().all(|known| known.record != view.record) {
             found.push(view);
         }
     }
     Ok(found)
+}
+
+fn title(view: &View) -> String {
+    format!("{}@v{}", view.name, view.version)
+}
+
+/// Writes all rows of a view to a file, and counts them.
+async fn write_rows(client: &Client, view: &View, path: PathBuf, tally: &mut RowTally) -> Result<(), Error> {
+    let name = format!("{}/{}@v{}", view.project, view.name, tally.version());
+    let mut rows = Receiving::new(client.pull_recorded_view(&name).await?).for_file();
+    let mut file = RowFile::create(OutputFile::new(path, false), &rows.schema())?;
+    while let Some(batch) = rows.next_batch().await {
+        let batch = batch?;
+        let lacking =
+            || lineate_client::Error::Answer(format!("the rows of {name} lack their loads or times"));
+        count(&batch, tally).ok_or_else(lacking)?;
+        file.write(&batch)?;
+    }
+    // Releases the terminal, because finishing a large file can take long.
+    drop(rows);
+    file.finish()?;
+    Ok(())
+}
+
+/// Returns `None` if a column is missing.
+fn count(batch: &RecordBatch, tally: &mut RowTally) -> Option<()> {
+    let times = |name: &str| batch.column_by_name(name)?.as_primitive_opt::<TimestampMicrosecondType>();
+    let loads = batch.column_by_name("__load")?.as_primitive_opt::<UInt64Type>()?;
+    // Servers that know no withdrawals lack this column.
+    let mut withdrawn = times("__withdrawn").into_iter().flatten();
+    for (load, committed) in loads.iter().zip(times("__commit_time")?.values()) {
+        tally.add(load, *committed, withdrawn.next().flatten());
+    }
+    Some(())
+}
+
+/// Says why a view lacks rows.
+fn with_cause(obstacle: &Obstacle, view: &View) -> String {
+    match (obstacle, view.removed_before_us) {
+        (Obstacle::RowsMissing { .. }, Some(time)) => {
+            format!("{obstacle}, because its retention has removed those before {}", number::time(time))
+        }
+        (Obstacle::RowsMissing { .. }, None) => {
+            format!("{obstacle}; an erasure may be in progress, or else `lineate verify` finds the damage")
+        }
+        _ => obstacle.to_string(),
+    }
 }
 
 /// A temporary directory next to the target. It is removed unless it is renamed to the target.
@@ -109,16 +188,18 @@ fn begin(directory: &Path) -> Result<TempDir, Error> {
     Ok(part)
 }
 
-async fn write_evidence(client: &Client, dataset: &str, directory: &Path) -> Result<(), Error> {
+/// Writes the evidence and the scripts, and returns the bytes of the evidence.
+async fn write_evidence(client: &Client, dataset: &str, directory: &Path) -> Result<Vec<u8>, Error> {
     let files = evidence::collect(client, &format!("dataset:{dataset}"), false).await?;
     let scripts =
         LEAK_SCRIPTS.into_iter().chain([WINDOWS_SCRIPT]).map(|(name, content)| (name, content.as_bytes()));
-    let files = files.iter().map(|file| (file.name.as_str(), file.content.as_slice())).chain(scripts);
-    for (name, content) in files {
+    for (name, content) in
+        files.iter().map(|file| (file.name.as_str(), file.content.as_slice())).chain(scripts)
+    {
         let path = directory.join(name);
         fs::write(&path, content).map_err(|source| unwritten(&path, source))?;
     }
-    Ok(())
+    Ok(files.into_iter().filter(|file| file.name == EVIDENCE).flat_map(|file| file.content).collect())
 }
 
 fn unwritten(path: &Path, source: std::io::Error) -> Error {
@@ -131,6 +212,8 @@ struct Certified {
     rows: u64,
     views: Vec<String>,
     corrected: Vec<String>,
+    /// Whether commit times that it can depend on were corrected.
+    was_clock_ahead: bool,
     elapsed: Duration,
 }
 
@@ -138,7 +221,12 @@ impl Report for Certified {
     fn text(&self, page: &mut Page) {
         let views = number::counted(self.views.len() as u64, "view");
         let title = format!("{} and {views} in {}", self.dataset, self.directory.display());
-        page.verdict(true, &title, &number::elapsed(self.elapsed));
+        match self.corrected.is_empty() && !self.was_clock_ahead {
+            true => page.verdict(true, &title, &number::elapsed(self.elapsed)),
+            false => {
+                page.title(&format!("{title}, which may not pass its check"), &number::elapsed(self.elapsed))
+            }
+        }
         page.note(&format!(
             "check it without the store: python {}",
             self.directory.join("leaks.py").display()
@@ -147,11 +235,14 @@ impl Report for Certified {
         if !self.corrected.is_empty() {
             page.note(&format!("it lacks the store's corrections to SQL, and names these columns as not recomputed if one matters: {}", self.corrected.join(", ")));
         }
+        if self.was_clock_ahead {
+            page.note("it lacks the corrections of the store's clock, and reports values as wrong that depend on them");
+        }
     }
 
     fn json(&self) -> Value {
-        let Self { dataset, directory, rows, views, corrected, .. } = self;
-        json!({"dataset": dataset, "directory": directory.display().to_string(), "rows": rows, "views": views, "corrected_columns": corrected})
+        let Self { dataset, directory, rows, views, corrected, was_clock_ahead, .. } = self;
+        json!({"dataset": dataset, "directory": directory.display().to_string(), "rows": rows, "views": views, "corrected_columns": corrected, "corrected_clock": was_clock_ahead})
     }
 }
 

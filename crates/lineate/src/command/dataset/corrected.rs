@@ -39,7 +39,8 @@ pub(super) async fn columns(client: &Client, project: &str, service: &str) -> Re
     Ok(service.features.iter().filter(is_affected).map(|feature| feature.column.clone()).collect())
 }
 
-async fn view(client: &Client, project: &str, name: &str) -> Result<View, Error> {
+/// Describes a view version.
+pub(super) async fn view(client: &Client, project: &str, name: &str) -> Result<View, Error> {
     match client.describe(&format!("view:{project}/{name}")).await?.definition {
         Some(Definition::View(view)) => Ok(view),
         _ => Err(lineate_client::Error::Answer(format!("{name} is not described as a view")).into()),

@@ -1,0 +1,309 @@
+//! Finds out whether `leaks.py` can check a certificate: the evidence must have the hashes and definitions that it needs, and each view must
+//! still have the rows of all loads and seals that the training set has read.
+//!
+//! Deliberately absent: hashing the rows again, and comparing values. That is the check itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lineate_ledger::{
+    Commitment, Entry, Record, SealedText,
+    record::{Dataset, View},
+};
+use lineate_types::{Hash, MatchMode, TimestampUs};
+use minicbor::{Decoder, decode};
+
+/// The position, in the definition of a view, of the first version with its history.
+const HISTORY_SINCE: usize = 10;
+
+/// Why a certificate cannot be checked.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Obstacle {
+    #[error(
+        "the erasure of {at} removed rows or values from {what}, and with them the hash that proves the others"
+    )]
+    RowsErased { what: String, at: TimestampUs },
+    #[error("the hashes of {what} were erased at {at}")]
+    HashesErased { what: String, at: TimestampUs },
+    #[error("the hashes of {0} are lost or damaged, which `lineate verify` reports")]
+    HashesLost(String),
+    #[error("the definition of {0} was removed")]
+    NoDefinition(String),
+    #[error("the store has {found} of the {recorded} rows of {what}")]
+    RowsMissing { what: String, found: u64, recorded: u64 },
+    #[error("{0} has rows that are not among the recorded inputs of the training set")]
+    UnknownRows(String),
+    #[error("the evidence cannot be read: {0}")]
+    Unreadable(String),
+}
+
+/// The evidence of a training set.
+#[derive(Debug)]
+pub struct DatasetEvidence {
+    dataset: Dataset,
+    contents: Contents,
+}
+
+/// Counts the rows of a view by the load or seal that brought them.
+#[derive(Debug)]
+pub struct RowTally {
+    view: String,
+    version: u32,
+    snapshot: TimestampUs,
+    sees_withdrawn: bool,
+    inputs: Vec<Input>,
+    loaded: BTreeMap<u64, Count>,
+    /// The pushed rows from each commit time at which a seal begins or has ended, up to the next one.
+    pushed: BTreeMap<i64, Count>,
+    visible: u64,
+}
+
+#[derive(Debug, Default)]
+struct Contents {
+    /// Each with its commit time.
+    records: BTreeMap<Hash, (Record, TimestampUs)>,
+    texts: BTreeSet<Commitment>,
+    definitions: BTreeMap<Hash, Vec<u8>>,
+}
+
+/// A load or a seal.
+#[derive(Debug)]
+struct Input {
+    title: String,
+    rows: u64,
+    origin: Origin,
+}
+
+#[derive(Debug)]
+enum Origin {
+    Load(u64),
+    /// The first commit time, and the one after the last.
+    Pushes(i64, i64),
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Count {
+    all: u64,
+    /// Those that the training set could see.
+    visible: u64,
+}
+
+impl DatasetEvidence {
+    /// Reads the file `evidence.cbor`.
+    ///
+    /// # Errors
+    /// It lacks the hashes of the training set, or the definition of its service or of one of its views.
+    pub fn read(bytes: &[u8]) -> Result<Self, Obstacle> {
+        let (subject, contents) = Contents::decode(bytes).map_err(unreadable)?;
+        let Record::Dataset(dataset) = contents.record(&subject)?.clone() else {
+            return Err(unreadable("it is not about a training set"));
+        };
+        contents.check_hashes(dataset.hashes, "the training set")?;
+        if !contents.definitions.contains_key(&dataset.service) {
+            return Err(Obstacle::NoDefinition("its feature service".to_owned()));
+        }
+        for view in &dataset.views {
+            contents.history_since(view)?;
+        }
+        Ok(Self { dataset, contents })
+    }
+
+    /// The commit time up to which the training set has read, without corrections of the clock.
+    pub fn snapshot(&self) -> TimestampUs {
+        self.dataset.snapshot
+    }
+
+    /// Begins to count the rows of a view of the training set's project.
+    ///
+    /// # Errors
+    /// The evidence lacks the hash of a load or seal of this view, or the definition that it was written to.
+    pub fn tally(&self, name: &str, version: u32) -> Result<RowTally, Obstacle> {
+        let (Self { dataset, contents }, title) = (self, format!("view {name}@v{version}"));
+        let is_wanted = |view: &View| view.project == dataset.project && view.name.as_str() == name;
+        let own = contents.records.iter().find(
+            |(_, (record, _))| matches!(record, Record::View(view) if is_wanted(view) && view.version == version),
+        );
+        let history = contents.history_since(own.ok_or_else(|| Obstacle::NoDefinition(title.clone()))?.0)?;
+        let (mut inputs, mut newest) = (Vec::new(), version);
+        for record in self.inputs()? {
+            let (view, hashes, rows, origin, what) = match record {
+                Record::Load(load) => {
+                    let what = format!("load:l{} of view {name}", load.load_id);
+                    (load.view, load.hashes, load.rows, Origin::Load(load.load_id), what)
+                }
+                Record::Seal(seal) => {
+                    let (first, last) = (seal.first_commit, seal.last_commit);
+                    let what = format!("the pushes to view {name} from {first} to {last}");
+                    (
+                        seal.view,
+                        seal.hashes,
+                        seal.rows,
+                        Origin::Pushes(first.0, last.0.saturating_add(1)),
+                        what,
+                    )
+                }
+                _ => continue,
+            };
+            let written_to = contents.view(&view)?;
+            if is_wanted(written_to) && contents.history_since(&view)? == history {
+                contents.check_hashes(hashes, &what)?;
+                newest = newest.max(written_to.version);
+                inputs.push(Input { title: what, rows, origin });
+            }
+        }
+        let bounds = inputs.iter().filter_map(|input| match input.origin {
+            Origin::Load(_) => None,
+            Origin::Pushes(first, end) => Some([first, end]),
+        });
+        Ok(RowTally {
+            view: title,
+            version: newest,
+            snapshot: dataset.snapshot,
+            sees_withdrawn: dataset.mode == Some(MatchMode::Served),
+            loaded: BTreeMap::new(),
+            pushed: bounds.flatten().map(|time| (time, Count::default())).collect(),
+            inputs,
+            visible: 0,
+        })
+    }
+
+    /// The loads and seals that the training set has read, also through collections, oldest first.
+    fn inputs(&self) -> Result<Vec<&Record>, Obstacle> {
+        let (mut left, mut found) = (Vec::from_iter(&self.dataset.inputs), BTreeMap::new());
+        while let Some(id) = left.pop() {
+            let (record, committed) = self.contents.entry(id)?;
+            if found.insert((committed, id), record).is_none()
+                && let Record::Collection(collection) = record
+            {
+                left.extend(&collection.members);
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+}
+
+impl RowTally {
+    /// The version whose columns the certificate needs. The hash of rows that were written to a later version covers its new features, too.
+    pub fn version(&self) -> u32 {
+        self.version
+    }
+
+    /// Counts a row by its columns `__load`, `__commit_time` and `__withdrawn`.
+    pub fn add(&mut self, load: Option<u64>, committed_us: i64, withdrawn_us: Option<i64>) {
+        let is_kept = self.sees_withdrawn || withdrawn_us.is_none_or(|time| time > self.snapshot.0);
+        let visible = u64::from(is_kept && committed_us <= self.snapshot.0);
+        self.visible += visible;
+        let count = match load {
+            Some(load) => Some(self.loaded.entry(load).or_default()),
+            None => self.pushed.range_mut(..=committed_us).next_back().map(|(_, count)| count),
+        };
+        if let Some(count) = count {
+            *count = count.plus(Count { all: 1, visible });
+        }
+    }
+
+    /// Compares the counts with the records.
+    ///
+    /// # Errors
+    /// A load or seal has another number of rows, or the training set could see rows that belong to none.
+    pub fn finish(self) -> Result<(), Obstacle> {
+        let mut recorded_visible = 0;
+        for Input { title, rows, origin } in self.inputs {
+            let found = match origin {
+                Origin::Load(load) => self.loaded.get(&load).copied().unwrap_or_default(),
+                Origin::Pushes(first, end) => {
+                    let within = self.pushed.range(first..).take_while(|(time, _)| **time < end);
+                    within.fold(Count::default(), |sum, (_, count)| sum.plus(*count))
+                }
+            };
+            if found.all != rows {
+                return Err(Obstacle::RowsMissing { what: title, found: found.all, recorded: rows });
+            }
+            recorded_visible += found.visible;
+        }
+        if recorded_visible == self.visible { Ok(()) } else { Err(Obstacle::UnknownRows(self.view)) }
+    }
+}
+
+impl Contents {
+    /// Reads what [`crate::Bundle::encode`] writes. Also returns the id of the subject.
+    fn decode(bytes: &[u8]) -> Result<(Hash, Self), decode::Error> {
+        let (mut d, mut contents) = (Decoder::new(bytes), Self::default());
+        d.map()?;
+        // The version with its key, and the key of the subject.
+        (0..3).try_for_each(|_| d.skip())?;
+        let subject = Hash::from_bytes(d.bytes()?.try_into().map_err(decode::Error::message)?);
+        // The checkpoint with its key, and the key of the items.
+        (0..3).try_for_each(|_| d.skip())?;
+        for _ in 0..d.array()?.unwrap_or_default() {
+            d.array()?;
+            let entry = Entry::decode(d.bytes()?).map_err(decode::Error::message)?;
+            let record = Record::decode(d.bytes()?).map_err(decode::Error::message)?;
+            contents.records.insert(entry.record, (record, entry.commit_time));
+            for _ in 0..d.array()?.unwrap_or_default() {
+                d.array()?;
+                let salt: [u8; 32] = d.bytes()?.try_into().map_err(decode::Error::message)?;
+                let text = SealedText::new(salt, d.bytes()?).map_err(decode::Error::message)?;
+                contents.texts.insert(text.commitment());
+            }
+            for _ in 0..d.array()?.unwrap_or_default() {
+                contents.definitions.insert(entry.record, d.bytes()?.to_vec());
+            }
+        }
+        Ok((subject, contents))
+    }
+
+    fn entry(&self, id: &Hash) -> Result<(&Record, TimestampUs), Obstacle> {
+        let found = self.records.get(id).map(|(record, committed)| (record, *committed));
+        found.ok_or_else(|| unreadable(format!("record {id} is missing")))
+    }
+
+    fn record(&self, id: &Hash) -> Result<&Record, Obstacle> {
+        Ok(self.entry(id)?.0)
+    }
+
+    fn view(&self, id: &Hash) -> Result<&View, Obstacle> {
+        match self.record(id)? {
+            Record::View(view) => Ok(view),
+            _ => Err(unreadable(format!("record {id} is no view"))),
+        }
+    }
+
+    /// The first version that shares the rows of a view version.
+    fn history_since(&self, id: &Hash) -> Result<u32, Obstacle> {
+        let View { name, version, .. } = self.view(id)?;
+        let form = self.definitions.get(id);
+        let form = form.ok_or_else(|| Obstacle::NoDefinition(format!("view {name}@v{version}")))?;
+        // The first byte is the version of the form.
+        let mut d = Decoder::new(form.get(1..).unwrap_or_default());
+        d.array().map_err(unreadable)?;
+        (0..HISTORY_SINCE).try_for_each(|_| d.skip()).and_then(|()| d.u32()).map_err(unreadable)
+    }
+
+    fn check_hashes(&self, hashes: Commitment, what: &str) -> Result<(), Obstacle> {
+        if self.texts.contains(&hashes) {
+            return Ok(());
+        }
+        let erased = self.records.values().find_map(|(record, at)| match record {
+            Record::Erasure(erasure) if erasure.texts.contains(&hashes) => Some((erasure.rows, *at)),
+            _ => None,
+        });
+        let what = what.to_owned();
+        Err(match erased {
+            Some((Some(_), at)) => Obstacle::RowsErased { what, at },
+            Some((None, at)) => Obstacle::HashesErased { what, at },
+            None => Obstacle::HashesLost(what),
+        })
+    }
+}
+
+impl Count {
+    fn plus(self, other: Self) -> Self {
+        Self { all: self.all + other.all, visible: self.visible + other.visible }
+    }
+}
+
+fn unreadable(cause: impl std::fmt::Display) -> Obstacle {
+    Obstacle::Unreadable(cause.to_string())
+}
