@@ -1,10 +1,12 @@
 """In a store that is in use, `dataset certify` writes what its script accepts, or refuses and names the cause."""
 
 import datetime
+import shutil
+import subprocess
 import time
 
 import pytest
-from program import DEADLINE_S, module_of, serving
+from program import DEADLINE_S, binary, environment, module_of, serving
 
 HEAD = """
 project: shop
@@ -132,3 +134,21 @@ def test_a_retention_is_named_as_the_cause(store):
     while store.run("dataset", "verify", "aged").code == 0 and time.monotonic() < deadline:
         time.sleep(0.1)
     assert "its retention has removed those before" in refusal(store, "aged")
+
+
+@pytest.mark.skipif(not shutil.which("faketime"), reason="skip[no-faketime]: faketime is not installed")
+def test_no_success_is_reported_if_corrected_commit_times_can_matter(place):
+    apply = [binary(), "--data-dir", "store", "apply", place.write("shop.yaml", HEAD)]
+    subprocess.run(["faketime", "-m", "-f", "+365d", *apply], cwd=place.directory, env=environment(), check=True)
+    # Without this file, the host seems to have been restarted.
+    (place.directory / "store/CLOCK").unlink()
+    place.json("accept-clock", datetime.datetime.now(datetime.UTC).isoformat())
+    with serving(place.directory) as server:
+        store = server.client
+        define(store, "ahead")
+        load(store, "ahead")
+        for mode in ("event", "served"):
+            create(store, mode, "ahead.amount", "--mode", mode, at=datetime.datetime.now(datetime.UTC).isoformat())
+        assert_certified(store, "event")
+        said = store.run("dataset", "certify", "served", "--output", "served").stdout
+        assert "✓" not in said and "corrections of the store's clock" in said
