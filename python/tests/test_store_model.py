@@ -13,7 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from store_model import runs
+from store_model import claims, runs
 from store_model.model import Model
 from store_model.operations import OPERATIONS
 
@@ -53,6 +53,30 @@ def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):
 
     assert "limits__amount" in str(failed.error)
     assert runs.shrink(failed, SHRINK_S).operations == [(1, push("limits", [row])), (2, withdraw(1, "limits"))]
+
+
+def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
+    check = claims.withdrawal
+
+    def without_sets(session, write, report):
+        report.ClearField("datasets")
+        return check(session, write, report)
+
+    monkeypatch.setattr(claims, "withdrawal", without_sets)
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")
+    operations = [
+        OPERATIONS["Push"]("pay", [{"card": 1, "time": -2, "amount": 5}]),
+        OPERATIONS["Push"]("limits", [{"card": 1, "time": -2, "amount": 3}]),
+        OPERATIONS["Refresh"]("grade", -1, False, 0),
+        OPERATIONS["JoinGrades"](0, "event"),
+        OPERATIONS["Withdraw"](0, "pay"),
+    ]
+
+    failed = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert failed.error.route == "withdrawal"
+    assert "dataset:bank/grades@v1" in str(failed.error)
 
 
 def try_new_seeds(minutes: float) -> None:

@@ -1,6 +1,6 @@
 """What reads return, by brute force over the rows of the model. Times are microseconds."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 
 from .definitions import CARDS, DAY_US, GRADE_TTL_DAYS, INPUTS, SERVICES, WINDOW_DAYS
@@ -26,6 +26,10 @@ class Point:
         known = row.commit if self.mode == "known" and row.known == -inf else row.known
         is_known = self.mode == "event" or known <= self.time
         return row.commit <= horizon < row.withdrawn and row.time <= self.time and is_known
+
+    def result(self, view, refresh) -> dict:
+        """What a refresh has stored. An experiment computes it again."""
+        return refresh.result
 
 
 def rank(shape, row) -> tuple:
@@ -94,16 +98,16 @@ def derived(view, point: Point) -> dict:
     if refresh is None:
         return {}
     is_expired = view.name == "grade" and refresh.time < point.time - GRADE_TTL_DAYS * DAY_US
-    return dict.fromkeys(refresh.result, EXPIRED) if is_expired else refresh.result
+    result = point.result(view, refresh)
+    return dict.fromkeys(result, EXPIRED) if is_expired else result
 
 
-def query(view, time: int, profile_table: str) -> dict:
-    """What the SQL of a derived view returns for a time."""
-    point = Point(time)
+def query(view, point: Point, profile_table: str) -> dict:
+    """What the SQL of a derived view returns."""
     if view.name == "grade":
         profile, limits = view.inputs
         limit = {row.card: row.values["amount"] for row in current(limits, point)}
-        totals = derived(profile, Point(time, "event"))
+        totals = derived(profile, replace(point, mode="event"))
         return {card: None if limit.get(card) is None else total - limit[card] for card, total in totals.items()}
     (pay,) = view.inputs
     rows = {

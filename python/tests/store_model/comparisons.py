@@ -149,19 +149,25 @@ def training_sets(session: Session, random: Random) -> None:
     for mode in MODES:
         service = random.choice(list(model.services.values())) if mode == varied else _widest(session)
         snapshot = random.choice(model.moments) if mode == varied and random.random() < 0.3 else None
-        entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
-        labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
-        random.shuffle(labels)
-        schema = pa.schema([(name, TIMESTAMP if name == "time" else pa.int64()) for name in labels[0]])
-        spine, now = pa.Table.from_pylist(labels, schema), session.now()
-        found = session.store.training_set(
-            spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot)
-        )
-        kept = [label for label in labels if not model.is_erased(label, label["time"])]
-        rows = answers.joined(service, kept, mode, snapshot or now)
-        where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
-        expect_rows("training set", where, rows_of(found.to_arrow()), rows)
-        model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows))
+        training_set(session, random, service, mode, snapshot)
+
+
+def training_set(session: Session, random: Random, service: Service, mode: str, snapshot: int | None = None) -> None:
+    """Stores one, in the server and in the model."""
+    model = session.model
+    entities = [*_entities(service), dict.fromkeys(keys_of(service.name))]
+    labels = [entity | {"time": time} for entity, time in product(entities, _times(session, random))]
+    random.shuffle(labels)
+    schema = pa.schema([(name, TIMESTAMP if name == "time" else pa.int64()) for name in labels[0]])
+    spine, now = pa.Table.from_pylist(labels, schema), session.now()
+    found = session.store.training_set(
+        spine, service.reference, time="time", mode=mode, snapshot=snapshot and from_us(snapshot)
+    )
+    kept = [label for label in labels if not model.is_erased(label, label["time"])]
+    rows = answers.joined(service, kept, mode, snapshot or now)
+    where = f"{service.reference}, mode {mode}, snapshot {snapshot}"
+    expect_rows("training set", where, rows_of(found.to_arrow()), rows)
+    model.training_sets.append(TrainingSet(found.name, service, mode, snapshot or now, rows))
 
 
 def joins_in_sql(session: Session, random: Random) -> None:

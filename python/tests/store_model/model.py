@@ -65,6 +65,8 @@ class History:
     """When each withdrawn write was committed, and when it was withdrawn."""
     had_rows: bool = False
     """Whether it had rows before an erasure."""
+    is_erased: bool = False
+    """Whether an erasure has taken any of its rows."""
 
 
 @dataclass(eq=False)
@@ -102,9 +104,12 @@ class Service:
     reference: str
     views: dict[str, View]
 
+    def read_views(self) -> list[View]:
+        """Those whose rows it reads itself."""
+        return [self.views["pay" if name.startswith("by_") else name] for name in SERVICES[self.name]]
+
     def sources(self) -> list[View]:
-        names = ["pay" if name.startswith("by_") else name for name in SERVICES[self.name]]
-        return [source for name in names for source in self.views[name].sources()]
+        return [source for view in self.read_views() for source in view.sources()]
 
 
 @dataclass(eq=False)
@@ -119,6 +124,7 @@ class Write:
     histories: list[History]
     version: View
     """The newest version of the view at that time."""
+    withdrawn: float = inf
 
     def rows(self) -> list:
         return [row for history in self.histories for row in history.rows + history.held if row.commit == self.commit]
@@ -134,8 +140,21 @@ class TrainingSet:
     snapshot: int
     rows: list[dict]
     is_rewritten: bool = False
+    models: list[str] = field(default_factory=list)
+
+    @property
+    def node(self) -> str:
+        return f"dataset:{self.name}"
+
+    def views(self) -> set[str]:
+        return {view.name for view in self.service.read_views()}
 
     def erase(self, entity: str, key: int) -> None:
+        kept = self.rows_after_erasing(entity, key)
+        self.is_rewritten |= kept != self.rows
+        self.rows = kept
+
+    def rows_after_erasing(self, entity: str, key: int) -> list[dict]:
         """The entity's labels go. Those of others stay, without the values of an event that is about to be erased."""
         kept = [dict(row) for row in self.rows if row.get(entity) != key]
         for row in kept if "pay" in SERVICES[self.service.name] else []:
@@ -143,8 +162,21 @@ class TrainingSet:
             event = answers.latest(self.service.views["pay"], row["card"], point)
             if isinstance(event, Row) and event.key(entity) == key:
                 row.update({column: None for column in row if column.startswith("pay__")})
-        self.is_rewritten |= kept != self.rows
-        self.rows = kept
+        return kept
+
+
+@dataclass(eq=False)
+class Reading:
+    """A run that has made a model from a view, without a training set. It has recorded its query, or named the view."""
+
+    view: View
+    snapshot: int
+    is_query: bool
+    models: list[str]
+    mode = "default"
+
+    def views(self) -> set[str]:
+        return {self.view.name}
 
 
 class Model:
@@ -156,10 +188,16 @@ class Model:
         self.services: dict[str, Service] = {}
         self.rules = dict.fromkeys(WRITTEN, Rules())
         self.writes: list[Write] = []
+        self.withdrawn: list[Write] = []
         self.erasures: list[tuple[str, int, int]] = []
         self.training_sets: list[TrainingSet] = []
+        self.readings: list[Reading] = []
         self.moments: list[int] = []
         """Times at which answers have changed, or were about to."""
+
+    def sources(self) -> list[TrainingSet | Reading]:
+        """All that models have learned from, or can."""
+        return [*self.training_sets, *self.readings]
 
     # Definitions.
 
@@ -269,6 +307,8 @@ class Model:
 
     def withdraw(self, write: Write, commit: int) -> None:
         self.writes.remove(write)
+        self.withdrawn.append(write)
+        write.withdrawn = commit
         histories = [] if write.kind == "discard" else write.histories
         if write.kind == "push":
             # Pushes are withdrawn as a span of time, from all versions of their view.
@@ -315,7 +355,7 @@ class Model:
         return [refresh for refresh in answers.history(view) if refresh.time == time]
 
     def refresh(self, view: View, time: int, known: int, commit: int) -> Refresh:
-        refresh = Refresh(time, known, commit, answers.query(view, time, self.profile_table))
+        refresh = Refresh(time, known, commit, answers.query(view, answers.Point(time), self.profile_table))
         view.history.rows.append(refresh)
         return refresh
 
@@ -340,7 +380,7 @@ class Model:
             for one in answers.history(view)
             if one.commit > erased
             and one is max(self.refreshes(view, one.time), key=lambda other: other.known)
-            and one.result != answers.query(view, one.time, self.profile_table)
+            and one.result != answers.query(view, answers.Point(one.time), self.profile_table)
         ]
 
     # Erasures.
@@ -355,11 +395,14 @@ class Model:
             stored.erase(entity, key)
         for history in (view.history for name in WRITTEN for view in self.histories(name)):
             history.had_rows |= bool(history.rows)
+            history.is_erased |= any(row.key(entity) == key for row in history.rows)
             history.rows = [row for row in history.rows if row.key(entity) != key]
             history.held = [row for row in history.held if row.key(entity) != key]
         if entity == "card":
-            for refresh in (one for name in INPUTS for view in self.histories(name) for one in view.history.rows):
-                refresh.result.pop(key, None)
+            for history in (view.history for name in INPUTS for view in self.histories(name)):
+                for refresh in history.rows:
+                    history.is_erased |= key in refresh.result
+                    refresh.result.pop(key, None)
 
 
 def _places(rows: list[Row]) -> list[tuple]:

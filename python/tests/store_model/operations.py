@@ -7,6 +7,7 @@
 """
 
 import copy
+import json
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -18,15 +19,17 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, comparisons
+from . import answers, claims, comparisons
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
-from .model import View, Write
+from .model import Reading, View, Write
 from .session import Session, Time
 
 OPERATIONS: dict[str, type] = {}
 REFUSALS = {"rejected": "`possible`", "ambiguous": "which event"}
 """The verdicts that refuse a whole write, and what its error says."""
+NAMED = ("named a set with its model", "named the model of a query", "named the model of a view", "spared others")
+"""The effects of a claim about what some rows have reached."""
 
 
 def operation(weight: int, *effects: str):
@@ -57,7 +60,7 @@ class Push:
         yield from _write(session, "push", self.view, self.rows, lambda table: (_pushed(session, self.view, table), ""))
 
 
-@operation(12, "written", "corrected", "deleted", "held", "replaced a load")
+@operation(12, "written", "corrected", "deleted", "held", "replaced a load", "counted values")
 class Load:
     view: str
     rows: list[dict]
@@ -86,6 +89,9 @@ class Load:
         yield from _write(session, "load", self.view, self.rows, load)
         if replaced and replaced not in model.writes:
             yield "replaced a load"
+            yield from claims.withdrawal(session, replaced, session.report.withdrawal)
+            if write := _write_of(session, session.operation, self.view):
+                yield from claims.recall(session, self.view, write)
 
 
 @operation(2, "skipped")
@@ -112,7 +118,7 @@ class RepeatLoad:
             yield "skipped"
 
 
-@operation(8, "load", "push", "release", "refresh")
+@operation(8, "load", "push", "release", "refresh", *NAMED, "named through a derived view")
 class Withdraw:
     """Takes back what an earlier operation wrote to a view."""
 
@@ -137,9 +143,10 @@ class Withdraw:
             session.model.withdraw(write, session.report.commit_time_us)
             session.changed_at(session.report.commit_time_us)
             yield write.kind
+            yield from claims.withdrawal(session, write, session.report)
 
 
-@operation(2, "card", "shop")
+@operation(2, "card", "shop", *NAMED)
 class Erase:
     entity: str
     key: int
@@ -151,9 +158,12 @@ class Erase:
 
     def run(self, session):
         if self.entity in ("card", session.model.view("pay").shape.shop_name):
+            client, entities = (session.store._client, [{"entity": self.entity, "values": [str(self.key)]}])
+            plan = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, plan=True))
+            yield from claims.erasure_plan(session, self.entity, self.key, plan)
             session.model.erase(self.entity, self.key, session.now())
-            request = _wire.EraseRowsRequest(entities=[{"entity": self.entity, "values": [str(self.key)]}], order="law")
-            if any(view.rows for view in session.store._client.change("Lineage.EraseRows", request).views):
+            report = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, order="law"))
+            if any(view.rows for view in report.views):
                 yield self.entity
             for stored in session.model.training_sets[-3:]:
                 comparisons.stored_training_set(session, stored)
@@ -469,6 +479,149 @@ class ExportDelta:
             yield "exported"
 
 
+# Models and claims. These change no rows, and are part of every step.
+
+
+@operation(0, "joined")
+class JoinGrades:
+    """Stores a training set that written rows can reach only through derived views."""
+
+    seed: int
+    mode: str
+
+    @classmethod
+    def draw(cls, session, random):
+        if session.model.view("grade").history.rows:
+            return cls(random.randrange(1000), random.choice(["event", *comparisons.MODES]))
+
+    def run(self, session):
+        comparisons.training_set(session, Random(self.seed), session.model.newest_services()["grades"], self.mode)
+        yield "joined"
+
+
+@operation(0, "registered", "read in a run", "queried in a run")
+class Train:
+    """Registers a model from the training set that is `age` sets before the newest one."""
+
+    how: str
+    age: int
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(random.choice(cls.effects), random.choice([0, 0, 1, 2, 3]))
+
+    def run(self, session):
+        if stored := _aged(session.model.training_sets, self.age):
+            found = session.store.dataset(stored.name)
+            stored.models.append(self.train(session.store, found, f"model{session.operation}").node)
+            yield self.how
+
+    def train(self, store, training_set, name):
+        if self.how == "registered":
+            return store.register_model(name, datasets=[training_set])
+        with store.run("train", code="") as run:
+            if self.how == "read in a run":
+                training_set.to_arrow()
+            else:
+                run.inputs(store.sql(f'SELECT * FROM "{training_set.name.removeprefix("bank/")}__dataset"'))
+            return run.model(name)
+
+
+@operation(0, "named", "queried")
+class TrainOnView:
+    """Registers a model from a run that has a view, or a query of all its rows, as its input."""
+
+    view: str
+    is_query: bool
+
+    @classmethod
+    def draw(cls, session, random):
+        views = [name for name in session.model.versions if session.model.view(name).history.rows]
+        return cls(random.choice(["pay", *views]), random.random() < 0.5)
+
+    def run(self, session):
+        store, view = session.store, session.model.view(self.view)
+        table = view.name if view.inputs else f"{view.name}__history"
+        with store.run("train", code="") as run:
+            run.inputs(store.sql(f"SELECT * FROM {table}") if self.is_query else f"view:{view.name}")
+            node = run.model(f"model{session.operation}").node
+        session.model.readings.append(Reading(view, session.now(), self.is_query, [node]))
+        yield "queried" if self.is_query else "named"
+
+
+@operation(0, *NAMED, "named through a derived view", "counted values")
+class Recall:
+    """Asks what a write would change (`write`), or the rows of its view since then (`since`), or `all` of them."""
+
+    operation: int
+    view: str
+    scope: str
+
+    @classmethod
+    def draw(cls, session, random):
+        if writes := [write for write in session.model.writes if write.kind != "discard"]:
+            write = random.choice(writes[-3:])
+            return cls(write.operation, write.view, random.choice(["write", "write", "since", "all"]))
+
+    def run(self, session):
+        write = _write_of(session, self.operation, self.view)
+        if self.scope == "all":
+            yield from claims.recall(session, self.view, None)
+        elif write and write.record and self.scope == "write":
+            yield from claims.recall(session, self.view, write)
+        elif write:
+            yield from claims.recall(session, self.view, None, since=write.commit - 1)
+
+
+@operation(0, "promoted", "warned", "passed the gate", "refused")
+class Promote:
+    """Gives a new alias to the model of an earlier operation."""
+
+    operation: int
+    has_gate: bool
+
+    @classmethod
+    def draw(cls, session, random):
+        if models := [node for source in session.model.sources() for node in source.models]:
+            number = random.choice(models).removeprefix("model:bank/model").removesuffix("@v1")
+            return cls(int(number), random.random() < 0.5)
+
+    def run(self, session):
+        name, alias = f"model{self.operation}", f"live{session.operation}"
+        for source in session.model.sources():
+            if (node := f"model:bank/{name}@v1") in source.models:
+                if self.has_gate:
+                    self.add_gate(session, name, alias)
+                yield from claims.promotion(session, source, node, alias, has_gate=self.has_gate)
+
+    @staticmethod
+    def add_gate(session, name, alias):
+        """The metrics of the model pass it. Its test set is from before all rows, so no withdrawal concerns that."""
+        store, began = session.store, from_us(session.model.moments[0])
+        labels = pa.table({"card": [0, 0], "time": [began, began], "fraud": [0, 1]})
+        test = store.training_set(labels, "grades", name="holdout", time="time", snapshot=began)
+        store.evaluate(f"{name}@v1", test, [0.1, 0.9], label="fraud")
+        gate = {"test": test.name.removeprefix("bank/"), "label": "fraud", "expect": ["auc >= 0.5"]}
+        path = session.directory / "gate.yaml"
+        path.write_text(json.dumps({"project": "bank", "monitors": [{"model": f"{name}@{alias}", "gate": gate}]}))
+        store.apply(path, yes=True, quiet=True)
+
+
+@operation(0, "accepted", "accepted but for an overflow", "refused")
+class Certify:
+    """Certifies the training set that is `age` sets before the newest one, and runs the offline checker."""
+
+    age: int
+
+    @classmethod
+    def draw(cls, session, random):
+        return cls(random.randrange(random.choice([4, 4, 20]))) if random.random() < 0.6 else None
+
+    def run(self, session):
+        if stored := _aged(session.model.training_sets, self.age):
+            yield from claims.certificate(session, stored)
+
+
 @operation(0, "compared")
 class Compare:
     """Ends each step. It is an operation because it stores training sets, and so that shrinking can leave it out."""
@@ -501,6 +654,11 @@ def _any_view(random: Random) -> str:
 
 def _now(session: Session) -> Time:
     return f"now{session.operation}"
+
+
+def _aged(items: list, age: int):
+    """The item that is `age` places before the last one, or the first if there are too few."""
+    return items[-1 - age :][0] if items else None
 
 
 def _brief(cells: dict) -> dict:

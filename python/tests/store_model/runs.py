@@ -11,11 +11,14 @@ from random import Random
 
 from . import comparisons
 from .definitions import Shape
-from .operations import OPERATIONS, Compare, Load, Verify
+from .operations import OPERATIONS, Certify, Compare, JoinGrades, Load, Promote, Recall, Train, TrainOnView, Verify
 from .session import Session, Setup
 
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
+BEFORE_COMPARING = (Recall,)
+AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify)
+"""The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
 
 
 @dataclass
@@ -49,7 +52,7 @@ def explore(seed: int, steps: int) -> Run:
     pay["shop_name"] = random.choice(["shop", "shop", "seller"])
     table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
     setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
-    return _run(setup, lambda session: enumerate(_draw(session, random, steps)))
+    return _run(setup, lambda session: enumerate(_draw(session, random, Random(f"claims {seed}"), steps)))
 
 
 def replay(text: str) -> Run:
@@ -102,12 +105,13 @@ def _parts(items: list) -> Iterator[list]:
         yield from (items[start : start + size] for start in range(0, len(items), size))
 
 
-def _draw(session: Session, random: Random, steps: int) -> Iterator[object]:
+def _draw(session: Session, random: Random, of_claims: Random, steps: int) -> Iterator[object]:
     """A step can have several operations: its comparison seals all rows, and operations must meet unsealed ones.
 
-    Each seed favours other kinds, so that rare combinations are frequent in some runs.
+    Each seed favours other kinds, so that rare combinations are frequent in some runs. Operations that change no rows
+    are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are.
     """
-    kinds = list(OPERATIONS.values())
+    kinds = [kind for kind in OPERATIONS.values() if kind not in BEFORE_COMPARING + AFTER_COMPARING]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
     yield Load.draw(session, random)
@@ -116,7 +120,9 @@ def _draw(session: Session, random: Random, steps: int) -> Iterator[object]:
             while not (drawn := random.choices(kinds, weights)[0].draw(session, random)):
                 pass
             yield drawn
+        yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
+        yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
     yield Verify()
 
 

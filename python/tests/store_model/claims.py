@@ -1,0 +1,153 @@
+"""What the server claims about the effects of rows, compared with experiments in the model. Each check yields effects.
+
+A claim has two bounds. It must name all that an experiment changes, and nothing that cannot depend on the rows.
+"""
+
+import contextlib
+import io
+import re
+import warnings
+from collections.abc import Iterator
+from unittest import mock
+
+import lineate
+from lineate import _wire
+from program import module_of
+
+from . import experiments
+from .answers import NEWEST
+from .comparisons import Difference, expect
+from .definitions import WRITTEN
+from .experiments import Source
+from .model import Reading, TrainingSet, Write
+from .session import Session
+
+
+def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
+    """Checks the report of a withdrawal that the model has made, too."""
+    model = session.model
+    named = {*report.datasets, *(one.model for one in report.models)}
+    changed = experiments.changed_without(model, write.rows(), model.sources())
+    yield from _expect_named("withdrawal", named, changed, experiments.may_have_read(model, write), model.sources())
+    if any(write.view not in source.views() for source in changed):
+        yield "named through a derived view"
+
+
+def recall(session: Session, view: str, write: Write | None, since: int | None = None) -> Iterator[str]:
+    """Recalls a write that has a record, or else the rows of a view."""
+    model = session.model
+    request = _wire.RecallRequest(node=write.record if write else f"view:bank/{view}", since_us=since)
+    reply = session.store._client.connection.read("Lineage.Recall", request)
+    expect("recall", "why it is incomplete", reply.incomplete, "")
+    period = (write.commit - 1, write.commit) if write else (since or 0, NEWEST)
+    changes = experiments.late_changes(model, view, *period)
+
+    named = {title for one in reply.datasets for title in (one.dataset, *one.models)}
+    named |= {title for one in reply.possibly_changed for title in (one.node, *one.models)}
+    changed = [source for source, change in changes.items() if change.is_changed]
+    yield from _expect_named("recall", named, changed, experiments.depending_on(model, {view}), model.sources())
+    if any(not changes[source].changed for source in changed):
+        yield "named through a derived view"
+
+    # Only the sets that it has compared count as affected, so their numbers can be checked.
+    counts = {one.dataset: {column.name: column.changed for column in one.columns} for one in reply.datasets}
+    for stored in model.training_sets:
+        change, counted = changes[stored], counts.get(stored.node, {})
+        for column in sorted({*counted, *change.changed}):
+            found, least, most = (counted.get(column, 0), change.changed[column], change.differing[column])
+            if not least <= found <= most:
+                raise Difference("recalled values", f"{stored.name}, {column}", found, f"{least} to {most} labels")
+            yield "counted values"
+
+
+def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]:
+    """Checks the plan of an erasure that the model has not made yet."""
+    model = session.model
+    rows = {name: [row for row in experiments.rows_of(model, name) if row.key(entity) == key] for name in WRITTEN}
+    losing = [stored for stored in model.training_sets if stored.rows_after_erasing(entity, key) != stored.rows]
+    listed = {f"dataset:{one.name}" for one in plan.datasets}
+    known = {stored.node for stored in model.training_sets}
+    expect("erasure", "the training sets that lose rows or values", listed & known, {stored.node for stored in losing})
+
+    named = listed | {*plan.models} | {f"dataset:{name}" for name in re.findall(r"bank/\w+@v\d+", " ".join(plan.left))}
+    others = [source for source in model.sources() if source not in losing]
+    changed = losing + experiments.changed_without(model, [row for name in rows for row in rows[name]], others)
+    possible = losing + experiments.depending_on(model, {name for name in rows if rows[name]})
+    yield from _expect_named("erasure", named, changed, possible, model.sources())
+
+
+def promotion(session: Session, source: Source, name: str, alias: str, *, has_gate: bool) -> Iterator[str]:
+    """Promotes a model that has learned from `source`, and whose metrics pass the gate, if there is one."""
+    model = session.model
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", lineate.DataWarning)
+        try:
+            session.store.promote(name.removeprefix("model:"), alias)
+            outcome = "warned" if any("withdrawn" in str(one.message) for one in caught) else "promoted"
+        except lineate.GateError as error:
+            outcome = "refused" if "withdrawn" in str(error) else str(error)
+        else:
+            # The service of a live model cannot be retired.
+            session.store.remove(f"{name.partition('@')[0]}@{alias}", yes=True)
+
+    is_certain = isinstance(source, TrainingSet) or source.is_query
+    strictest = "refused" if has_gate and is_certain else "warned"
+    if any(experiments.changed_without(model, write.rows(), [source]) for write in model.withdrawn):
+        allowed = [strictest]
+    elif any(source in experiments.may_have_read(model, write) for write in model.withdrawn):
+        allowed = ["promoted", "warned", strictest]
+    else:
+        allowed = ["promoted"]
+    if outcome not in allowed:
+        raise Difference("promotion", name, outcome, " or ".join(allowed))
+    if allowed == [outcome]:
+        yield "passed the gate" if has_gate and outcome == "promoted" else outcome
+
+
+def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
+    """The checker accepts what `certify` writes. Only an erasure is a reason to write nothing."""
+    directory = session.directory / f"certificate{session.operation}"
+    run = session.server.client.run("dataset", "certify", stored.name, "--output", directory, "--format", "json")
+    if run.code:
+        read = {view.history for view in stored.service.read_views()}
+        has_cause = stored.is_rewritten or any(history.is_erased for history in read)
+        if not (has_cause and "eras" in run.error()["message"]):
+            raise Difference("certify", stored.name, run.stderr, "certified" + " or names the erasure" * has_cause)
+        yield "refused"
+        return
+
+    said = io.StringIO()
+    with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said), mock.patch("sys.argv", ["leaks.py"]):
+        code = module_of(directory / "leaks.py").main()
+    # Plain DataFusion wraps around where the store has a null, and `certify` says so beforehand.
+    limit = f"limits__{stored.service.views['limits'].shape.amount_name}"
+    if any(None not in (row.get("paid"), row.get(limit)) and row["risk"] is None for row in stored.rows):
+        expect("certify", "it names `risk` as corrected", "risk" in run.document()["corrected_columns"], True)
+        last = said.getvalue().splitlines()[-1]
+        expect("leaks.py", said.getvalue(), (code, last), (2, "not checked: risk; all other columns are right"))
+        yield "accepted but for an overflow"
+    else:
+        expect("leaks.py", said.getvalue(), code, 0)
+        yield "accepted"
+
+
+def _expect_named(
+    route: str, named: set[str], changed: list[Source], possible: list[Source], everything: list[Source]
+) -> Iterator[str]:
+    unrelated = [source for source in everything if source not in possible]
+    if missing := _titles(changed) - named:
+        raise Difference(route, sorted(missing), "not named", "changed by the rows")
+    if needless := _titles(unrelated) & named:
+        raise Difference(f"{route} naming too much", sorted(needless), "named", "independent of the rows")
+    for source in changed:
+        if isinstance(source, Reading):
+            yield ("named the model of a query" if source.is_query else "named the model of a view")
+        else:
+            yield "named a set with its model" if source.models else "named a set"
+    if unrelated:
+        yield "spared others"
+
+
+def _titles(sources: list[Source]) -> set[str]:
+    sets = {source.node for source in sources if isinstance(source, TrainingSet)}
+    return sets.union(*(source.models for source in sources))

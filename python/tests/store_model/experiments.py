@@ -1,0 +1,153 @@
+"""What training sets and models would have got from other rows. Derived views are computed again from these rows."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from math import inf
+
+from . import answers
+from .answers import Point
+from .definitions import INPUTS, WRITTEN
+from .model import Model, Reading, TrainingSet, Write
+
+Source = TrainingSet | Reading
+"""What a model can learn from."""
+
+
+@dataclass(eq=False)
+class Experiment:
+    """A store in which the rows `without` never came, and all readers see the rows `late` up to the commit `up_to`."""
+
+    model: Model
+    without: frozenset = frozenset()
+    late: frozenset = frozenset()
+    up_to: int = 0
+    recomputes: bool = True
+    _results: dict = field(default_factory=dict, init=False)
+
+    def values(self, source: Source) -> list[dict]:
+        """The rows of a training set, or one row with all that a run has read."""
+        if isinstance(source, TrainingSet):
+            points = [(label, _Altered(label["time"], source.mode, source.snapshot, self)) for label in source.rows]
+            return [answers.nulled(answers.features(source.service, label, point)) for label, point in points]
+        view = source.view
+        if view.inputs:
+            found = answers.derived(view, _Altered(source.snapshot, "default", source.snapshot, self))
+            return [{view.name: {card: value for card, value in found.items() if value != answers.EXPIRED}}]
+        return [{view.name: list(filter(_Altered(inf, "event", source.snapshot, self).sees, view.history.rows))}]
+
+    def result(self, view, refresh) -> dict:
+        """A refresh keeps its result unless the experiment changes it. An erasure may have changed its inputs, too."""
+        if refresh not in self._results:
+            at = refresh.time, "default", refresh.commit - 1
+            usual, altered = (
+                answers.query(view, point, self.model.profile_table) for point in (Point(*at), _Altered(*at, self))
+            )
+            self._results[refresh] = altered if self.recomputes and altered != usual else refresh.result
+        return self._results[refresh]
+
+
+@dataclass(frozen=True)
+class _Altered(Point):
+    experiment: Experiment | None = None
+
+    def sees(self, row) -> bool:
+        experiment = self.experiment
+        if row in experiment.late and self.snapshot < experiment.up_to:
+            return Point(self.time, self.mode, experiment.up_to).sees(row)
+        return row not in experiment.without and super().sees(row)
+
+    def result(self, view, refresh) -> dict:
+        return self.experiment.result(view, refresh)
+
+
+def changed_without(model: Model, rows: list, sources: list[Source]) -> list[Source]:
+    """Those that would be different without some rows, and without the copies that fills and releases have made."""
+    gone = set(rows)
+    written = [row for row in rows_of(model, *WRITTEN) if row.original]
+    for copy in sorted(written, key=lambda row: row.commit):
+        if copy.original in gone:
+            gone.add(copy)
+    usual, altered = (Experiment(model, recomputes=False), Experiment(model, without=frozenset(gone)))
+    return [source for source in sources if usual.values(source) != altered.values(source)]
+
+
+@dataclass
+class LateChange:
+    """What the rows of a period do to a training set or a reading. The counts are of labels, by column."""
+
+    is_changed: bool
+    """Whether the period changes a value, also through derived views, and not back to the stored one."""
+    changed: Counter
+    """The same without computing derived views again."""
+    differing: Counter
+    """The values from this view that are not the stored ones at the end of the period, for any reason."""
+
+
+def late_changes(model: Model, view: str, after: int, up_to: int) -> dict[Source, LateChange]:
+    """The changes if readers had waited for the writes and withdrawals of a view between two commit times."""
+    late = frozenset(rows_of(model, view))
+    usual = Experiment(model, recomputes=False)
+    direct = [Experiment(model, late=late, up_to=end, recomputes=False) for end in (after, up_to)]
+    recomputed = [replace(experiment, recomputes=True) for experiment in direct]
+    made_again = Experiment(model, late=frozenset(rows_of(model, *WRITTEN)), up_to=up_to, recomputes=False)
+
+    def change(source: Source) -> LateChange:
+        stored = source.rows if isinstance(source, TrainingSet) else usual.values(source)
+        first, last = (experiment.values(source) for experiment in direct)
+        differing = _differences(last, stored)
+        changed = differing & _differences(last, first)
+        if differing and "risk" in last[0]:
+            # The on-demand feature takes its other input from the end of the period, too.
+            risks = {cell for cell in _differences(made_again.values(source), stored) if cell[1] == "risk"}
+            differing = {cell for cell in differing if cell[1] != "risk"} | risks
+            changed &= differing
+        is_changed = bool(changed)
+        # A later refresh does not change what was served.
+        if not is_changed and source.mode != "served" and source.views() & INPUTS.keys():
+            first, last = (experiment.values(source) for experiment in recomputed)
+            of_derived = _differences(last, stored) & _differences(last, first)
+            is_changed = any(column != "risk" for _, column in of_derived)
+        return LateChange(is_changed, *(Counter(column for _, column in cells) for cells in (changed, differing)))
+
+    return {source: change(source) for source in model.sources()}
+
+
+def may_have_read(model: Model, write: Write) -> list[Source]:
+    """Those that read a view while it had the rows of a write, or a refresh, fill or release that could see them."""
+    reached = [write]
+
+    def has_rows(views, first: float, last: int) -> bool:
+        return any(
+            one.view.removesuffix("_held") in views and one.commit <= last and first < one.withdrawn for one in reached
+        )
+
+    for later in sorted(model.writes + model.withdrawn, key=lambda one: one.commit):
+        read = INPUTS.get(later.view, [later.view]) if later.kind in ("refresh", "fill", "release") else []
+        if has_rows(read, later.commit - 1, later.commit - 1):
+            reached.append(later)
+    # The mode `served` also sees rows that were withdrawn before the snapshot.
+    return [
+        one
+        for one in model.sources()
+        if has_rows(one.views(), -inf if one.mode == "served" else one.snapshot, one.snapshot)
+    ]
+
+
+def depending_on(model: Model, views: set[str]) -> list[Source]:
+    """Those that read one of some views, directly or through derived views."""
+    for name, inputs in INPUTS.items():
+        views = views | {name} if views.intersection(inputs) else views
+    return [source for source in model.sources() if source.views() & views]
+
+
+def rows_of(model: Model, *views: str) -> list:
+    """The rows or refreshes of all versions of some views, with the held and the withdrawn ones."""
+    return [row for name in views for view in model.histories(name) for row in view.history.rows + view.history.held]
+
+
+def _differences(rows: list[dict], others: list[dict]) -> set[tuple[int, str]]:
+    """The row and column of each value that the other rows do not have."""
+    pairs = enumerate(zip(rows, others, strict=True))
+    return {(place, column) for place, (row, other) in pairs for column in row if row[column] != other[column]}
