@@ -3,6 +3,7 @@
 import json
 import re
 import resource
+import secrets
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -167,6 +168,36 @@ def test_large_lookups_at_once_share_the_memory(limited):
     assert "its rows take" in post(limited, *requests[0])[1], "the memory was released"
     entities = json.loads(post(limited, "/v1/lookup/texts", {"entities": [{"id": 1}] * 3})[1])["entities"]
     assert [entity["features"]["texts__x"]["value"] for entity in entities] == ["x" * 400_000] * 3
+
+
+def packed_push(batches, x=None):
+    """The messages of a push. Each batch is compressed, and has 60 MB once it is unpacked. A key is null."""
+    rows = pa.table({"id": [None, *range(59)], "t": [ROW["t"]] * 60, "x": x or ["x" * 1_000_000] * 60})
+    packed = pa.BufferOutputStream()
+    with pa.ipc.new_stream(packed, rows.schema, options=pa.ipc.IpcWriteOptions(compression="zstd")) as writer:
+        writer.write_table(rows)
+    schema, *batch = (one.serialize().to_pybytes() for one in pa.ipc.MessageReader.open_stream(packed.getvalue()))
+    stream = b"".join([schema, *batch * batches, packed.getvalue().to_pybytes()[-8:]])
+    sent = _wire.PushRequest(batch=_wire.PushBatch(sequence=1, arrow_ipc=stream))
+    return [one.SerializeToString() for one in (_wire.PushRequest(open=_wire.PushOpen(view="texts")), sent)]
+
+
+@pytest.mark.parametrize("has_dictionaries", [False, True])
+def test_the_compressed_batches_of_one_push_are_counted_together(capped, has_dictionaries):
+    x = pa.DictionaryArray.from_arrays([0] * 60, ["x" * 60_000_000]) if has_dictionaries else None
+    with grpc.insecure_channel(capped.address) as channel, pytest.raises(grpc.RpcError, match="once decompressed"):
+        list(channel.stream_stream("/lineate.v1.Store/Push")(iter(packed_push(100, x)), timeout=DEADLINE_S))
+
+
+def test_pushes_that_wait_for_memory_count_their_rows(limited):
+    """Messages above 1 MiB are decoded on many threads at once."""
+    messages = packed_push(1, pa.array([secrets.token_hex(20_000) + "x" * 950_000 for _ in range(60)]))
+    with grpc.insecure_channel(limited.address) as channel:
+        push = channel.stream_stream("/lineate.v1.Store/Push")
+        calls = [push(iter(messages), timeout=DEADLINE_S) for _ in range(64)]
+        refusals = [call.details() for call in calls]
+    assert [text for text in refusals if not re.search("`id`|retry later", text)] == []
+    assert peak_mib(limited) < 2048
 
 
 def test_a_push_of_feast_can_have_millions_of_values(capped):

@@ -199,6 +199,8 @@ impl Pusher {
         };
         let needed = PREPARED_COPIES * self.targets.iter().map(converted).sum::<usize>();
         let memory = RequestMemory::current();
+        // The rows are in memory already, so they may only wait if there is room for them.
+        memory.try_reserve(bytes)?;
         memory.reserve(needed).await?;
         Ok(memory)
     }

@@ -73,8 +73,8 @@ pub(super) fn schema(schema: ipc::Schema<'_>, limits: &IpcLimits) -> Result<()> 
     Ok(())
 }
 
-/// Checks rows, elements and buffers of a record batch against its body.
-pub(super) fn record_batch(batch: ipc::RecordBatch<'_>, body: &[u8], limits: &IpcLimits) -> Result<()> {
+/// Checks rows, elements and buffers of a record batch against its body. Returns the bytes of its buffers once they are decompressed.
+pub(super) fn record_batch(batch: ipc::RecordBatch<'_>, body: &[u8], limits: &IpcLimits) -> Result<usize> {
     let rows = usize::try_from(batch.length()).map_err(|_| damaged("a batch has a negative length"))?;
     if rows > limits.rows {
         return Err(Error::LimitExceeded {
@@ -115,7 +115,7 @@ pub(super) fn record_batch(batch: ipc::RecordBatch<'_>, body: &[u8], limits: &Ip
     let declared = variadic.fold(0_i64, |sum, count| sum.saturating_add(count.max(0)));
     let buffers = batch.buffers().map_or(0, |buffers| buffers.len());
     if usize::try_from(declared).is_ok_and(|declared| declared <= buffers) {
-        Ok(())
+        Ok(decoded)
     } else {
         Err(damaged("more view buffers are declared than there are buffers"))
     }

@@ -1,6 +1,9 @@
 //! Decodes a sequence of Arrow IPC messages.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch},
@@ -23,6 +26,19 @@ pub struct IpcDecoder {
     dictionary_messages: usize,
     deltas: usize,
     batches: usize,
+    sizes: Sizes,
+}
+
+/// The bytes of the messages so far, once they are decompressed.
+#[derive(Default)]
+struct Sizes {
+    batches: usize,
+    /// Of the current dictionary with each id.
+    dictionaries: BTreeMap<i64, usize>,
+    /// Of the dictionaries, once for each batch that has them.
+    repeated: usize,
+    /// Whether a dictionary has followed a batch.
+    has_changed: bool,
 }
 
 impl IpcDecoder {
@@ -35,6 +51,7 @@ impl IpcDecoder {
             dictionary_messages: 0,
             deltas: 0,
             batches: 0,
+            sizes: Sizes::default(),
         }
     }
 
@@ -90,6 +107,13 @@ impl IpcDecoder {
         Ok(())
     }
 
+    /// The bytes that all batches so far take together. If their dictionaries differ, joining them copies those of each batch.
+    pub(super) fn decoded_bytes(&self) -> usize {
+        let Sizes { batches, dictionaries, repeated, has_changed } = &self.sizes;
+        let current: usize = dictionaries.values().sum();
+        batches.saturating_add(if *has_changed { current.max(*repeated) } else { current })
+    }
+
     fn take_dictionary(
         &mut self,
         dictionary: ipc::DictionaryBatch<'_>,
@@ -105,7 +129,10 @@ impl IpcDecoder {
             return Err(too_many("delta dictionaries of an arrow stream", self.limits.deltas));
         }
         let batch = dictionary.data().ok_or_else(|| lacks("dictionary"))?;
-        check::record_batch(batch, &body, &self.limits)?;
+        let bytes = check::record_batch(batch, &body, &self.limits)?;
+        let size = self.sizes.dictionaries.entry(dictionary.id()).or_default();
+        *size = if dictionary.isDelta() { size.saturating_add(bytes) } else { bytes };
+        self.sizes.has_changed |= self.batches > 0;
         let schema = self.known_schema()?;
         let dictionaries = &mut self.dictionaries;
         guarded(|| {
@@ -129,7 +156,9 @@ impl IpcDecoder {
         if self.batches > self.limits.batches {
             return Err(too_many("batches of an arrow stream", self.limits.batches));
         }
-        check::record_batch(batch, &body, &self.limits)?;
+        let bytes = check::record_batch(batch, &body, &self.limits)?;
+        self.sizes.batches = self.sizes.batches.saturating_add(bytes);
+        self.sizes.repeated = self.sizes.repeated.saturating_add(self.sizes.dictionaries.values().sum());
         let schema = self.known_schema()?;
         let dictionaries = &self.dictionaries;
         guarded(|| {

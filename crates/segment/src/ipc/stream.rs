@@ -55,18 +55,27 @@ pub fn next_message(
     Ok(Some(IpcMessage { header, body }))
 }
 
-/// Decodes a complete Arrow IPC stream, including its end-of-stream marker, to a schema and batches.
+/// Decodes a complete Arrow IPC stream, including its end-of-stream marker, to a schema and batches. They are in memory together, so they
+/// share the limit on the bytes of a message, unless the stream itself is longer.
 ///
 /// # Errors
 /// The bytes are damaged, truncated, or exceed the limits.
 pub fn decode_ipc_stream(bytes: &Bytes, limits: IpcLimits) -> Result<(SchemaRef, Vec<RecordBatch>)> {
     let mut decoder = IpcDecoder::new(limits);
     let mut batches = Vec::new();
+    let most_bytes = limits.bytes.max(bytes.len());
     let mut rest = bytes.clone();
     let mut take =
         |length| take(&mut rest, length).ok_or_else(|| truncated("its end-of-stream marker is missing"));
     while let Some(message) = next_message(&limits, &mut take)? {
         batches.extend(decoder.message(&message.header, message.body)?);
+        if decoder.decoded_bytes() > most_bytes {
+            return Err(Error::LimitExceeded {
+                what: "bytes of an arrow stream once decompressed",
+                actual: decoder.decoded_bytes() as u64,
+                limit: most_bytes as u64,
+            });
+        }
     }
     if !rest.is_empty() {
         return Err(Error::Format(format!("{} bytes follow the end of the arrow stream", rest.len())));

@@ -4,7 +4,7 @@ use arrow::{array::RecordBatch, compute::concat_batches};
 use axum::{Extension, body::Body, extract::Request, response::Response};
 use bytes::Bytes;
 use futures::StreamExt;
-use lineate_node::{InputRows, Pusher, api::Reading, spawn_computation};
+use lineate_node::{InputRows, Pusher, RequestMemory, api::Reading, spawn_computation};
 use lineate_proto::v1::{
     PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows, push_request::Request as Step,
 };
@@ -103,13 +103,25 @@ async fn decode(
         Some(Rows::ArrowIpc(bytes)) => InputRows::Arrow(if bytes.len() <= SMALL_BYTES {
             arrow_ipc(&bytes)?
         } else {
-            spawn_computation(bytes.len(), move || arrow_ipc(&bytes))
-                .await
-                .map_err(lineate_node::Error::from)??
+            large_arrow_ipc(bytes).await?
         }),
         None => return Err(Error::Invalid("a batch has no rows".into())),
     };
     Ok(DecodedBatch { sequence, layout, rows, rows_before: first_row.saturating_sub(1), position })
+}
+
+/// Decodes a batch on another thread. Many long ones can be decoded at once, and any can be compressed, so each reserves the limit.
+async fn large_arrow_ipc(bytes: Bytes) -> Result<RecordBatch> {
+    let memory = RequestMemory::default();
+    if bytes.len() > RequestMemory::FREE_BYTES {
+        memory.try_reserve(bytes.len())?;
+        memory.reserve(IpcLimits::PUSH.bytes).await?;
+    }
+    let decoding = spawn_computation(bytes.len(), move || {
+        let _memory = memory;
+        arrow_ipc(&bytes)
+    });
+    decoding.await.map_err(lineate_node::Error::from)?
 }
 
 fn arrow_ipc(bytes: &Bytes) -> Result<RecordBatch> {

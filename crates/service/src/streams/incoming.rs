@@ -1,9 +1,10 @@
 //! Decodes incoming batches, which may be malicious.
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use arrow::{array::RecordBatch, datatypes::SchemaRef, ipc::root_as_message};
 use arrow_flight::{FlightData, FlightDescriptor};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
+use lineate_node::RequestMemory;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits};
 use tonic::Streaming;
 
@@ -139,7 +140,12 @@ impl Incoming {
         while let Some(message) = self.message().await? {
             let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
             let FlightData { data_header, data_body, app_metadata, .. } = message;
+            let memory = RequestMemory::default();
+            if is_compressed(&data_header) {
+                memory.reserve(IpcLimits::PUSH.bytes).await?;
+            }
             let decoding = tokio::task::spawn_blocking(move || {
+                let _memory = memory;
                 let batch = decoder.message(&data_header, data_body);
                 (decoder, batch)
             });
@@ -151,6 +157,13 @@ impl Incoming {
         }
         Ok(None)
     }
+}
+
+/// Whether decoding a message can take more memory than it has.
+fn is_compressed(header: &[u8]) -> bool {
+    let Ok(message) = root_as_message(header) else { return false };
+    let batch = message.header_as_record_batch().or_else(|| message.header_as_dictionary_batch()?.data());
+    batch.is_some_and(|batch| batch.compression().is_some())
 }
 
 fn cut_short(status: &tonic::Status) -> Error {
