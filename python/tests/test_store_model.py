@@ -56,9 +56,10 @@ def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):
 
 
 def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
-    check = claims.withdrawal
+    check, named = claims.withdrawal, []
 
     def without_sets(session, write, report):
+        named.extend(report.datasets)
         report.ClearField("datasets")
         return check(session, write, report)
 
@@ -75,8 +76,9 @@ def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
 
     failed = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
 
+    assert named == ["dataset:bank/grades@v1"], "the server follows the rows through two derived views"
     assert failed.error.route == "withdrawal"
-    assert "dataset:bank/grades@v1" in str(failed.error)
+    assert named[0] in str(failed.error)
 
 
 def try_new_seeds(minutes: float) -> None:
