@@ -23,7 +23,7 @@ use lineate_state::{
     level::Level,
     meta::DatasetState,
 };
-use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs};
+use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName};
 
 use crate::{
     Error, Result,
@@ -410,7 +410,16 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
         (Some(project.clone()), message)
     }));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
-    for set in stored.iter().filter(|set| impact.may_affect(&set.record) && !titles.contains(&title(set))) {
+    // Labels from a query were searched, if they have the keys.
+    let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
+        let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+        let features = catalog.service(&draft.project, &name).into_iter().flat_map(|one| &one.features);
+        let mut views = features.filter_map(|feature| catalog.view_by_id(feature.view));
+        !impact.has_read_rows(record)
+            && views.any(|view| keys.contains_key(&(view.project.clone(), view.entity.clone())))
+    };
+    let reached = stored.iter().filter(|set| impact.may_affect(&set.record));
+    for set in reached.filter(|set| !titles.contains(&title(set)) && !was_searched(set)) {
         keeping.entry(&set.draft.project).or_default().push(title(set));
     }
     report.copies.extend(keeping.into_iter().map(|(project, mut sets)| {

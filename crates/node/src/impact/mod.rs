@@ -65,6 +65,7 @@ pub enum Doubt {
 pub struct Impact {
     reached: BTreeMap<Hash, Reached>,
     views: BTreeMap<ViewId, BTreeSet<String>>,
+    readers: BTreeSet<Hash>,
     incomplete: Option<Doubt>,
 }
 
@@ -124,6 +125,11 @@ impl Impact {
     /// Whether a record is affected, or possibly so.
     pub fn may_affect(&self, record: &Hash) -> bool {
         self.verdict(record) != Verdict::NotAffected
+    }
+
+    /// Whether a training set or a load has itself read a reached load or seal, and not only the result of a query or run.
+    pub fn has_read_rows(&self, record: &Hash) -> bool {
+        self.readers.contains(record)
     }
 
     /// Why records may be missing, if they may.

@@ -132,13 +132,15 @@ impl<'a> Walk<'a> {
                 // Checked first, because a view can have very many loads.
                 let is_other_rows =
                     part == Part::Answers && matches!(dependency, Dependency::WrittenTo | Dependency::Stores);
-                if is_other_rows || self.has_seen(&far, &Part::Whole, verdict) {
+                let is_new_reader = dependency == Dependency::ReadRows && !self.impact.has_read_rows(&far);
+                if is_other_rows || (!is_new_reader && self.has_seen(&far, &Part::Whole, verdict)) {
                     continue;
                 }
                 let Some(far) = meta.ledger().graph().node(far) else { continue };
                 let edge = Crossing { meta, dependencies, dependency, near: &near, part: &part, far: &far };
                 if let Some((reached, of_edge)) = origin.map_or_else(|| edge.up(), |origin| edge.down(origin))
                 {
+                    self.impact.readers.extend(is_new_reader.then_some(far.id));
                     self.enqueue((far.id, reached, verdict.min(of_edge)), depth + 1);
                 }
             }
