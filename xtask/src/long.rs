@@ -25,6 +25,7 @@ pub(crate) const RUST: &[&str] = &[
 
 /// The names of Python tests.
 const PYTHON: &[&str] = &[
+    "test_a_cluster_releases_fills_repairs_and_erases_through_a_follower",
     "test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader",
     "test_marquez_pages_list_events_behind_many_later_ones",
     "test_no_node_of_a_cluster_keeps_a_prediction_or_a_query",
