@@ -9,8 +9,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from ._client import Client, warn
+from .errors import PermissionDeniedError
+
 if TYPE_CHECKING:
-    from ._client import Client
     from .runs import Run
 
 
@@ -49,7 +51,12 @@ def record_read(client: Client, training_sets: Iterable[str]) -> None:
     """Makes the nodes of some training sets inputs of the run that reads them, if there is one."""
     if run := _reader(client):
         for node in training_sets:
-            run._uses(node, "training")
+            try:
+                run._uses(node, "training")
+            except PermissionDeniedError:
+                if client is run._store._client:
+                    raise
+                warn([], [f"{node} is not recorded as an input of {run.node}, whose connection may not read it"])
 
 
 def _reader(client: Client) -> Run | None:

@@ -129,7 +129,9 @@ class Run:
     ) -> Model:
         """Registers the model that the run trained, with its files. The training sets that the run read are its
         ancestors."""
-        datasets = [node.removeprefix("dataset:") for node, role in self._inputs.items() if role == "training"]
+        read = [node.removeprefix("dataset:") for node, role in self._inputs.items() if role == "training"]
+        # Those of other projects are ancestors only through the run.
+        datasets = [one for one in read if one.rpartition("/")[0] in ("", self._message.project)]
         return self._store.register_model(
             name, files, datasets=datasets, metrics=metrics, parameters=parameters, run=self
         )

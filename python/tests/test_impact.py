@@ -175,6 +175,15 @@ def test_each_kind_of_dependency_is_followed(server):
     assert p.recall(p.load("other", paid(1, 25, 2))) == (set(), set())
 
 
+def test_an_erasure_names_a_set_that_loses_labels_and_keeps_sums(server):
+    p = Project(server, "sums", [PAY, BY_SHOP], {"plain": "[pay.amount]", "both": "[pay.amount, 'by_shop.*']"})
+    p.load("pay", event(1, 1, 10), event(2, 1, 700))
+    p.train("plain", id=[1, 2])
+    p.train("both", id=[1, 2], m=[7, 7])
+    [left] = p.program.json("erase", "--entity", "card=2", "--plan")["left"]
+    assert names(re.findall(r"sums/\w+", left)) == {"both"}
+
+
 def test_recall_names_what_a_later_refresh_has_changed(server):
     p = Project(server, "later", [PAY, TOTAL], {"s": "[total.most]"})
     p.load("pay", event(1, 1, 10))
@@ -199,6 +208,17 @@ def test_recall_compares_with_what_a_set_has_after_a_replacement(server):
     assert changed["dataset"] == "dataset:replaced/wrong@v1"
     assert changed["columns"] == [{"name": "pay__amount", "changed": 2}, {"name": "large", "changed": 1}]
     assert p.mark("model:wrong").startswith("made from withdrawn load:") and p.mark("model:old") == ""
+
+
+def test_a_model_is_named_after_its_training_set_was_removed(server):
+    p = Project(server, "removed", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
+    first = p.load("pay", paid(1, 1, 5))
+    made = p.store.training_set(pa.table({"id": [1], "at": [day(20)]}), "s", time="at", name="gone")
+    p.run("stays", made.node)
+    p.program.json("remove", "dataset:gone@v1", "--yes")
+    assert p.recall(first) == (set(), set())
+    assert p.recall(p.load("pay", paid(1, 2, 50))) == (set(), {"stays"})
+    assert p.erasure("card=1") == {"stays"}
 
 
 def test_held_and_filled_rows_are_followed(server):
@@ -294,6 +314,12 @@ def test_other_projects_are_not_named_and_not_cleared_also_after_a_restart(tmp_p
             assert "secret/s@v1" in ours.program.run(*words).stdout
             said = ann.run(*words).stdout
             assert "cannot read" in said and not re.search("secret|no training set", said), said
+        with ours.store.run("across", code="1") as run:
+            secret.store.dataset("s").to_arrow()
+            assert "dataset:secret/s@v1" in {node.title for node in ours.store.trace(run.model("across").node).nodes}
+        limited = lineate.connect(server.address, project="ours", token=token)
+        with limited.run("across", code="1"), pytest.warns(lineate.DataWarning, match="not recorded"):
+            secret.store.dataset("s").to_arrow()
         assert "secret/s@v1" in ours.used_by("pay", "amount")
         assert "cannot read" in (said := ours.used_by("pay", "amount", token)) and "secret" not in said
         ours.store.withdraw(load, yes=True)

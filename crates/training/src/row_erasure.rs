@@ -418,8 +418,11 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
         !impact.has_read_rows(record)
             && views.any(|view| keys.contains_key(&(view.project.clone(), view.entity.clone())))
     };
-    let reached = stored.iter().filter(|set| impact.may_affect(&set.record));
-    for set in reached.filter(|set| !titles.contains(&title(set)) && !was_searched(set)) {
+    // A set that loses the labels of the keys can still have their rows in the values of other labels.
+    let keeps_values = |set: &DatasetState| {
+        impact.has_read_rows(&set.record) || !(titles.contains(&title(set)) || was_searched(set))
+    };
+    for set in stored.iter().filter(|set| impact.may_affect(&set.record) && keeps_values(set)) {
         keeping.entry(&set.draft.project).or_default().push(title(set));
     }
     report.copies.extend(keeping.into_iter().map(|(project, mut sets)| {

@@ -34,7 +34,30 @@ fn is_plain_query(sql: &str, keys: &[&str]) -> bool {
     words.iter().filter(|word| **word == "select").count() == 1
         && !has_second_table
         && !words.iter().any(|word| ACROSS_KEYS.contains(word))
-        && !words.windows(2).any(|pair| matches!(pair, ["as", name] if keys.contains(name)))
+        && !sql.contains("|>")
+        && !keys.iter().any(|key| may_be_alias(&sql, &key.to_lowercase()))
+}
+
+/// Whether a word can name a computed or renamed column, as in `a + 1 AS id`, `a + 1 id` and `FROM pay p(id)`. The query has a space around
+/// each comma, and is in lower case.
+fn may_be_alias(sql: &str, name: &str) -> bool {
+    const BEFORE_COLUMN: [&str; 12] =
+        ["select", "distinct", "by", "where", "having", "and", "or", "not", "case", "when", "then", "else"];
+    let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let is_quote = |letter: char| "\"'`".contains(letter);
+    sql.match_indices(name).any(|(start, _)| {
+        let (before, after) = (&sql[..start], &sql[start + name.len()..]);
+        if before.ends_with(is_letter) || after.starts_with(is_letter) {
+            return false;
+        }
+        let before = before.strip_suffix(is_quote).unwrap_or(before).trim_end();
+        let word = before.rsplit(|letter| !is_letter(letter)).next().unwrap_or_default();
+        let mut clauses = before.rsplit(|letter| !is_letter(letter));
+        let clause = clauses.find(|word| ["from", "where", "group", "order"].contains(word));
+        let follows_operator = before.ends_with([',', '(', '.', '+', '-', '=', '<', '>']);
+        let follows_comment = before.lines().last().is_some_and(|line| line.contains("--"));
+        clause == Some("from") || follows_comment || !(follows_operator || BEFORE_COLUMN.contains(&word))
+    })
 }
 
 #[cfg(test)]
@@ -49,6 +72,10 @@ mod tests {
             ("SELECT id, x - (SELECT avg(x) FROM pay) AS more FROM pay", false),
             ("SELECT a.id, sum(b.x) AS peers FROM pay a, pay b GROUP BY a.id", false),
             ("SELECT id + 1 AS id, x FROM pay", false),
+            ("SELECT id+1 id, x FROM pay", false),
+            ("SELECT abs(other) \"id\", x FROM pay", false),
+            ("SELECT x FROM pay p(id)", false),
+            ("SELECT p.id, count(id) AS paid FROM pay p WHERE id > 0 GROUP BY p.id", true),
             ("SELECT id, x FROM pay ORDER BY x LIMIT 3", false),
         ] {
             assert_eq!(is_plain_query(sql, &["id"]), is_plain, "{sql}");

@@ -311,6 +311,10 @@ impl Crossing<'_> {
         if self.dependency != Dependency::ReadRows || *self.part != Part::OwnRows {
             return false;
         }
+        // A removed training set cannot be searched, and the models of runs that read it stay.
+        if self.far.kind == Some(Kind::Dataset) && self.meta.ledger().removed_at(&self.far.id).is_some() {
+            return false;
+        }
         let Some((_, load)) = load_of(self.meta, self.far.id) else {
             // Windows by another key have the erased events in the values of others.
             return self.dependencies.joined_views(self.meta, self.far.id).into_iter().all(|view| {

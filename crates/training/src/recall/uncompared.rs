@@ -3,7 +3,7 @@
 //! - A refresh, query or run has missed the rows, and they were made from its result.
 //! - A later refresh, fill, release or query has stored the rows in a view. These are late rows of that view.
 //! - The rows wait for a release or a fill.
-//! - They were made from a training set that changes, or may change.
+//! - They were made from a training set that changes, may change, or was removed and cannot be compared.
 //!
 //! All edges are those of [`lineate_node::impact`].
 
@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use lineate_ledger::record::Kind;
+use lineate_ledger::{Record, record::Kind};
 use lineate_node::{
     Cancellation, Node, WantedRows,
     impact::{self, Doubt, Impact, Origin},
@@ -110,6 +110,7 @@ impl Search {
     fn run(mut self, rows: &[RowsOfView], records: &[Hash], changed: &[Hash]) -> Result<Uncompared> {
         self.follow(rows, records)?;
         self.add_waiting(rows);
+        self.add_removed(rows)?;
         let datasets: Vec<DatasetState> = self.node.meta().read().datasets().cloned().collect();
         for dataset in &datasets {
             self.cancellation.check()?;
@@ -234,6 +235,25 @@ impl Search {
                 }
             }
         }
+    }
+
+    /// Names the removed training sets that depend on the view and are older than the rows. The models of runs that read them stay.
+    fn add_removed(&mut self, rows: &[RowsOfView]) -> Result<()> {
+        for RowsOfView { view, arrivals } in rows {
+            let Some(last) = arrivals.last() else { continue };
+            let made = self.walk(Origin::View { view, feature: None })?;
+            for record in made.of_kind(Kind::Dataset).into_iter().map(|one| one.node.id) {
+                let meta = self.node.meta().read();
+                if meta.ledger().removed_at(&record).is_none() {
+                    continue;
+                }
+                let stored = meta.ledger().record(&record);
+                if !matches!(stored, Ok(Some(Record::Dataset(set))) if set.snapshot >= last) {
+                    self.found.reasons.entry(record).or_insert_with(|| "it was removed".to_owned());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether a training set reads further rows that arrived after it, and that one of its labels can see.
