@@ -37,6 +37,7 @@ TYPES = {
     "weekday": "string",
     "month": "int64",
     "seen_at": "timestamp",
+    "frozen": "float64",
 }
 
 
@@ -75,6 +76,7 @@ def clean(number, chance):
         "weekday": [f"{day(number):%a}"] * ROWS,
         "month": [day(number).month] * ROWS,
         "seen_at": [day(number)] * ROWS,
+        "frozen": np.linspace(1, 9, ROWS) * (number + 5),
     }
 
 
@@ -96,6 +98,7 @@ def harmed(columns):
         "cents": columns["cents"] * 100,
         "has_bought": [False] * ROWS,
         "weekday": ["?"] * ROWS,
+        "frozen": [200.0] * ROWS,
     }
 
 
@@ -169,7 +172,7 @@ def test_each_kind_of_harm_fails_its_column(store):
     found = failed(judged(store, "wide", day(32)))
     assert found.keys() == {f"v__{name}" for name in TYPES} - {"v__month", "v__seen_at"}
     assert {one.state for one in found.values()} == {"failed"}
-    for name in ("channel", "code", "flag", "refund", "wind"):
+    for name in ("channel", "code", "flag", "refund", "wind", "frozen"):
         assert found[f"v__{name}"].statistic == "lost", name
     for name, aspect in (("dead", "norm"), ("constant", "projection"), ("tags", "first element"), ("basket", "length")):
         assert found[f"v__{name}"].statistic.endswith(f"({aspect})"), name
@@ -253,6 +256,20 @@ def test_only_a_change_of_what_the_model_reads_fails_its_definitions(shared, cap
     assert found.keys() == {"(service sums@v4)", "(view stats)", "(view twice)"}
     assert "of share, stats__total_7d, twice__doubled;" in found["(service sums@v4)"]
     assert "stats__total_7d" in warned
+
+
+def test_a_key_or_time_from_another_column_is_another_definition(shared):
+    def apply(**sources):
+        view = lineate.View("paid", USER, {"x": "float64"}, sources=sources)
+        shared.apply(lineate.Service("paid", [view]), quiet=True, yes=True)
+
+    apply(id="payer")
+    shared.ingest("paid", pd.DataFrame({"payer": [1], "event_timestamp": START, "x": 1.0}))
+    labels = pd.DataFrame({"id": [1], "event_timestamp": START})
+    watch(shared, "paid", shared.training_set(labels, "paid", mode="event"))
+    for sources in ({"id": "payee"}, {"id": "payer", "event_timestamp": "settled"}):
+        apply(**sources)
+        assert "(view paid)" in failed(judged(shared, "paid", None)), sources
 
 
 def test_the_console_profiles_as_sql_does_and_shows_vectors_and_queries_as_such(shared):

@@ -177,6 +177,15 @@ def test_only_an_operator_takes_away_the_version_of_a_gated_alias(protected):
     assert writer.live("kept") == "1"
 
 
+def test_a_new_gate_does_not_bring_back_a_deleted_version(protected):
+    _, writer = protected
+    writer.version("pulled", BAD)
+    assert writer.mlflow(ALIAS, name="pulled", alias="production", version="1") == 200
+    assert writer.mlflow("model-versions/delete", name="pulled", version="1") == 200
+    writer.gate("pulled")
+    assert writer.live("pulled") is None
+
+
 def test_a_gate_refuses_a_version_that_learned_from_withdrawn_rows(protected):
     admin, writer = protected
     load = writer.rows("wrong")

@@ -80,12 +80,18 @@ pub(super) async fn hide(app: &Scope, note: Hash, records: &[Hash]) -> Result<()
 
 /// Whether a file or version was hidden in its own project, or in that of the request.
 pub(super) async fn is_hidden(app: &Scope, record: Hash) -> Result<bool> {
+    Ok(hidden_at(app, record).await?.is_some())
+}
+
+/// The position in the ledger of the last mark that hides a record, as for [`is_hidden`].
+pub(super) async fn hidden_at(app: &Scope, record: Hash) -> Result<Option<u64>> {
     let own = app.records().node(record).and_then(|node| node.project);
     let projects: BTreeSet<Name> = own.into_iter().chain(app.usable_project()).collect();
+    let mut last: Option<u64> = None;
     for project in projects {
-        if !app.named(&hidden(&project, record)).await?.is_empty() {
-            return Ok(true);
+        for mark in app.named(&hidden(&project, record)).await? {
+            last = last.max(Some(app.records().entry(&mark).map_or(0, |entry| entry.seq)));
         }
     }
-    Ok(false)
+    Ok(last)
 }

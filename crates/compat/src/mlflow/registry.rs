@@ -93,6 +93,8 @@ struct Alias {
     title: Option<String>,
     /// Whether it has a gate. Then every spelling of its name means it.
     is_gated: bool,
+    /// The position of its last promotion in the ledger.
+    seq: Option<u64>,
 }
 
 /// What requests say about a registered model itself.
@@ -137,9 +139,12 @@ async fn changed(app: &Scope, title: Option<&str>) -> Result<Vec<Version>> {
             text(&past.fields, PROJECT).map_or(past.seq > since, |named| named == project.as_str())
         };
         requests.iter().filter(is_here).for_each(|past| version.change(past));
-        version.is_deleted |= marks::is_hidden(app, version.record).await?;
-        // A rollback can give a gated alias to a deleted version, and its clients must get that.
-        version.is_deleted &= !version.aliases.iter().any(|alias| alias.is_gated);
+        let is_deletion = |past: &&Past| past.call.ends_with("/delete");
+        let asked = requests.iter().filter(is_here).filter(is_deletion).map(|past| past.seq).max();
+        let deleted = asked.max(marks::hidden_at(app, version.record).await?);
+        // A rollback can give a gated alias to a deleted version, and its clients must get that. An alias that it had before does not count.
+        let is_back = version.aliases.iter().any(|alias| alias.is_gated && alias.seq > deleted);
+        version.is_deleted = deleted.is_some() && !is_back;
     }
     for of_model in versions.chunk_by_mut(|one, next| one.name == next.name) {
         let Some(model) = of_model.first().map(|first| first.name.clone()) else { continue };
@@ -255,7 +260,9 @@ impl Alias {
         let title = foreign.and_then(|foreign| foreign.name).and_then(|title| app.records().text(title));
         let has_gate =
             |alias: &Name| gates::is_protected(app, &state.draft.project, &state.draft.name, alias);
-        let alias = Self { name: name.clone(), title, is_gated: has_gate(name) };
+        let entry = promotion.as_ref().and_then(|promotion| app.records().entry(&promotion.id()));
+        let seq = entry.map(|entry| entry.seq);
+        let alias = Self { name: name.clone(), title, is_gated: has_gate(name), seq };
         Ok((alias.is_gated || !has_gate(&name_like(alias.shown()))).then_some(alias))
     }
 
@@ -281,14 +288,14 @@ impl Alias {
 }
 
 impl Version {
-    /// Applies a later request.
+    /// Applies a later request, unless it is a deletion.
     fn change(&mut self, request: &Past) {
         self.changed_ms = request.time_ms;
         match request.call.as_str() {
             "model-versions/update" => {
                 self.description = text(&request.fields, "description").map(str::to_owned);
             }
-            "model-versions/delete" | "registered-models/delete" => self.is_deleted = true,
+            "model-versions/delete" | "registered-models/delete" => {}
             _ => request.change_tag(&mut self.tags),
         }
     }

@@ -76,6 +76,19 @@ impl RegularValues {
     }
 }
 
+/// For a number with a trend and many values, the share of the late windows' values that differ from their most frequent one. It is lost if
+/// all served values are equal, which the bins cannot show, since a trend can take all values into one of them. Zero for other columns.
+pub(super) fn variety_of_trend(bins: &Bins, windows: &[(i64, &Counts)], course: &Course) -> f64 {
+    let has_many = matches!(&bins.shape, Shape::Ranges { edges, .. } if edges.len() > MOST_CODES);
+    let late = || windows.iter().skip(windows.len() / 2);
+    let varied: u64 = late().map(|(_, counts)| Selection::Variety.rows(counts)).sum();
+    let values: u64 = late().map(|(_, counts)| counts.values()).sum();
+    match has_many && matches!(course, Course::Trend(_)) && 2 * varied > values {
+        true => varied as f64 / values as f64,
+        false => 0.0,
+    }
+}
+
 impl Selection {
     fn rows(self, counts: &Counts) -> u64 {
         match self {

@@ -21,6 +21,9 @@ use self::{
 };
 use crate::{Bins, Counts, Drift, Kind, Profile, Result, bins::Shape, limit, usual};
 
+/// Fewer values can all be equal by chance.
+const LEAST_STUCK: u64 = 30;
+
 /// The windows of a training set.
 #[derive(Debug)]
 pub struct Windows {
@@ -48,6 +51,8 @@ pub struct Reference {
     counts: Counts,
     course: Course,
     regular: RegularValues,
+    /// The share that is lost if the column has a trend, and is stuck at one value.
+    variety: f64,
     known: KnownTexts,
     usual_distance: f64,
     usual_missing: f64,
@@ -63,6 +68,8 @@ pub struct Tally {
     /// The numbers that are plausible in this window, if the column moves with time.
     plausible: Option<RangeInclusive<f64>>,
     implausible: u64,
+    /// The least and the greatest key, if the column moves with time.
+    extremes: Option<(i64, i64)>,
     /// The rare texts for which the reference can tell whether they are new, and those that are.
     sampled: u64,
     new: u64,
@@ -125,6 +132,7 @@ impl<'a> Learner<'a> {
             usual_variation: usual(variations.map(|(value, noise)| (value - noise).max(0.0)).collect())
                 .unwrap_or(0.0),
             regular: RegularValues::of(&bins, &whole, &filled, &course),
+            variety: lost::variety_of_trend(&bins, &filled, &course),
             known: rare.finish(),
             course,
             bins,
@@ -160,6 +168,7 @@ impl Reference {
             counts: rare::no_rows(&self.bins),
             plausible: self.course.plausible(&self.bins, window),
             implausible: 0,
+            extremes: None,
             sampled: 0,
             new: 0,
             unlisted: Majority::default(),
@@ -171,11 +180,14 @@ impl Reference {
     /// # Errors
     /// They cannot be read as values of this kind.
     pub fn count(&self, column: &ArrayRef, tally: &mut Tally) -> Result<()> {
-        let Tally { counts, plausible, implausible, sampled, new, unlisted, .. } = tally;
+        let Tally { counts, plausible, implausible, extremes, sampled, new, unlisted, .. } = tally;
         if let Some(plausible) = plausible {
             let kind = self.bins.kind;
             kind.keys(column, |key| {
-                *implausible += u64::from(key.is_some_and(|key| !plausible.contains(&kind.number(key))));
+                let Some(key) = key else { return };
+                *implausible += u64::from(!plausible.contains(&kind.number(key)));
+                let (least, greatest) = extremes.unwrap_or((key, key));
+                *extremes = Some((least.min(key), greatest.max(key)));
             })?;
         }
         rare::visit(&self.bins, column, |bin, text| {
@@ -230,7 +242,10 @@ impl Reference {
                 measures.push(noisy("outside", value, limit(usual, whole.values(), tally.sampled)));
             }
         }
-        measures.push(measure("lost", self.regular.lost_share(whole, served), 0.0));
+        let is_stuck = served.values() >= LEAST_STUCK
+            && tally.extremes.is_some_and(|(least, greatest)| least == greatest);
+        let stuck = if is_stuck { self.variety } else { 0.0 };
+        measures.push(measure("lost", self.regular.lost_share(whole, served).max(stuck), 0.0));
         measures
     }
 }

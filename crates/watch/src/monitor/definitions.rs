@@ -178,7 +178,10 @@ impl<'a> Definitions<'a> {
         };
         let data_type = feature.map(|feature| &feature.data_type);
         let ViewDefinition { name, entity, event_time, .. } = view;
-        format!("{name}.{column} {data_type:?} {entity} {event_time} {:?} {rows} {values}", view.known_when())
+        let placing = view.keys.iter().map(|key| &key.name).chain([event_time]).chain(&view.created_time);
+        let in_data: Vec<Option<&str>> = placing.map(|own| view.source_of(own)).collect();
+        let known = view.known_when();
+        format!("{name}.{column} {data_type:?} {entity} {event_time} {known:?} {in_data:?} {rows} {values}")
     }
 }
 
