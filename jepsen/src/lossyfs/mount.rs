@@ -78,7 +78,11 @@ impl Mounted {
     /// # Errors
     /// A program still uses it.
     pub fn unmount(mut self) -> io::Result<()> {
-        self.session.take().map_or(Ok(()), BackgroundSession::umount_and_join)
+        match self.session.take().map_or(Ok(()), BackgroundSession::umount_and_join) {
+            // A thread gets this if the disk is unmounted while it reads a request, such as the release of a killed program's file.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => Ok(()),
+            ended => ended,
+        }
     }
 }
 
