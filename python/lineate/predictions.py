@@ -14,6 +14,7 @@ never change; `crates/replica/src/foreign_keys/prediction_logs.rs` computes them
 from __future__ import annotations
 
 import contextlib
+import datetime
 import logging
 import random
 import threading
@@ -31,7 +32,7 @@ from ._push import Push
 from ._served import trained_services
 from ._values import plain
 from ._yaml import definitions_yaml
-from .definitions import Duration, Entity, Feature, View
+from .definitions import Duration, Entity, Feature, View, duration_us
 from .errors import (
     AlreadyExistsError,
     ConflictError,
@@ -52,6 +53,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger("lineate")
 _KEY = "prediction_id"
 _TIME = "as_of"
+_AT = "looked_up_at"
+"""Has the `at` of a lookup that is too long ago for `as_of`, from which the retention counts."""
 _FIXED = {"model": "string", "service": "string"}
 _OUTPUT = "output"
 _EXIT_PATIENCE_S = 10
@@ -166,6 +169,7 @@ class _Table:
         self.view = View(title, Entity("prediction", {_KEY: "string"}), _FIXED, event_time=_TIME)
         self._columns: dict[str, Mapping[str, tuple[str, str]]] = {}
         """The column of each feature, key and value of a request, and its type, by the version of the service."""
+        self._at_column: str | None = None
         # Now, so that the caller sees what is wrong.
         columns = self._add({_OUTPUT: self.output} if self.output else {}, retention)
         self._outputs = {self.output: columns[_OUTPUT]} if self.output else {}
@@ -315,7 +319,8 @@ class _Table:
     def _rows(self, logged: _Logged, columns: Mapping[str, tuple[str, str]]) -> pa.Table:
         """The columns of the view that a lookup has."""
         features, rows = logged.features, pa.array(logged.rows, pa.int64())
-        as_of = pa.array([features.at] * len(logged), _UTC_US)
+        would_expire = self._would_expire(features)
+        as_of = pa.array([features.as_of if would_expire else features.at] * len(logged), _UTC_US)
         found: dict[str, Any] = {
             _KEY: pa.array(logged.ids, pa.string()).take(rows),
             _TIME: as_of,
@@ -323,6 +328,9 @@ class _Table:
             "service": pa.array([logged.service] * len(logged), pa.string()),
             self._output_column(logged.outputs): logged.outputs.take(rows),
         }
+        if would_expire:
+            self._at_column = self._at_column or self._add({_AT: "timestamp"})[_AT]
+            found[self._at_column] = pa.array([features.at] * len(logged), _UTC_US)
         for table in (features._sent(), without_extensions(features.to_arrow())):
             sent = set(table.column_names)
             # A key comes before its other names.
@@ -330,6 +338,11 @@ class _Table:
                 if one in sent and column not in found:
                     found[column] = _types.read(table[one], data_type).take(rows)
         return pa.table(found)
+
+    def _would_expire(self, features: Features) -> bool:
+        """Whether a prediction would be too old for the log at once, if it had the time that was looked up."""
+        ttl = self.view.ttl
+        return ttl is not None and features.as_of - features.at >= datetime.timedelta(microseconds=duration_us(ttl))
 
     def _with_all_columns(self, rows: pa.Table) -> pa.Table:
         for missing in self.view.features.keys() - set(rows.column_names):

@@ -188,6 +188,14 @@ def test_a_lookup_of_the_past_is_logged_with_its_time(store):
     assert sorted(logged) == sorted(day(number) for number in (*CLEAN, *HARMED))
 
 
+def test_a_lookup_from_before_the_retention_is_kept_with_its_time(store):
+    log = store.log_predictions(store.register_model("brief"), retention="1d")
+    features = serve(store, log, "wide", [0], at=day(3), mode="event")
+    log.close()
+    kept = store.sql("SELECT as_of, looked_up_at FROM brief_predictions").to_arrow().to_pylist()
+    assert kept == [{"as_of": features.as_of, "looked_up_at": day(3)}]
+
+
 def test_a_failure_ends_only_with_a_window_within_all_limits(shared):
     view = lineate.View("turns", USER, {"a": "float64", "b": "float64"})
     shared.apply(lineate.Service("turns", [view]), quiet=True)
