@@ -153,17 +153,22 @@ impl BackgroundCluster {
         self.wait_until_ready(number)
     }
 
-    /// Sends a signal to a node, and waits until it has ended if the signal is SIGKILL or SIGTERM.
+    /// Sends a signal to a node, and waits until SIGKILL or SIGTERM has ended it, or SIGSTOP has paused it.
     ///
     /// # Errors
-    /// It does not run, or does not end within a minute.
+    /// It does not run, or still runs after a minute.
     pub fn signal(&self, number: usize, signal: Signal) -> Result<()> {
         let node = self.node(number);
         if node.alive().is_none() {
             return Err(Error::Refused(format!("node {number} does not run")));
         }
         node.signal(signal)?;
-        if [Signal::KILL, Signal::TERM].contains(&signal) && !node.wait_for_end(PATIENCE) {
+        let took_effect = match signal {
+            Signal::KILL | Signal::TERM => node.wait_for_end(PATIENCE),
+            Signal::STOP => node.wait_for_pause(PATIENCE),
+            _ => true,
+        };
+        if !took_effect {
             return Err(Error::Refused(format!("node {number} still runs after {PATIENCE:?}")));
         }
         Ok(())

@@ -87,8 +87,17 @@ impl Detached {
 
     /// Waits until the process has ended. Returns false if it has not after `most`.
     pub(crate) fn wait_for_end(&self, most: Duration) -> bool {
+        self.wait_while(most, |_| true)
+    }
+
+    /// Likewise until it is paused or has ended. A process only stops when it is next scheduled.
+    pub(crate) fn wait_for_pause(&self, most: Duration) -> bool {
+        self.wait_while(most, |alive| !alive.is_paused)
+    }
+
+    fn wait_while(&self, most: Duration, holds: impl Fn(Alive) -> bool) -> bool {
         let deadline = Instant::now() + most;
-        while self.alive().is_some() {
+        while self.alive().is_some_and(&holds) {
             if Instant::now() >= deadline {
                 return false;
             }
@@ -125,9 +134,8 @@ mod tests {
         program.start(Command::new("sleep").arg("600"), &log).expect("starts");
         let alive = Detached::new(pid_file.clone()).alive().expect("runs");
         program.signal(Signal::STOP).expect("runs");
-        while !program.alive().expect("is there").is_paused {
-            thread::sleep(PAUSE);
-        }
+        assert!(program.wait_for_pause(Duration::from_secs(30)));
+        assert!(program.alive().expect("is there").is_paused);
 
         // As if the id had belonged to an earlier process.
         fs::write(&pid_file, format!("{} {}\n", alive.id, alive.started - 1)).expect("writes");

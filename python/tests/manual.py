@@ -35,9 +35,10 @@ USER = re.escape(getpass.getuser())
 # What differs from run to run. The data of examples is from before 2026, so its times are compared.
 MASKS = [
     (re.escape(UNOPTIMISED), ""),
-    (r"\b20(?:2[6-9]|[3-9]\d)-?\d\d-?\d\d(?:[T ]\d\d[:-]?\d\d[\d:.-]*(?:Z|\+00:00| UTC)?)?", "TIME"),
     (r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", "HASH"),
     (r"(?<![.\d])\b(?:[0-9a-f]{8}|[0-9a-f]{12}|[0-9a-f]{16,})\b", "HASH"),
+    # After the hashes, since one can begin like a date.
+    (r"\b20(?:2[6-9]|[3-9]\d)-?\d\d-?\d\d(?:[T ]\d\d[:-]?\d\d[\d:.-]*(?:Z|\+00:00| UTC)?)?", "TIME"),
     (r"\b\d[\d.,]* (?:[mµun]?s|B|bytes|[kKMG]i?B)\b(?:/s)?|\b\d[\d.,]* ?[kM]? ?(?:rows)?/s\b", "AMOUNT"),
     (rf"\b(?:{USER}|{SHOWN_USER}|root)\b", "USER"),
     (r"([-─=])\1+", r"\1"),

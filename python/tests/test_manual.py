@@ -36,6 +36,8 @@ def test_examples_print_what_their_page_shows(reader, page, tmp_path):
     ("shown", "printed", "agrees"),
     [
         ("at 2027-01-02T03:04:05.6Z  0123456789ab in 3 ms", "at 2031-11-12T13:14:15Z 123456789012 in 1.2 s", True),
+        ("b3:ce9866cf2247aeec 0a1b2c3d", "b3:207583402ce0eb98 20758340", True),
+        ("in 20270102T030405Z", "in 20311112T131415Z", True),
         ("at 2024-01-02T00:00:00Z", "at 2024-01-03T00:00:00Z", False),
         ("amount 0.12345678", "amount 0.12345679", False),
         ("4 rows", "5 rows", False),
