@@ -33,8 +33,10 @@ impl Level {
     pub const WATCHES: Self = Self(6);
     /// The level with revisions of definitions, and with the corrections to writes that `docs/upgrading.md` lists.
     pub const REVISIONS: Self = Self(7);
+    /// The level with hashes of the rows that an erasure leaves, with revision 3, and with revoking the roles of one project.
+    pub const REMAINING_ROWS: Self = Self(8);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::REVISIONS;
+    pub const SUPPORTED: Self = Self::REMAINING_ROWS;
 }
 
 impl fmt::Display for Level {
