@@ -73,7 +73,7 @@ from .statistics import Statistics
 from .store import Store, connect, run
 from .store import open_store as open
 from .training_set import TrainingSet
-from .withdrawals import Withdrawal
+from .withdrawals import PossiblyAffected, Withdrawal
 
 __version__ = "0.8.0"
 
@@ -118,6 +118,7 @@ __all__ = [
     "Percentile",
     "PermissionDeniedError",
     "Plan",
+    "PossiblyAffected",
     "PredictionLog",
     "Refresh",
     "ResourceExhaustedError",

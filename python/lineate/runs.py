@@ -7,6 +7,7 @@ that are read are its inputs.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
 import platform
@@ -23,7 +24,7 @@ from . import _active_runs, _base_models, _queries, _wire
 from ._connection import Retry
 from ._local import local_path
 from ._upload import BytesSource, Source, Uploaded, file_source
-from .errors import InvalidError, LineateError, unexpected
+from .errors import InvalidError, LineateError, NotFoundError, unexpected
 
 if TYPE_CHECKING:
     from .aio import AsyncRows
@@ -128,18 +129,45 @@ class Run:
         parameters: Mapping[str, Any] | None = None,
     ) -> Model:
         """Registers the model that the run trained, with its files. The training sets that the run read are its
-        ancestors."""
-        read = [node.removeprefix("dataset:") for node, role in self._inputs.items() if role == "training"]
-        # Those of other projects are ancestors only through the run.
-        datasets = [one for one in read if one.rpartition("/")[0] in ("", self._message.project)]
-        return self._store.register_model(
-            name, files, datasets=datasets, metrics=metrics, parameters=parameters, run=self
-        )
+        ancestors, also if they were removed since."""
+        datasets = self._kept(self._training_sets())
+        while True:
+            try:
+                return self._store.register_model(
+                    name, files, datasets=datasets, metrics=metrics, parameters=parameters, run=self
+                )
+            except NotFoundError:
+                # One may have been removed during the upload.
+                kept = self._kept(datasets)
+                if kept == datasets:
+                    raise
+                datasets = kept
 
     def finish(self, state: str = "completed") -> None:
         """Ends the run: `completed`, `failed` or `aborted`."""
         self._record(state=state)
         self._has_ended = True
+
+    def _training_sets(self) -> list[str]:
+        """The versions that it has read, in order. Those of other projects are ancestors only through the run."""
+        own, found = f"{self._message.project}/", []
+        recorded = [one.node.removeprefix("dataset:") for one in self._message.inputs if one.role == "training"]
+        for node, role in self._inputs.items():
+            name = node.removeprefix("dataset:")
+            name = name if "/" in name else own + name
+            if role == "training" and node.startswith("dataset:") and name.startswith(own):
+                # Without a version, it means the one that was the newest then.
+                found += [name] if "@" in name else [one for one in recorded if one.startswith(f"{name}@")]
+        return list(dict.fromkeys(found))
+
+    def _kept(self, datasets: list[str]) -> list[str]:
+        """Those that were not removed. The others stay inputs of the run, and so ancestors of its models."""
+        kept = []
+        for dataset in datasets:
+            with contextlib.suppress(NotFoundError):
+                self._store._client.connection.read("Datasets.Show", _wire.ShowDatasetRequest(dataset=dataset))
+                kept.append(dataset)
+        return kept
 
     def _uses(self, node: str, role: str) -> None:
         """Records an input, unless it was named before, perhaps with another role."""

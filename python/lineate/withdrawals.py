@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from . import _wire
@@ -11,6 +11,18 @@ from ._connection import Retry
 from ._times import Time, from_us
 from .errors import ConflictError
 from .plan import is_confirmed
+
+
+@dataclass(frozen=True)
+class PossiblyAffected:
+    """A service, training set, model or load that the records neither tie to some rows nor clear."""
+
+    node: str
+    """Its title."""
+    reason: str
+    """Why it is not certain."""
+    models: list[str]
+    """For a training set: the models that were made with it."""
 
 
 @dataclass(frozen=True)
@@ -31,6 +43,10 @@ class Withdrawal:
     """The models that learned from them."""
     computed: dict[str, str]
     """The loads that were computed from them and stay, each with the command that withdraws it."""
+    possibly_affected: list[PossiblyAffected] = field(default_factory=list)
+    """The entries of these lists that are only possibly affected. The others are affected."""
+    incomplete: str | None = None
+    """Why the lists may lack something. `None` if they are complete."""
 
     @classmethod
     def of(cls, message: Any) -> Withdrawal:
@@ -43,6 +59,9 @@ class Withdrawal:
             list(message.datasets),
             [model.model for model in message.models],
             {load.load: load.command for load in message.computed},
+            [PossiblyAffected(one.node, one.reason, list(one.models)) for one in message.possibly_affected],
+            # A server before 0.8 only counts what it leaves out.
+            message.incomplete or ("some entries are left out" if message.left_out else None),
         )
 
     def __str__(self) -> str:
@@ -51,6 +70,8 @@ class Withdrawal:
             "training sets": self.datasets,
             "models": self.models,
             "computed loads, which stay": [f"{load} (`{command}`)" for load, command in self.computed.items()],
+            "only possibly affected": [one.node for one in self.possibly_affected],
+            "not complete": [self.incomplete] if self.incomplete else [],
         }
         if any("lineate refresh" in command for command in self.computed.values()):
             lists["to replace all refreshes among them"] = ["`store.refresh_outdated()`"]

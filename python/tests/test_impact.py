@@ -1,6 +1,7 @@
 """What `recall`, `withdraw`, `erase`, `trace`, `diff` and the console name, along each kind of dependency."""
 
 import html
+import json
 import re
 import threading
 import urllib.parse
@@ -10,6 +11,7 @@ from datetime import UTC, datetime
 import lineate
 import pyarrow as pa
 import pytest
+from lineate import _wire
 from program import Lineate, serving
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -72,7 +74,8 @@ class Project:
     def withdrawal(self, *words: str) -> tuple[set[str], set[str]]:
         """The models that are surely affected, and those that possibly are."""
         report = self.program.json("withdraw", *words, "--plan")
-        doubts = " ".join(one["message"] for one in report["notices"] if "only possibly" in one["message"])
+        doubts = {one["node"] for one in report["possibly_affected"]}
+        assert report["incomplete"] is None
         models = [one["model"] for one in report["models"]]
         return names(one for one in models if one not in doubts), names(one for one in models if one in doubts)
 
@@ -85,7 +88,30 @@ class Project:
         return sure, names(title for title in possible if title.startswith("model:")) - sure
 
     def erasure(self, entity: str) -> set[str]:
-        return names(self.program.json("erase", "--entity", entity, "--plan")["models"])
+        report = self.program.json("erase", "--entity", entity, "--plan")
+        assert report["incomplete"] is None
+        return names(report["models"])
+
+    def traced(self, node: str, *, down: bool) -> set[str]:
+        """The titles in a trace. Its pages together are the same trace, with each node and edge once."""
+        read = self.store._client.connection.read
+        request = _wire.TraceRequest(node=self.store._client.node(node), direction=2 if down else 1)
+        whole = read("Lineage.Trace", request)
+        request.limit = 3
+        pages = [read("Lineage.Trace", request)]
+        while not pages[-1].complete:
+            pages.append(read("Lineage.Trace", _wire.TraceRequest(cursor=pages[-1].cursor, limit=3)))
+        assert whole.complete and not whole.depth_limited
+        assert [one for page in pages for one in page.nodes] == list(whole.nodes)
+        assert [one for page in pages for one in page.edges] == list(whole.edges)
+        assert len({one.id for one in whole.nodes}) == len(whole.nodes)
+        assert len({one.SerializeToString() for one in whole.edges}) == len(whole.edges)
+        # A depth cuts off just the deeper nodes, and says so.
+        request.limit, request.depth = 0, 2
+        near = read("Lineage.Trace", request)
+        assert [one.id for one in near.nodes] == [one.id for one in whole.nodes if one.depth <= 2]
+        assert near.depth_limited or len(near.nodes) == len(whole.nodes)
+        return {one.title for one in whole.nodes}
 
     def mark(self, node: str) -> str:
         return self.program.json("show", node).get("withdrawal") or ""
@@ -165,7 +191,8 @@ def test_each_kind_of_dependency_is_followed(server):
 
     # Card 2 has no label. Its payment is in the sums of its shop, and in the values that compare cards.
     assert p.erasure("card=2") == {"before", "across", "shops", "keyed", "loaded", "queried", "named"}
-    [left] = p.program.json("erase", "--entity", "card=2", "--plan")["left"]
+    *views, left = p.program.json("erase", "--entity", "card=2", "--plan")["left"]
+    assert names(one.split()[1] for one in views) == {"share", "copied"}
     assert names(re.findall(r"kinds/\w+", left)) == {"across", "shops", "keyed", "loaded"}
     assert p.erasure("card=3") == set()
 
@@ -173,6 +200,235 @@ def test_each_kind_of_dependency_is_followed(server):
     sure = {"direct", "shops", "keyed", "tested"}
     assert p.recall(late) == (sure, made - sure | {"before", "named"})
     assert p.recall(p.load("other", paid(1, 25, 2))) == (set(), set())
+
+
+def of_kinds(titles, *kinds: str) -> set[str]:
+    return {title for title in titles if title.partition(":")[0] in kinds}
+
+
+@pytest.fixture(scope="module")
+def every_edge(server) -> tuple[Project, dict[str, str]]:
+    """A project with each kind of edge, and the loads of its files by view."""
+    rule = ", rules: [{name: small, check: amount < %d, else: hold}]"
+    views = [
+        PAY,
+        TOTAL,
+        BY_SHOP,
+        "{name: by_card, entity: card, events: pay, aggregates: [{name: spent, sum: amount, over: [30d]}]}",
+        "{name: cards, entity: card, event_time: ts, features: [{name: home, type: int64}]}",
+        PLAIN % ("ruled", rule % 100),
+        *(PLAIN % (name, "") for name in ("copied", "trial", "other")),
+    ]
+    services = {
+        "windows": "['by_card.*']",
+        "shops": "['by_shop.*']",
+        "keyed": "[cards.home, {view: by_shop, as: home, keys: {m: cards.home}}]",
+        "computed": "[pay.tip], on_demand: [{name: large, expression: pay__tip > 100}]",
+        "derived": "[total.most]",
+        "loaded": "[copied.amount]",
+        "released": "[ruled.amount]",
+        "filled": "[trial.amount]",
+        "apart": "[other.amount]",
+    }
+    p = Project(server, "edges", views, services)
+    loads = {
+        "cards": p.load("cards", {"id": 1, "ts": day(1), "home": 7}),
+        "other": p.load("other", paid(1, 1, 1)),
+        "pay": p.load("pay", event(1, 1, 10), event(2, 1, 20)),
+    }
+    p.load("ruled", paid(1, 2, 500), paid(2, 2, 1))
+    held = p.store.sql("SELECT record FROM system.loads WHERE project = 'edges' AND view = 'ruled_held'")
+    loads["ruled_held"] = held.to_arrow()["record"][0].as_py()
+    p.store.apply(f"project: edges\nviews: [{PLAIN % ('ruled', rule % 1000)}]", quiet=True, yes=True)
+    p.store.fill("ruled", from_view="ruled_held")
+    p.store.fill("trial", from_view="ruled")
+    p.store.refresh("total", at=day(10))
+    p.store.ingest("copied", p.store.sql("SELECT id, ts, amount FROM pay"))
+    for service in services:
+        p.train(service, **({"m": [7]} if service == "shops" else {}))
+    p.run("queried", p.store.sql("SELECT * FROM total"))
+    p.run("named", "view:total")
+    p.run("asked", "service:keyed")
+    p.run("tuned", "model:filled", role="base_model")
+    return p, loads
+
+
+READERS = {
+    "pay": {"windows", "shops", "keyed", "computed", "derived", "loaded", "queried", "named", "asked"},
+    "cards": {"keyed", "asked"},
+    "ruled_held": {"released", "filled", "tuned"},
+    "other": {"apart"},
+}
+
+
+@pytest.mark.parametrize("view", READERS)
+def test_all_commands_agree_on_what_rows_have_reached(every_edge, view):
+    p, loads = every_edge
+    load = p.program.json("show", loads[view])["title"]
+    down = p.traced(load, down=True)
+    assert names(of_kinds(down, "model")) == READERS[view]
+    assert names(of_kinds(p.traced(f"view:{view}", down=True), "model")) == READERS[view]
+    assert (
+        p.users(view, "home" if view == "cards" else "amount") | (p.users(view, "tip") if view == "pay" else set())
+        == READERS[view]
+    )
+
+    if view != "ruled_held":
+        plan = p.store.withdraw(load, plan=True)
+        listed = {*plan.services, *plan.datasets, *plan.models, *plan.computed}
+        assert listed == of_kinds(down, "service", "dataset", "model", "load") - {load}
+        assert plan.incomplete is None
+        doubts = {one.node: one.reason for one in plan.possibly_affected}
+        assert names(doubts) == READERS[view] & {"named", "asked"}
+        assert all("not the rows that it read" in reason for reason in doubts.values())
+
+    # Each edge leads both ways, and a comparison finds what only one trace has.
+    made = of_kinds(p.traced("view:other", down=True), "model", "service", "dataset")
+    made |= {title for other in loads.values() for title in of_kinds(p.traced(other, down=True), "model", "service")}
+    for title in sorted(made):
+        assert (load in p.traced(title, down=False)) == (title in down), title
+    for model in READERS[view] - {"apart"}:
+        assert load in p.store.diff(f"model:{model}", "model:apart").only_left, model
+
+
+def test_recall_and_erase_name_the_models_of_a_trace(every_edge):
+    p, _ = every_edge
+    assert p.erasure("card=1") == set().union(*READERS.values())
+    sure, possible = p.recall("view:pay")
+    assert sure | possible <= READERS["pay"]
+
+
+def test_a_column_is_traced_along_each_kind_of_edge(every_edge):
+    p, _ = every_edge
+
+    def sources(view: str, column: str) -> tuple[set[str], set[str]]:
+        found = p.program.json("trace", f"view:{view}", "--column", column)
+        assert found["incomplete"] is None
+        steps = {f"{one['source_view'].partition('@')[0]}.{one['source_column']}" for one in found["steps"]}
+        return steps, names(one["node"] for one in found["possible_sources"])
+
+    assert sources("by_shop", "took_30d") == ({"pay.amount", "pay.m", "pay.ts"}, set())
+    assert sources("total", "most") == ({"pay.amount", "pay.id"}, set())
+    assert sources("trial", "amount") == ({"ruled.amount", "ruled_held.amount"}, set())
+    assert sources("copied", "amount") == (set(), {"pay"})
+    assert sources("pay", "amount") == (set(), set())
+
+
+def test_a_cursor_of_level_7_goes_on_with_its_own_edges(every_edge):
+    p, loads = every_edge
+    read = p.store._client.connection.read
+    cursor = read("Lineage.Trace", _wire.TraceRequest(node=loads["other"], direction=2, limit=1)).cursor
+    assert cursor.endswith(b"\x09\xf5"), "the last field of the map"
+    pages = [
+        read("Lineage.Trace", _wire.TraceRequest(cursor=one)) for one in (cursor, bytes([cursor[0] - 1]) + cursor[1:-2])
+    ]
+    new, old = ({node.title for node in page.nodes} for page in pages)
+    assert old < new and new - old == {"view:edges/other@v1", "service:edges/apart@v1"}
+
+
+def test_a_comparison_has_the_rows_that_a_run_could_read(server):
+    p = Project(server, "compared", [PLAIN % ("pay", "")], {})
+    p.load("pay", paid(1, 1, 5))
+    p.run("first", "view:pay")
+    late = p.program.json("show", p.load("pay", paid(1, 2, 6)))["title"]
+    p.run("second", "view:pay")
+    found = p.store.diff("model:first", "model:second")
+    assert (of_kinds(found.only_left, "load"), of_kinds(found.only_right, "load")) == (set(), {late})
+
+
+HISTORY = "pay__history"
+SUMS = f"(SELECT id, sum(amount) AS x FROM {HISTORY} GROUP BY id)"
+KEEPING_APART = [
+    "SELECT id, amount AS x FROM pay",
+    "SELECT p.id, amount + tip AS x FROM pay p WHERE amount IN (10, 30, 50) ORDER BY amount",
+    f"SELECT id, count(*) AS x FROM {HISTORY} GROUP BY 1 HAVING sum(amount) > 0",
+    f"SELECT id, max(x) AS x FROM (SELECT id, m, sum(amount) AS x FROM {HISTORY} GROUP BY m, id) GROUP BY id",
+    "WITH renamed AS (SELECT id AS k, amount FROM pay) SELECT k AS id, amount AS x FROM renamed",
+    f"SELECT DISTINCT id, sum(amount) OVER (PARTITION BY id) AS x FROM {HISTORY}",
+    f"SELECT id, amount AS x FROM {HISTORY} QUALIFY row_number() OVER (PARTITION BY id ORDER BY ts) = 1",
+    f"SELECT DISTINCT ON (id) id, amount AS x FROM {HISTORY} ORDER BY id, ts",
+    f"SELECT p.id, x - amount AS x FROM pay p JOIN {SUMS} s ON s.id = p.id AND x > 0",
+    f"SELECT id, x FROM pay LEFT JOIN {SUMS} s USING (id)",
+    "SELECT id, sum(x) AS x FROM (SELECT id, amount AS x FROM pay UNION ALL SELECT id, tip FROM pay) GROUP BY id",
+    "SELECT id, sum(x) AS x FROM (SELECT id, unnest([amount, tip]) AS x FROM pay) GROUP BY id",
+    "SELECT id, length('join over limit') AS x FROM pay",
+]
+ACROSS_KEYS = [
+    "SELECT id + 1 AS id, amount AS x FROM pay",
+    "SELECT tip AS id, amount AS x FROM pay",
+    "SELECT tip id, id AS x FROM pay",
+    "SELECT id, x FROM (SELECT tip, id FROM pay) AS swapped(id, x)",
+    "SELECT * REPLACE (tip AS id) FROM (SELECT id, tip, amount AS x FROM pay)",
+    "SELECT CASE WHEN id = 2 THEN 9 ELSE id END AS id, amount AS x FROM pay",
+    f"SELECT min(id) AS id, sum(amount) AS x FROM {HISTORY}",
+    f"SELECT max(id) AS id, sum(amount) AS x FROM {HISTORY} GROUP BY m",
+    f"SELECT id % 2 AS id, sum(amount) AS x FROM {HISTORY} GROUP BY id % 2",
+    "SELECT coalesce(id, 0) AS id, sum(amount) AS x FROM pay GROUP BY ROLLUP (id)",
+    "SELECT id, sum(amount) OVER () AS x FROM pay",
+    "SELECT id, sum(amount) OVER (PARTITION BY m) + sum(tip) OVER (PARTITION BY id) AS x FROM pay",
+    "SELECT id, lag(amount) OVER (ORDER BY id) AS x FROM pay",
+    "SELECT id, amount AS x FROM pay QUALIFY rank() OVER (ORDER BY amount) <= 2",
+    "SELECT id, amount AS x FROM pay ORDER BY amount LIMIT 2",
+    "SELECT DISTINCT ON (m) id, amount AS x FROM pay ORDER BY m, tip DESC",
+    "SELECT id, (SELECT sum(amount) FROM pay) AS x FROM pay",
+    "SELECT id, amount AS x FROM pay WHERE id IN (SELECT tip FROM pay)",
+    "SELECT id, amount AS x FROM pay p WHERE EXISTS (SELECT 1 FROM pay o WHERE o.id = p.id + 1)",
+    "SELECT id, sum(amount) AS x FROM pay GROUP BY id HAVING sum(amount) * 3 >= (SELECT sum(amount) FROM pay)",
+    "SELECT a.id, sum(b.amount) AS x FROM pay a, pay b GROUP BY a.id",
+    "SELECT a.id, sum(b.amount) AS x FROM pay a JOIN pay b USING (m) GROUP BY a.id",
+    "SELECT a.id, sum(b.amount) AS x FROM pay a JOIN pay b ON a.id = b.id OR a.m = b.m GROUP BY a.id",
+    "SELECT a.id, sum(b.amount) AS x FROM pay a JOIN pay b ON a.id = a.id GROUP BY a.id",
+    "SELECT a.id, b.amount AS x FROM pay a LEFT JOIN pay b ON a.id = b.tip",
+    "SELECT id, sum(x) AS x FROM (SELECT id, amount AS x FROM pay UNION ALL SELECT tip, amount FROM pay) GROUP BY id",
+    "SELECT id, 1 AS x FROM (SELECT id FROM pay EXCEPT SELECT tip FROM pay)",
+]
+
+
+def test_an_erasure_ends_at_a_derived_view_only_if_no_other_key_changes(server):
+    queries = {f"q{number}": sql for number, sql in enumerate(KEEPING_APART + ACROSS_KEYS)}
+    views = [f"{{name: {name}, entity: card, sql: {json.dumps(sql)}}}" for name, sql in queries.items()]
+    p = Project(server, "plans", [PAY, *views], {name: f"[{name}.x]" for name in queries})
+    rows = [(1, 1, 5, 2), (1, 2, 10, 1), (2, 2, 20, 4), (3, 2, 30, 2), (4, 2, 50, 3)]
+    p.load("pay", *(paid(card, on, amount, m=7, tip=tip) for card, on, amount, tip in rows))
+
+    def of_others() -> dict[str, list]:
+        found = {
+            name: p.store.sql(f"SELECT id, x FROM ({sql}) WHERE id <> 2 ORDER BY id") for name, sql in queries.items()
+        }
+        return {name: result.to_arrow().to_pylist() for name, result in found.items()}
+
+    # No label has the erased key, so a model is only named if the walk goes through its view.
+    for name in queries:
+        p.store.refresh(name, at=day(10))
+        p.train(name, id=[1])
+    before, named = of_others(), p.erasure("card=2")
+    erased = p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")
+    changed = {queries[name] for name, now in of_others().items() if now != before[name]}
+    assert changed == set(ACROSS_KEYS)
+    assert {queries[name] for name in named} == changed
+    assert names(erased["models"]) == named
+    assert names(one.split()[1] for one in erased["left"] if one.startswith("view ")) == named
+
+
+def test_a_run_registers_a_model_after_its_training_set_was_removed(server):
+    p = Project(server, "lost", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
+    load = p.load("pay", paid(1, 1, 5))
+    labels = pa.table({"id": [1], "at": [day(20)]})
+    for name in ("gone", "named", "kept"):
+        p.store.training_set(labels, "s", time="at", name=name)
+    with p.store.run("train", code="1") as run:
+        p.store.dataset("gone").to_arrow()
+        p.store.dataset("kept").to_arrow()
+        run.inputs("dataset:named", role="training")
+        for name in ("gone", "named"):
+            p.program.json("remove", f"dataset:{name}@v1", "--yes")
+        p.program.write("labels.csv", "id,event_timestamp\n1,2024-01-21T00:00:00Z\n")
+        p.program.json("dataset", "create", "named", "--spine", "labels.csv", "--service", "s")
+        model = run.model("late", metrics={"auc": 0.5})
+    assert sorted(one.rpartition("/")[2] for one in model.datasets) == ["gone@v1", "kept@v1", "named@v1"]
+    read = {f"dataset:lost/{name}@v1" for name in ("gone", "named", "kept")}
+    assert of_kinds(p.traced(model.node, down=False), "dataset") == read
+    assert p.withdrawal(load) == ({"late"}, set())
 
 
 def test_an_erasure_names_a_set_that_loses_labels_and_keeps_sums(server):
@@ -312,12 +568,14 @@ def test_other_projects_are_not_named_and_not_cleared_also_after_a_restart(tmp_p
         ann = ours.program_of(server, token)
         for words in (("withdraw", load, "--plan"), ("recall", late), ("erase", "--entity", "card=1", "--plan")):
             assert "secret/s@v1" in ours.program.run(*words).stdout
+            assert ours.program.json(*words)["incomplete"] is None and "cannot read" in ann.json(*words)["incomplete"]
             said = ann.run(*words).stdout
             assert "cannot read" in said and not re.search("secret|no training set", said), said
         with ours.store.run("across", code="1") as run:
             secret.store.dataset("s").to_arrow()
             assert "dataset:secret/s@v1" in {node.title for node in ours.store.trace(run.model("across").node).nodes}
         limited = lineate.connect(server.address, project="ours", token=token)
+        assert "cannot read" in limited.withdraw(load, plan=True).incomplete
         with limited.run("across", code="1"), pytest.warns(lineate.DataWarning, match="not recorded"):
             secret.store.dataset("s").to_arrow()
         assert "secret/s@v1" in ours.used_by("pay", "amount")

@@ -186,10 +186,18 @@ impl Client {
     /// # Errors
     /// The node does not exist, or the server is unavailable.
     pub async fn describe(&self, node: &str) -> Result<Definition> {
+        self.describe_column(node, "").await
+    }
+
+    /// Describes a view, and what one of its keys or features depends on. A server before 0.8 leaves out `column_trace`.
+    ///
+    /// # Errors
+    /// The view or the column does not exist, or the server is unavailable.
+    pub async fn describe_column(&self, node: &str, column: &str) -> Result<Definition> {
         self.retry()
             .read(|attempt| {
                 let mut catalog = service!(attempt, catalog_client::CatalogClient);
-                let request = DescribeRequest { node: self.node(node) };
+                let request = DescribeRequest { node: self.node(node), trace_column: column.to_owned() };
                 async move { catalog.describe(request).await }
             })
             .await

@@ -60,6 +60,7 @@ pub struct Derivation {
     revision: Revision,
     found: Mutex<FoundInputs>,
     warnings: Mutex<BTreeSet<String>>,
+    passed_keys: Mutex<Vec<Option<String>>>,
 }
 
 /// What the query engine has found out about the query of a derived view.
@@ -202,7 +203,14 @@ pub const WRONG_VALUES: &str = "the values can be wrong";
 
 impl Derivation {
     pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
-        Arc::new(Self { views, at, revision, found: Mutex::default(), warnings: Mutex::default() })
+        Arc::new(Self {
+            views,
+            at,
+            revision,
+            found: Mutex::default(),
+            warnings: Mutex::default(),
+            passed_keys: Mutex::default(),
+        })
     }
 
     /// The rules by which the query is read.
@@ -221,6 +229,13 @@ impl Derivation {
     #[doc(hidden)]
     pub fn warn(&self, warnings: BTreeSet<String>) {
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+    }
+
+    /// For each column of the result, the key column of the inputs that it passes on unchanged. Empty unless each row depends only on input
+    /// rows with one key. Only [`SqlEngine::plan`] finds that. Internal.
+    #[doc(hidden)]
+    pub fn passed_keys(&self) -> MutexGuard<'_, Vec<Option<String>>> {
+        self.passed_keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is known about the query so far.

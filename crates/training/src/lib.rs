@@ -47,6 +47,8 @@ pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
     finish_row_erasures, plan_erasure,
 };
+#[doc(hidden)]
+pub use row_erasure::{erase_entities_with_sql, plan_erasure_with_sql};
 pub use rows::DatasetRows;
 pub use stored_file::DatasetFile;
 pub use verify::{ColumnCheck, FileCheck, VerifyReport, verify};

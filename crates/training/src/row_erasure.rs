@@ -17,13 +17,14 @@ use lineate_node::{
     api::{CountedRows, EntityKeys, OnProgress, Progress, RowsOfView},
     impact::{self, Origin},
     spawn_low_priority,
+    sql::SqlEngine,
 };
 use lineate_state::{
     command::{FileDraft, SpineDraft},
     level::Level,
     meta::DatasetState,
 };
-use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName};
+use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName, ViewId};
 
 use crate::{
     Error, Result,
@@ -49,6 +50,9 @@ pub struct ErasureReport {
     /// project, unless it names none.
     #[doc(hidden)]
     pub copies: Vec<(Option<Name>, String)>,
+    /// Why models and copies may be missing, if they may.
+    #[doc(hidden)]
+    pub incomplete: Option<String>,
 }
 
 /// The rows of some entity keys: either those that exist, or those that were erased.
@@ -86,6 +90,17 @@ pub async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> 
 /// # Errors
 /// A segment or the labels of a training set are damaged.
 pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<ErasureReport> {
+    plan_erasure_with_sql(node, None, keys, progress).await
+}
+
+/// Like [`plan_erasure`]. With a query engine, it leaves out what is behind a derived view that keeps the keys apart. Internal.
+#[doc(hidden)]
+pub async fn plan_erasure_with_sql(
+    node: &Node,
+    engine: Option<Arc<dyn SqlEngine>>,
+    keys: EntityKeys,
+    progress: OnProgress,
+) -> Result<ErasureReport> {
     let counter = node.clone();
     let counting = |cancellation: Cancellation| async move {
         progress(Progress { phase: "counting rows", done: 0, total: None, unit: "", rows: 0 });
@@ -105,8 +120,11 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
         let FoundQueries { texts, damaged } =
             queries(&counter, wanted, losing, &progress, &cancellation).await?;
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
-        let report = ErasureReport { rows: found, queries, unsearched, copies: Vec::new() };
-        Ok::<_, Error>(tokio::task::spawn_blocking(move || with_impact(&counter, &keys, report)).await?)
+        let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
+        let apart = keeping_apart(&counter, engine, &keys).await;
+        Ok::<_, Error>(
+            tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await?,
+        )
     };
     node.tasks().work(counting).await
 }
@@ -137,6 +155,19 @@ pub async fn erase_entities(
     order: String,
     progress: OnProgress,
 ) -> Result<ErasureReport> {
+    erase_entities_with_sql(node, None, requester, keys, order, progress).await
+}
+
+/// Like [`erase_entities`], with the report of [`plan_erasure_with_sql`]. Internal.
+#[doc(hidden)]
+pub async fn erase_entities_with_sql(
+    node: &Node,
+    engine: Option<Arc<dyn SqlEngine>>,
+    requester: impl Into<Requester>,
+    keys: EntityKeys,
+    order: String,
+    progress: OnProgress,
+) -> Result<ErasureReport> {
     let (eraser, requester) = (node.clone(), requester.into());
     let erasing = |cancellation: Cancellation| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
@@ -148,15 +179,29 @@ pub async fn erase_entities(
             true => complete(&eraser, erasure, Some(&keys), &progress, &cancellation).await?,
             false => BTreeSet::new(),
         };
+        let apart = keeping_apart(&eraser, engine, &keys).await;
         let reporting = tokio::task::spawn_blocking(move || {
             let lost = eraser.erasures().row_eraser().lost_segments(erasure);
             let report = ErasureReport {
                 rows: RowsOfKeys { lost, ..erased_by(&eraser, erasure)? },
                 queries: titles(&eraser, with_erased_queries(&eraser, erasure)?),
                 unsearched: titles(&eraser, damaged),
-                copies: Vec::new(),
+                ..ErasureReport::default()
             };
-            Ok::<_, Error>(with_impact(&eraser, &keys, report))
+            let mut report = with_impact(&eraser, &keys, &apart, report);
+            // A repeated erasure finds no rows, but what was computed from them is still there.
+            let mut rows = report.rows.clone();
+            for earlier in eraser.erasures().row_eraser().earlier_of_keys(erasure) {
+                let RowsOfKeys { views, datasets, .. } = erased_by(&eraser, earlier)?;
+                rows.views.extend(views);
+                rows.datasets.extend(datasets);
+            }
+            if rows != report.rows {
+                let all = with_impact(&eraser, &keys, &apart, ErasureReport { rows, ..Default::default() });
+                (report.copies, report.incomplete) = (all.copies, all.incomplete);
+            }
+            report.copies.extend(eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?);
+            Ok::<_, Error>(report)
         });
         reporting.await?
     };
@@ -369,8 +414,25 @@ fn title(dataset: &DatasetState) -> String {
     format!("{}/{}@v{}", dataset.draft.project, dataset.draft.name, dataset.version)
 }
 
+/// The derived views that keep some keys apart. Without a query engine, none is known to.
+async fn keeping_apart(
+    node: &Node,
+    engine: Option<Arc<dyn SqlEngine>>,
+    keys: &EntityKeys,
+) -> BTreeSet<ViewId> {
+    match engine {
+        Some(engine) => impact::views_keeping_keys_apart(node, &engine, keys).await,
+        None => BTreeSet::new(),
+    }
+}
+
 /// Adds the models and the copies that depend on the rows of a report. Blocks.
-fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> ErasureReport {
+fn with_impact(
+    node: &Node,
+    keys: &EntityKeys,
+    apart: &BTreeSet<ViewId>,
+    mut report: ErasureReport,
+) -> ErasureReport {
     let catalog = node.catalog();
     let has_rows = |title: String| report.rows.views.iter().any(|found| found.view == title);
     let views = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
@@ -379,30 +441,30 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
     let titles: BTreeSet<&String> = report.rows.datasets.iter().map(|found| &found.dataset).collect();
     let losing: Vec<Hash> =
         stored.iter().filter(|set| titles.contains(&title(set))).map(|set| set.record).collect();
-    let impact =
-        impact::downstream(node.meta(), Origin::Erased { keys, histories: &histories, datasets: &losing });
+    let impact = impact::downstream(
+        node.meta(),
+        Origin::Erased { keys, histories: &histories, datasets: &losing, apart },
+    );
     report.rows.models = impact.of_kind(record::Kind::Model).iter().map(|model| model.node.title()).collect();
     report.rows.models.sort();
 
     // Withdrawn loads count, because their rows stay on disk.
-    let loads: BTreeSet<Hash> = impact.of_kind(record::Kind::Load).iter().map(|load| load.node.id).collect();
     let loaded: BTreeSet<HistoryId> = node
         .meta()
         .read()
         .loads()
-        .filter(|(_, load)| loads.contains(&load.record))
+        .filter(|(_, load)| impact.is_computed_load(&load.record))
         .map(|(_, load)| load.history)
         .collect();
-    let copies = catalog.views().filter(|view| {
-        let was_searched = histories.contains(&view.history)
-            || keys.contains_key(&(view.project.clone(), view.entity.clone()));
-        loaded.contains(&view.history) && !was_searched
-    });
+    let copies = catalog.views().filter(|view| loaded.contains(&view.history));
     let newest: BTreeMap<_, _> = copies.map(|view| (view.history, view)).collect();
     report.copies.extend(newest.values().map(|view| {
         let (project, entity) = (&view.project, &view.entity);
         let advice = match view.derived().is_some() || view.keys.is_empty() {
             true => "if they identify a person, remove the view".to_owned(),
+            false if keys.contains_key(&(project.clone(), entity.clone())) => {
+                "if a query or run has given them other keys, erase these, too".to_owned()
+            }
             false => format!("if they are copies, erase their keys of entity {project}/{entity}, too"),
         };
         let message =
@@ -425,6 +487,7 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
     for set in stored.iter().filter(|set| impact.may_affect(&set.record) && keeps_values(set)) {
         keeping.entry(&set.draft.project).or_default().push(title(set));
     }
+    let is_long = keeping.values().any(|sets| sets.len() > NAMED_DATASETS);
     report.copies.extend(keeping.into_iter().map(|(project, mut sets)| {
         let others = sets.split_off(sets.len().min(NAMED_DATASETS)).len();
         sets.extend((others > 0).then(|| format!("and {others} more")));
@@ -441,6 +504,9 @@ fn with_impact(node: &Node, keys: &EntityKeys, mut report: ErasureReport) -> Era
     let doubt =
         impact.incomplete().map(|doubt| format!("there may be more models and copies, because {doubt}"));
     report.copies.extend(doubt.map(|message| (None, message)));
+    report.incomplete = impact.incomplete().map(|doubt| doubt.to_string()).or_else(|| {
+        is_long.then(|| format!("only the first {NAMED_DATASETS} training sets that keep values are named"))
+    });
     report
 }
 

@@ -1,17 +1,15 @@
 //! Compares the ancestries of two nodes.
 //!
-//! Equal ids mean equal ancestries, so shared nodes need no further comparison. Nodes are visited from the newest to
-//! the oldest. This determines on which sides a node is before its inputs are visited. The search ends when only
-//! shared nodes are left.
+//! Each ancestry is a walk up, so a comparison has the edges of a trace. The result is what only one of the walks has found.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, BinaryHeap},
+    collections::{BTreeMap, BTreeSet},
 };
 
 use lineate_types::{Hash, Name, NodeRef, limits};
 
-use super::{Direction, EdgePosition, Graph, Node, Slot};
+use super::{Graph, Node, Slot, WalkOptions, Walker};
 use crate::{Error, Result, record::Kind};
 
 /// The difference between two ancestries. Agents are ignored.
@@ -48,56 +46,17 @@ const MET: Sides = 4;
 pub struct Differ {
     a: Node,
     b: Node,
-    marks: SideMarks,
-    /// The node being expanded: the position of its next edge, and its sides.
-    open: Option<(EdgePosition, Sides)>,
-    /// Whether all nodes are marked. Then the nodes of the result are collected.
-    is_marked: bool,
+    /// The walks from the two nodes, until they end.
+    walkers: [Option<Walker>; 2],
+    sides: BTreeMap<Slot, Sides>,
+    /// The edges of both walks, from the later to the earlier node, until [`MET`] is set for them.
+    edges: Vec<(Slot, Slot)>,
     /// The nodes collected so far, newest first.
     read: Vec<(Sides, Node)>,
 }
 
-/// Marks nodes with their sides, from the newest to the oldest. Edges only point to older nodes, so a node is never
-/// marked again after it was taken.
-#[derive(Debug, Clone, Default)]
-struct SideMarks {
-    sides: BTreeMap<Slot, Sides>,
-    /// Marked nodes that were not taken yet.
-    queue: BinaryHeap<Slot>,
-    /// How many nodes in the queue are on one side only.
-    one_sided: usize,
-}
-
-impl SideMarks {
-    /// Marks an input of a node that is on these sides.
-    fn mark(&mut self, slot: Slot, sides: Sides) {
-        let known = self.sides.entry(slot).or_default();
-        let before = *known & BOTH;
-        *known |= sides;
-        let after = *known & BOTH;
-        if before == 0 {
-            self.queue.push(slot);
-        }
-        match (before, after) {
-            (0, A | B) => self.one_sided += 1,
-            (A | B, BOTH) => self.one_sided -= 1,
-            _ => {}
-        }
-    }
-
-    /// Takes the newest node, or returns `None` if only shared nodes are left.
-    fn take(&mut self) -> Option<(Slot, Sides)> {
-        if self.one_sided == 0 {
-            return None;
-        }
-        let slot = self.queue.pop()?;
-        let sides = self.sides.get(&slot).copied().unwrap_or_default() & BOTH;
-        if sides != BOTH {
-            self.one_sided -= 1;
-        }
-        Some((slot, sides))
-    }
-}
+/// Advances the walk of the first (0) or the second node like [`Walker::advance`].
+type Advance<'a> = dyn FnMut(usize, &mut Walker, usize) -> bool + 'a;
 
 impl Graph {
     /// Compares the ancestries of two nodes, including the nodes themselves.
@@ -122,13 +81,14 @@ impl Differ {
             found.ok_or_else(|| Error::UnknownNode { node: NodeRef::Id(id), hint: String::new() })
         };
         let ((slot_a, a), (slot_b, b)) = (find(a)?, find(b)?);
-        let mut marks = SideMarks::default();
-        marks.mark(slot_a, A);
-        marks.mark(slot_b, B);
-        if slot_a == slot_b {
-            marks.mark(slot_a, MET);
-        }
-        Ok(Self { a, b, marks, open: None, is_marked: false, read: Vec::new() })
+        let walk = |id: Hash| {
+            let walker = Walker::begin(graph, id, &WalkOptions::default())?;
+            // Two views or services are compared by their definitions.
+            Ok::<_, Error>(Some(walker.along_all_dependencies().without_rows_of_start()))
+        };
+        let walkers = [walk(a.id)?, walk(b.id)?];
+        let sides = (slot_a == slot_b).then_some((slot_a, MET)).into_iter().collect();
+        Ok(Self { a, b, walkers, sides, edges: Vec::new(), read: Vec::new() })
     }
 
     /// Visits up to `most` edges and nodes. Returns true once the comparison is complete. `graph` must be the graph
@@ -137,11 +97,41 @@ impl Differ {
     /// # Errors
     /// [`Error::TooLarge`] if there are more than [`limits::DIFF_NODES`] nodes.
     pub fn advance(&mut self, graph: &Graph, most: usize) -> Result<bool> {
+        self.advance_with(graph, most, &mut |_, walker, most| walker.advance(graph, most))
+    }
+
+    /// Like [`Self::advance`], for a caller that guides the walks. Internal.
+    #[doc(hidden)]
+    pub fn advance_with(&mut self, graph: &Graph, most: usize, advance: &mut Advance<'_>) -> Result<bool> {
+        for (place, (walking, side)) in self.walkers.iter_mut().zip([A, B]).enumerate() {
+            let Some(walker) = walking else { continue };
+            advance(place, walker, most);
+            let page = walker.page();
+            for slot in page.nodes.iter().filter_map(|found| graph.slot(&found.node.id)) {
+                *self.sides.entry(slot).or_default() |= side;
+            }
+            let ends = page.edges.iter().map(|edge| edge.later_and_earlier());
+            self.edges
+                .extend(ends.filter_map(|(later, earlier)| graph.slot(&later).zip(graph.slot(&earlier))));
+            if page.is_complete() {
+                *walking = None;
+            }
+            return Ok(false);
+        }
         for _ in 0..most {
-            if !self.is_marked {
-                self.follow_edge(graph)?;
-            } else if !self.read_newest(graph) {
-                return Ok(true);
+            if let Some((later, earlier)) = self.edges.pop() {
+                if self.sides.get(&later).is_some_and(|sides| sides & BOTH != BOTH) {
+                    *self.sides.entry(earlier).or_default() |= MET;
+                }
+                continue;
+            }
+            let Some((slot, sides)) = self.sides.pop_last() else { return Ok(true) };
+            if sides & BOTH != BOTH || sides & MET != 0 {
+                self.read.push((sides & BOTH, graph.node_at(slot)));
+            }
+            let (actual, limit) = (self.read.len(), limits::DIFF_NODES);
+            if actual > limit {
+                return Err(Error::TooLarge { what: "difference", unit: "nodes", actual, limit });
             }
         }
         Ok(false)
@@ -149,39 +139,7 @@ impl Differ {
 
     /// The number of nodes that were found so far. `None` once all were found.
     pub fn found(&self) -> Option<usize> {
-        (!self.is_marked).then_some(self.marks.sides.len())
-    }
-
-    /// Takes the newest remaining node, and collects it if it is on one side only or is where the sides meet. Returns
-    /// false if there is none.
-    fn read_newest(&mut self, graph: &Graph) -> bool {
-        let Some((slot, sides)) = self.marks.sides.pop_last() else { return false };
-        if sides & BOTH != BOTH || sides & MET != 0 {
-            self.read.push((sides & BOTH, graph.node_at(slot)));
-        }
-        true
-    }
-
-    /// Follows one edge, or takes the next node.
-    fn follow_edge(&mut self, graph: &Graph) -> Result<()> {
-        let Some((position, sides)) = self.open.take() else {
-            match self.marks.take() {
-                Some((slot, sides)) => self.open = Some((graph.first_edge(slot, Direction::Up), sides)),
-                None => self.is_marked = true,
-            }
-            return Ok(());
-        };
-        // A node only refers to older ones, so these edges are the same at every later size.
-        let Some((role, ancestor, after)) = graph.edge_at(position, graph.size()) else { return Ok(()) };
-        self.open = Some((after, sides));
-        if role.is_ancestry() {
-            self.marks.mark(ancestor, if sides == BOTH { sides } else { sides | MET });
-        }
-        let (actual, limit) = (self.marks.sides.len(), limits::DIFF_NODES);
-        if actual > limit {
-            return Err(Error::TooLarge { what: "difference", unit: "nodes", actual, limit });
-        }
-        Ok(())
+        self.walkers.iter().any(Option::is_some).then_some(self.sides.len())
     }
 
     /// Returns the difference. Call this after [`Differ::advance`] has returned true.

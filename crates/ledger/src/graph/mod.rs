@@ -30,6 +30,8 @@ pub use learned::LinkEdge;
 #[doc(hidden)]
 pub use learned::Relation;
 pub use node::{Node, counted, grouped};
+#[doc(hidden)]
+pub use walk::Extent;
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};
 
 use std::{collections::BTreeMap, ops::Range};

@@ -4,8 +4,10 @@
 //! fit on a page, the page has a cursor, which contains the prefix and the position. So all pages together are one
 //! consistent result, even if records are added in between. A page that resumes from a cursor repeats the steps of all
 //! earlier pages. A [`Walker`] that is kept between pages does not.
+//!
+//! The graph only has the edges that records state. A guide adds all others, and says where only a part of a view or service is reached.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use lineate_types::{Hash, NodeRef, TimestampUs, limits};
 use minicbor::{Decode, Encode};
@@ -126,6 +128,12 @@ pub struct WalkEdge {
 }
 
 impl WalkEdge {
+    /// Whether no record states it. Internal.
+    #[doc(hidden)]
+    pub fn is_unrecorded(&self) -> bool {
+        self.link.is_some_and(|link| link.record == self.from)
+    }
+
     /// Returns the two ends. The first one was derived from the second one.
     pub fn later_and_earlier(&self) -> (Hash, Hash) {
         // A run reports its outputs in a later record, but they were derived from the run.
@@ -157,6 +165,9 @@ pub struct Cursor {
     at: Option<TimestampUs>,
     #[n(8)]
     committed: bool,
+    /// Absent if the walk has only the edges of level 7, whose steps are counted differently.
+    #[n(9)]
+    all_dependencies: Option<bool>,
 }
 
 impl CanonicalForm for Cursor {
@@ -221,12 +232,20 @@ pub struct Walker {
     limit: usize,
     step: u64,
     starts: VecDeque<Slot>,
-    /// All nodes found so far, in order, with their depths. This is also the queue of the breadth-first search.
-    found: Vec<(Slot, u32)>,
+    start_extent: Extent,
+    /// All nodes found so far, in order, with their depths. This is also the queue of the breadth-first search. A node occurs again if more
+    /// of it is reached.
+    found: Vec<(Slot, u32, Extent)>,
     visited: Visited,
+    /// The nodes with [`Extent::Whole`].
+    whole: Visited,
+    /// The edges that were followed from the others, so that none is shown twice.
+    shown: BTreeSet<WalkEdge>,
     /// The index in `found` of the node being expanded, and the position of its next edge.
     next: usize,
     next_edge: Option<EdgePosition>,
+    /// What the guide says about it, once that is needed.
+    guided: Option<BTreeMap<Slot, Extent>>,
     /// Its inferred edges that are left, once the others were followed.
     inferred: Option<VecDeque<Found>>,
     nodes: Vec<WalkNode>,
@@ -235,8 +254,18 @@ pub struct Walker {
     is_over: bool,
 }
 
-/// Returns the neighbours of a record that the graph has no edges for.
-type Infer<'a> = dyn FnMut(Hash, Kind, Direction) -> Vec<Hash> + 'a;
+/// How much of a record a walk has reached. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    /// A view or service is only reached for some of its rows, so its other rows and their readers are not.
+    Part,
+    /// All of it.
+    Whole,
+}
+
+/// Returns the neighbours of a record along which data flows, and how much of each is reached. It must say the same for all pages.
+type Guide<'a> = dyn FnMut(Hash, Extent, Direction) -> Vec<(Hash, Extent)> + 'a;
 
 /// The result of one step.
 enum Step {
@@ -257,8 +286,18 @@ impl Walker {
             At::Time(time) => Some(time),
             At::Newest | At::Size(_) => None,
         };
-        let cursor =
-            Cursor { version: Version, start, direction, depth, size, agents, steps: 0, at, committed };
+        let cursor = Cursor {
+            version: Version,
+            start,
+            direction,
+            depth,
+            size,
+            agents,
+            steps: 0,
+            at,
+            committed,
+            all_dependencies: None,
+        };
         Self::resume(graph, &cursor, trace.limit)
     }
 
@@ -286,10 +325,14 @@ impl Walker {
             limit: limit.clamp(1, limits::TRACE_NODES),
             step: 0,
             starts: starts.into(),
+            start_extent: Extent::Whole,
             found: vec![],
             visited: Visited::default(),
+            whole: Visited::default(),
+            shown: BTreeSet::new(),
             next: 0,
             next_edge: None,
+            guided: None,
             inferred: None,
             nodes: vec![],
             edges: vec![],
@@ -322,12 +365,37 @@ impl Walker {
         self.cursor.size
     }
 
-    /// Like [`Self::advance`], with further neighbours of each record, which must be the same for all pages. The first edge to each is
-    /// shown as an inferred link.
+    /// Marks a walk that has just begun as one along all dependencies. Its cursors keep the mark. Internal.
     #[doc(hidden)]
-    pub fn advance_with(&mut self, graph: &Graph, most: usize, infer: &mut Infer<'_>) -> bool {
+    #[must_use]
+    pub const fn along_all_dependencies(mut self) -> Self {
+        self.cursor.all_dependencies = Some(true);
+        self
+    }
+
+    /// Whether it has the mark of [`Self::along_all_dependencies`]. Internal.
+    #[doc(hidden)]
+    pub const fn has_all_dependencies(&self) -> bool {
+        self.cursor.all_dependencies.is_some()
+    }
+
+    /// Whether all of a record was reached so far. Internal.
+    #[doc(hidden)]
+    pub fn has_whole(&self, graph: &Graph, id: &Hash) -> bool {
+        graph.slot(id).is_some_and(|slot| self.whole.contains(slot))
+    }
+
+    /// Leaves out the rows of a view or service at which a walk up starts.
+    pub(super) const fn without_rows_of_start(mut self) -> Self {
+        self.start_extent = Extent::Part;
+        self
+    }
+
+    /// Like [`Self::advance`], with a guide. If the graph has no edge to a neighbour, the first one to it is shown as an inferred link.
+    #[doc(hidden)]
+    pub fn advance_with(&mut self, graph: &Graph, most: usize, guide: &mut Guide<'_>) -> bool {
         for _ in 0..most {
-            match self.step(graph, infer) {
+            match self.step(graph, guide) {
                 Step::Done => {}
                 Step::PageFull => return true,
                 Step::Over => {
@@ -354,38 +422,49 @@ impl Walker {
         }
     }
 
-    fn step(&mut self, graph: &Graph, infer: &mut Infer<'_>) -> Step {
+    fn step(&mut self, graph: &Graph, guide: &mut Guide<'_>) -> Step {
         if let Some(start) = self.starts.front().copied() {
             if self.is_kept() && self.nodes.len() >= self.limit {
                 return Step::PageFull;
             }
             self.starts.pop_front();
-            self.find(graph, start, 0, infer);
+            let extent = if is_definition(graph, start) { self.start_extent } else { Extent::Whole };
+            self.find(graph, (start, 0, extent), guide);
             self.step += 1;
             return Step::Done;
         }
-        let Some((slot, depth)) = self.found.get(self.next).copied() else { return Step::Over };
+        let next = self.found.get(self.next).copied();
+        // Nodes are in the order of their depths.
+        let Some((slot, depth, extent)) = next.filter(|(_, depth, _)| !self.is_deepest(*depth)) else {
+            return Step::Over;
+        };
         let Cursor { direction, size, .. } = self.cursor;
         let position = self.next_edge.unwrap_or_else(|| graph.first_edge(slot, direction));
-        let edge = graph.followed_edge(slot, direction, position, size).filter(|_| !self.is_deepest(depth));
-        if edge.is_none() && self.inferred.is_none() && !self.is_deepest(depth) {
-            self.inferred = Some(self.inferred_edges(graph, slot, infer));
+        let recorded = graph.followed_edge(slot, direction, position, size);
+        // A view can have very many loads, and its first page needs no guide.
+        if self.guided.is_none() && (recorded.is_none() || !self.reaches_all(extent)) {
+            self.guided = Some(self.ask(graph, slot, extent, guide));
         }
-        let Some((edge, after)) = edge.or_else(|| Some((*self.inferred.as_ref()?.front()?, position))) else {
-            (self.next, self.next_edge, self.inferred) = (self.next + 1, None, None);
+        if recorded.is_none() && self.inferred.is_none() {
+            self.inferred = self.guided.as_ref().map(|guided| self.inferred_edges(graph, slot, guided));
+        }
+        let Some((edge, after)) = recorded.or_else(|| Some((*self.inferred.as_ref()?.front()?, position)))
+        else {
+            (self.next, self.next_edge, self.guided, self.inferred) = (self.next + 1, None, None, None);
             return Step::Done;
         };
-        if self.follows(graph, &edge) {
+        let guided = self.guided.as_ref().and_then(|guided| guided.get(&edge.far)).copied();
+        let reached = if recorded.is_some() { self.along(graph, extent, &edge, guided) } else { guided };
+        if let Some(reached) = reached {
             let far = edge.far;
-            let is_new = !self.visited.contains(far);
-            let full = self.nodes.len() >= self.limit && is_new;
+            let full = self.nodes.len() >= self.limit && !self.visited.contains(far);
             if self.is_kept() && (full || self.edges.len() >= limits::TRACE_EDGES) {
                 return Step::PageFull;
             }
-            if is_new {
-                self.find(graph, far, depth + 1, infer);
+            if !self.has(far, reached) {
+                self.find(graph, (far, depth + 1, reached), guide);
             }
-            self.keep_edge(graph, slot, &edge);
+            self.keep_edge(graph, slot, extent, &edge);
             self.step += 1;
         }
         self.next_edge = Some(after);
@@ -395,14 +474,49 @@ impl Walker {
         Step::Done
     }
 
-    /// The inferred edges to nodes that were not found yet. The later record stands for their link.
-    fn inferred_edges(&self, graph: &Graph, slot: Slot, infer: &mut Infer<'_>) -> VecDeque<Found> {
-        let direction = self.cursor.direction;
-        let neighbours = graph.kind_at(slot).map(|kind| infer(graph.at_slot(slot).id, kind, direction));
-        let neighbours: BTreeSet<Slot> =
-            neighbours.iter().flatten().filter_map(|id| graph.slot(id)).collect();
+    fn ask(
+        &self,
+        graph: &Graph,
+        slot: Slot,
+        extent: Extent,
+        guide: &mut Guide<'_>,
+    ) -> BTreeMap<Slot, Extent> {
+        let mut guided = BTreeMap::new();
+        for (id, reached) in guide(graph.at_slot(slot).id, extent, self.cursor.direction) {
+            let Some(far) = graph.slot(&id) else { continue };
+            let known = guided.entry(far).or_insert(reached);
+            *known = reached.max(*known);
+        }
+        guided
+    }
+
+    /// Whether all edges of records lead from such a node to whole ones.
+    fn reaches_all(&self, extent: Extent) -> bool {
+        (self.cursor.direction, extent) == (Direction::Down, Extent::Whole)
+    }
+
+    /// How much is reached along an edge that a record states; `None` if it is not followed. `guided` is what the guide says.
+    fn along(&self, graph: &Graph, near: Extent, edge: &Found, guided: Option<Extent>) -> Option<Extent> {
+        match self.cursor.direction {
+            _ if !self.follows(graph, edge) => None,
+            _ if self.reaches_all(near) => Some(Extent::Whole),
+            Direction::Down => guided,
+            Direction::Up if is_definition(graph, edge.far) => guided.or(Some(Extent::Part)),
+            Direction::Up => Some(Extent::Whole),
+        }
+    }
+
+    fn has(&self, slot: Slot, extent: Extent) -> bool {
+        match extent {
+            Extent::Part => self.visited.contains(slot),
+            Extent::Whole => self.whole.contains(slot),
+        }
+    }
+
+    /// The edges of a guide to what was not found yet. The later record stands for their link.
+    fn inferred_edges(&self, graph: &Graph, slot: Slot, guided: &BTreeMap<Slot, Extent>) -> VecDeque<Found> {
         let edge = |far: Slot| {
-            let later = if direction == Direction::Up { slot } else { far };
+            let later = if self.cursor.direction == Direction::Up { slot } else { far };
             let is_run = matches!(graph.kind_at(later), Some(Kind::Run | Kind::RunEvent));
             let link = Some(LinkEdge { record: graph.at_slot(later).id, certainty: Certainty::Inferred });
             Found {
@@ -412,7 +526,7 @@ impl Walker {
                 is_learned: true,
             }
         };
-        neighbours.into_iter().filter(|far| !self.visited.contains(*far)).map(edge).collect()
+        guided.iter().filter(|(far, extent)| !self.has(**far, **extent)).map(|(far, _)| edge(*far)).collect()
     }
 
     fn is_kept(&self) -> bool {
@@ -448,21 +562,27 @@ impl Walker {
         false
     }
 
-    fn find(&mut self, graph: &Graph, slot: Slot, depth: u32, infer: &mut Infer<'_>) {
+    fn find(&mut self, graph: &Graph, (slot, depth, extent): (Slot, u32, Extent), guide: &mut Guide<'_>) {
+        let is_new = !self.visited.contains(slot);
         self.visited.insert(slot);
-        self.found.push((slot, depth));
+        if extent == Extent::Whole {
+            self.whole.insert(slot);
+        }
+        self.found.push((slot, depth, extent));
+        let needs_guide = (self.cursor.direction, extent) == (Direction::Down, Extent::Part);
         let depth_limited = self.is_deepest(depth)
-            && (self.goes_on(graph, slot) || !self.inferred_edges(graph, slot, infer).is_empty());
+            && ((!needs_guide && self.goes_on(graph, slot))
+                || self
+                    .ask(graph, slot, extent, guide)
+                    .into_iter()
+                    .any(|(far, extent)| !self.has(far, extent)));
         self.depth_limited |= depth_limited;
-        if self.is_kept() {
+        if is_new && self.is_kept() {
             self.nodes.push(WalkNode { node: graph.node_at(slot), depth, depth_limited });
         }
     }
 
-    fn keep_edge(&mut self, graph: &Graph, slot: Slot, edge: &Found) {
-        if !self.is_kept() {
-            return;
-        }
+    fn keep_edge(&mut self, graph: &Graph, slot: Slot, extent: Extent, edge: &Found) {
         let Found { role, far, link, .. } = *edge;
         let (from, to) = match (self.cursor.direction, role) {
             (Direction::Up, Role::Generated) => (far, slot),
@@ -470,6 +590,14 @@ impl Walker {
             (Direction::Down, _) => (far, slot),
         };
         let id_of = |slot| graph.at_slot(slot).id;
-        self.edges.push(WalkEdge { from: id_of(from), role, to: id_of(to), link });
+        let edge = WalkEdge { from: id_of(from), role, to: id_of(to), link };
+        if self.is_kept() && !self.shown.contains(&edge) {
+            self.edges.push(edge);
+        }
+        self.shown.extend((extent == Extent::Part).then_some(edge));
     }
+}
+
+fn is_definition(graph: &Graph, slot: Slot) -> bool {
+    matches!(graph.kind_at(slot), Some(Kind::View | Kind::Service))
 }

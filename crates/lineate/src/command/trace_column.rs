@@ -1,10 +1,8 @@
 //! `lineate trace VIEW --column NAME`: the columns of other views that a column is computed from.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
 use lineate_client::{
     Client,
-    v1::{View, definition::Definition, view::ColumnSource},
+    v1::{ColumnTrace, column_trace::Step, definition::Definition},
 };
 use serde_json::{Value, json};
 
@@ -21,8 +19,7 @@ pub(super) struct TracedColumn {
     /// The view version, such as `card_profile@v1`.
     view: String,
     column: String,
-    /// Each source with the view version of its column. The nearest come first.
-    steps: Vec<(String, ColumnSource)>,
+    trace: ColumnTrace,
 }
 
 /// Follows a column of a view to the views that are not computed.
@@ -30,55 +27,59 @@ pub(super) struct TracedColumn {
 /// # Errors
 /// The node is not a view, or the view has no such column.
 pub(super) async fn trace(client: &Client, node: &str, column: String) -> Result<TracedColumn, Error> {
-    let first = describe(client, node).await?;
-    let (project, view) = (first.project.clone(), format!("{}@v{}", first.name, first.version));
+    let no_view = || {
+        Error::Usage(format!("`--column` follows a column of a view, and `{node}` is none; write view:NAME"))
+    };
+    if !node.starts_with("view:") {
+        return Err(no_view());
+    }
+    let described = client.describe_column(node, &column).await?;
+    let Some(Definition::View(first)) = described.definition else { return Err(no_view()) };
+    let view = format!("{}@v{}", first.name, first.version);
     if first.keys.iter().chain(&first.features).all(|known| known.name != column) {
         return Err(Error::Usage(format!(
             "{view} has no key or feature `{column}`; `lineate show {node}` lists them"
         )));
     }
-    let mut sources = BTreeMap::from([(view.clone(), first.column_sources)]);
-    let mut unvisited = VecDeque::from([(view.clone(), column.clone())]);
-    let (mut seen, mut steps) = (BTreeSet::new(), Vec::new());
-    while let Some((view, column)) = unvisited.pop_front() {
-        if !sources.contains_key(&view) {
-            let described = describe(client, &format!("view:{project}/{view}")).await?;
-            sources.insert(view.clone(), described.column_sources);
-        }
-        for source in sources.get(&view).into_iter().flatten().filter(|source| source.column == column) {
-            let next = (source.view.clone(), source.source.clone());
-            unvisited.extend(seen.insert(next.clone()).then_some(next));
-            steps.push((view.clone(), source.clone()));
-        }
-    }
-    Ok(TracedColumn { view, column, steps })
-}
-
-async fn describe(client: &Client, node: &str) -> Result<View, Error> {
-    if node.starts_with("view:")
-        && let Some(Definition::View(view)) = client.describe(node).await?.definition
-    {
-        return Ok(view);
-    }
-    Err(Error::Usage(format!("`--column` follows a column of a view, and `{node}` is none; write view:NAME")))
+    let too_old = || {
+        Error::Usage(
+            "this server is too old to follow a column; upgrade it, or use its own `lineate`".to_owned(),
+        )
+    };
+    Ok(TracedColumn { view, column, trace: described.column_trace.ok_or_else(too_old)? })
 }
 
 impl Report for TracedColumn {
     fn text(&self, page: &mut Page) {
-        if self.steps.is_empty() {
+        let ColumnTrace { steps, possible_sources, incomplete } = &self.trace;
+        if steps.is_empty() && possible_sources.is_empty() && incomplete.is_empty() {
             page.line(&format!("{}.{} is not computed from other columns", self.view, self.column));
         }
         let mut table = Table::new([("COLUMN", Side::Left), ("DEPENDS ON", Side::Left)]);
-        for (of, ColumnSource { column, view, source }) in &self.steps {
-            table.row([format!("{of}.{column}"), format!("{view}.{source}")]);
+        for Step { view, column, source_view, source_column } in steps {
+            table.row([format!("{view}.{column}"), format!("{source_view}.{source_column}")]);
         }
         page.table(&table);
+        for source in possible_sources {
+            page.line(&format!("  possibly on any column of {}, because {}", source.node, source.reason));
+        }
+        if !incomplete.is_empty() {
+            page.verdict(false, &format!("not complete: {incomplete}"), "");
+        }
     }
 
     fn json(&self) -> Value {
-        let steps = self.steps.iter().map(|(of, ColumnSource { column, view, source })| {
-            json!({"view": of, "column": column, "source_view": view, "source_column": source})
+        let ColumnTrace { steps, possible_sources, incomplete } = &self.trace;
+        let steps = steps.iter().map(|Step { view, column, source_view, source_column }| {
+            json!({"view": view, "column": column, "source_view": source_view, "source_column": source_column})
         });
-        json!({"view": self.view, "column": self.column, "steps": steps.collect::<Vec<_>>()})
+        let possible = possible_sources.iter().map(|one| json!({"node": one.node, "reason": one.reason}));
+        json!({
+            "view": self.view,
+            "column": self.column,
+            "steps": steps.collect::<Vec<_>>(),
+            "possible_sources": possible.collect::<Vec<_>>(),
+            "incomplete": (!incomplete.is_empty()).then_some(incomplete),
+        })
     }
 }

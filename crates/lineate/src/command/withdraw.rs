@@ -129,7 +129,7 @@ impl Report for WithdrawalReport {
             "loads that were computed from them, and stay until you withdraw them:",
             computed.collect(),
         );
-        if self.datasets.is_empty() && self.models.is_empty() && self.left_out == 0 {
+        if self.datasets.is_empty() && self.models.is_empty() && incomplete(self).is_none() {
             page.note("no training set or model in the store was made from these rows");
         }
         if self.left_out > 0 {
@@ -137,6 +137,9 @@ impl Report for WithdrawalReport {
                 "{} more were reached; `lineate trace --down` finds all",
                 number::count(self.left_out)
             ));
+        }
+        if self.left_out == 0 && !self.incomplete.is_empty() {
+            page.note(&format!("not complete: {}", self.incomplete));
         }
         notices::text(page, &self.notices);
     }
@@ -147,6 +150,10 @@ impl Report for WithdrawalReport {
             .computed
             .iter()
             .map(|load| json!({"load": load.load, "view": load.view, "command": load.command}));
+        let possible = self
+            .possibly_affected
+            .iter()
+            .map(|one| json!({"node": one.node, "reason": one.reason, "models": one.models}));
         json!({
             "withdrawn": self.title,
             "views": self.views,
@@ -159,9 +166,19 @@ impl Report for WithdrawalReport {
             "datasets": self.datasets,
             "models": models.collect::<Vec<_>>(),
             "computed": computed.collect::<Vec<_>>(),
+            "possibly_affected": possible.collect::<Vec<_>>(),
             "left_out": self.left_out,
+            "incomplete": incomplete(self),
             "notices": notices::documents(&self.notices),
         })
+    }
+}
+
+/// Why the lists may lack something. A server before 0.8 only counts what it leaves out.
+fn incomplete(report: &WithdrawalReport) -> Option<&str> {
+    match report.incomplete.as_str() {
+        "" => (report.left_out > 0).then_some("some entries are left out"),
+        why => Some(why),
     }
 }
 

@@ -83,6 +83,22 @@ fn edges(trace: &Value) -> BTreeSet<String> {
     edges.filter(|edge| !edge.starts_with("seal \"was_attributed_to\"")).collect()
 }
 
+/// A trace without the edges that no record states, and without the records that only these lead to. Format 2 did not follow them.
+fn without_inferred(mut trace: Value, is_down: bool) -> Value {
+    let (near, far) = if is_down { ("to", "from") } else { ("from", "to") };
+    let mut reached = vec![trace["start"].clone()];
+    let mut left = trace["edges"].as_array().expect("edges").clone();
+    let mut kept = Vec::new();
+    while let Some(place) =
+        left.iter().position(|edge| edge["link"] != edge["from"] && reached.contains(&edge[near]))
+    {
+        reached.push(left[place][far].clone());
+        kept.push(left.remove(place));
+    }
+    trace["edges"] = kept.into();
+    trace
+}
+
 #[test]
 fn upgraded_store_answers_as_the_old_release_did() {
     let fixture = Fixture::of(2);
@@ -108,7 +124,8 @@ fn upgraded_store_answers_as_the_old_release_did() {
     let target = format!("--addr {}", server.address);
     let mut of_each_kind = BTreeMap::new();
     for (line, old) in said["traces"].as_object().expect("traces") {
-        let (old_edges, new_edges) = (edges(old), edges(&fixture.json(&target, line)));
+        let (old_edges, new_edges) =
+            (edges(old), edges(&without_inferred(fixture.json(&target, line), line.ends_with("--down"))));
         // Rows that were unsealed have a seal now.
         let is_expected = |edge: &String| old_edges.contains(edge) || edge.starts_with("seal ");
         assert!(

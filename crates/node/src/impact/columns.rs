@@ -21,26 +21,42 @@ pub(super) fn shared(from: &ViewDefinition, columns: &Columns, to: &ViewDefiniti
     matching(to, |one| stored.contains(&one.column))
 }
 
-/// In a view that gets copies of the rows.
-pub(super) fn copied(from: &ViewDefinition, columns: &Columns, to: &ViewDefinition) -> Columns {
-    matching(to, |one| {
-        same_feature(from, to, one).is_some_and(|source| columns.contains(source.name.as_str()))
-    })
+/// A column of a view, and a column of another one that it depends on.
+pub(super) type Link = (String, String);
+
+/// The links from a view that gets copies of the rows of another one.
+pub(super) fn copied(from: &ViewDefinition, to: &ViewDefinition) -> BTreeSet<Link> {
+    let features = to.features.iter().filter_map(|one| Some((&one.name, &same_feature(from, to, one)?.name)));
+    let keys = to.keys.iter().zip(&from.keys).map(|(key, source)| (&key.name, &source.name));
+    features.chain(keys).map(|(column, source)| (column.to_string(), source.to_string())).collect()
 }
 
-/// In a view that is computed from it.
-pub(super) fn computed(from: &ViewDefinition, columns: &Columns, to: &ViewDefinition) -> Columns {
-    let links = column_links(to).remove(&from.id).unwrap_or_default().into_iter();
-    let linked: Columns =
-        links.filter(|link| columns.contains(&link.source)).map(|link| link.column).collect();
+/// The links from a view that is computed from another one.
+pub(super) fn computed(from: &ViewDefinition, to: &ViewDefinition) -> BTreeSet<Link> {
+    let recorded = column_links(to).remove(&from.id).unwrap_or_default().into_iter();
+    let mut links: BTreeSet<Link> = recorded.map(|link| (link.column, link.source)).collect();
     // The id of an event decides which of its versions counts, and a key decides which entity gets a row.
-    let has_id = from.id_features().into_iter().flatten().any(|id| columns.contains(id.as_str()));
-    let has_key = to.keys.iter().any(|key| match &to.computation {
-        Some(Computation::Aggregates(_) | Computation::Copy(_)) => columns.contains(key.name.as_str()),
-        Some(Computation::Derived(_)) | None => linked.contains(key.name.as_str()),
-        Some(_) => true,
+    let deciding = matching(from, |source| {
+        let gives_key = to.keys.iter().any(|key| match &to.computation {
+            Some(Computation::Aggregates(_) | Computation::Copy(_)) => key.name == source.name,
+            Some(Computation::Derived(_)) | None => {
+                links.contains(&(key.name.to_string(), source.name.to_string()))
+            }
+            Some(_) => true,
+        });
+        gives_key || from.id_features().into_iter().flatten().any(|id| *id == source.name)
     });
-    matching(to, |one| has_id || has_key || linked.contains(one.name.as_str()))
+    for feature in &to.features {
+        links.extend(deciding.iter().map(|source| (feature.name.to_string(), source.clone())));
+    }
+    links
+}
+
+/// The features of a view whose links lead to some columns.
+pub(super) fn linked_to(links: BTreeSet<Link>, columns: &Columns, to: &ViewDefinition) -> Columns {
+    let linked: Columns =
+        links.into_iter().filter(|(_, source)| columns.contains(source)).map(|(column, _)| column).collect();
+    matching(to, |one| linked.contains(one.name.as_str()))
 }
 
 /// Whether a service returns one of the features, or takes a key from it. On-demand features only use features that it returns.

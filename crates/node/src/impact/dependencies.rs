@@ -8,7 +8,7 @@ use std::{
 
 use lineate_ledger::{
     Record,
-    graph::{Direction, Node, Relation, Walker},
+    graph::{Direction, Node, Relation},
     record::{Kind, Role},
 };
 use lineate_state::{
@@ -16,7 +16,7 @@ use lineate_state::{
     catalog::watches::holds_rows_of,
     meta::{LoadState, Meta},
 };
-use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 /// The job under which clients record queries.
 const QUERY_JOB: &str = "sql";
@@ -117,15 +117,14 @@ impl Dependencies {
         self.unlisted = Unlisted { are_taken: true, ..Unlisted::default() };
     }
 
-    /// Advances a trace like [`Walker::advance`], but also along the dependencies that no record states.
-    pub fn advance(&mut self, meta: &Meta, walker: &mut Walker, most: usize) -> bool {
-        walker.advance_with(meta.ledger().graph(), most, &mut |id, kind, direction| {
-            let mut edges = self.inferred(meta, id, kind, direction);
-            if direction == Direction::Down {
-                edges.extend(self.possible_readers(meta, id, kind));
-            }
-            edges.into_iter().map(|(_, far)| far).collect()
-        })
+    /// Whether something that happened at a commit time is within the prefix.
+    pub(super) fn has_happened(&self, meta: &Meta, time: Option<TimestampUs>) -> bool {
+        let last = meta.ledger().entry_at(self.size.saturating_sub(1));
+        time.zip(last).is_some_and(|(time, last)| time <= last.commit_time)
+    }
+
+    fn has_record(&self, meta: &Meta, id: &Hash) -> bool {
+        meta.ledger().entry(id).is_some_and(|entry| entry.seq < self.size)
     }
 
     /// All edges of a record in one direction, except [`Self::possible_readers`].
@@ -253,20 +252,39 @@ impl Dependencies {
         let versions = self.views_of(meta, view.history).into_iter().filter_map(|id| self.view(meta, id));
         let versions = versions.filter(|other| other.history == view.history && other.id != view.id);
         let mut edges: Vec<_> = versions.map(|other| (Dependency::SharesRows, other.id)).collect();
-        // Upstream, the loads of fills and releases lead to the same views.
-        if direction == Direction::Down {
-            let fills = self.fills.get_or_init(|| {
-                meta.loads().filter_map(|(_, load)| Some((load.filled_from?.view, load.view))).collect()
-            });
+        let fills = self.fills.get_or_init(|| {
+            let fills = meta.loads().filter_map(|(_, load)| Some((load.filled_from?.view, load)));
+            fills
+                .filter(|(_, load)| self.has_record(meta, &load.record))
+                .map(|(from, load)| (from, load.view))
+                .collect()
+        });
+        let fills =
+            fills.iter().map(|(from, to)| if direction == Direction::Down { (from, to) } else { (to, from) });
+        edges.extend(
+            fills
+                .filter(|(near, far)| **near == view.id && near != far)
+                .map(|(_, far)| (Dependency::Filled, *far)),
+        );
+        // Upstream, held rows only count once they are released, which is a fill.
+        if let Some(name) = holds_rows_of(view).filter(|_| direction == Direction::Down) {
+            let is_removed = |id| {
+                self.has_happened(
+                    meta,
+                    meta.view_record(id).and_then(|record| meta.ledger().removed_at(&record)),
+                )
+            };
+            let named = meta
+                .catalog()
+                .every_view()
+                .filter(|other| other.project == view.project && other.name.as_str() == name);
             edges.extend(
-                fills.iter().filter(|(from, _)| *from == view.id).map(|(_, to)| (Dependency::Filled, *to)),
+                named.filter(|other| !is_removed(other.id)).map(|other| (Dependency::Held, other.id)),
             );
-            if let Some(name) = holds_rows_of(view).and_then(|name| Name::new(name).ok()) {
-                let receivers = meta.catalog().view_versions(&view.project, &name);
-                edges.extend(receivers.iter().map(|other| (Dependency::Held, other.id)));
-            }
         }
-        edges.into_iter().filter_map(|(dependency, id)| Some((dependency, meta.view_record(id)?))).collect()
+        let edges =
+            edges.into_iter().filter_map(|(dependency, id)| Some((dependency, meta.view_record(id)?)));
+        edges.filter(|(_, far)| self.has_record(meta, far)).collect()
     }
 
     /// The edges that follow from what a run reported, and when.

@@ -2,6 +2,7 @@
 //!
 //! `dependencies` lists the edges of a record, `columns` maps features across an edge, `origin` finds the first records, and `walk`
 //! decides what each edge passes on. `withdrawn` combines the walks of all withdrawals, and `searched` says where that of an erasure ends.
+//! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -28,6 +29,7 @@ use lineate_types::{Hash, ViewId};
 
 pub use dependencies::Dependencies;
 pub use origin::Origin;
+pub use searched::views_keeping_keys_apart;
 use walk::Walk;
 pub use withdrawn::{WithdrawalImpact, WithdrawnInput, withdrawals_behind};
 
@@ -66,6 +68,7 @@ pub struct Impact {
     reached: BTreeMap<Hash, Reached>,
     views: BTreeMap<ViewId, BTreeSet<String>>,
     readers: BTreeSet<Hash>,
+    computed_loads: BTreeSet<Hash>,
     incomplete: Option<Doubt>,
 }
 
@@ -80,6 +83,32 @@ pub struct Reached {
     pub depth: u32,
 }
 
+/// What a column of a view depends on.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ColumnTrace {
+    /// The links that definitions and fills state, nearest first.
+    pub steps: Vec<ColumnStep>,
+    /// The views that it may depend on by any of their columns, oldest first.
+    pub possible: Vec<(Node, Doubt)>,
+    /// Why some may be missing, if they may.
+    pub incomplete: Option<Doubt>,
+}
+
+/// A column of a view depends on a column of another one.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct ColumnStep {
+    /// The view.
+    pub view: ViewId,
+    /// Its column.
+    pub column: String,
+    /// The other view.
+    pub source_view: ViewId,
+    /// The column there.
+    pub source: String,
+}
+
 /// Finds what depends on an origin.
 pub fn downstream(meta: &Shared<Meta>, origin: Origin<'_>) -> Impact {
     let size = meta.read().ledger().size();
@@ -90,6 +119,12 @@ pub fn downstream(meta: &Shared<Meta>, origin: Origin<'_>) -> Impact {
 pub fn upstream(meta: &Shared<Meta>, record: Hash) -> Impact {
     let size = meta.read().ledger().size();
     Walk::up(meta, &mut Dependencies::at(size), record)
+}
+
+/// Finds what a key or feature of the view with this record depends on.
+pub fn upstream_of_column(meta: &Shared<Meta>, view: Hash, column: &str) -> ColumnTrace {
+    let size = meta.read().ledger().size();
+    Walk::up_from_column(meta, &mut Dependencies::at(size), view, column)
 }
 
 /// Like [`downstream`] for each of some records, in their order.
@@ -130,6 +165,11 @@ impl Impact {
     /// Whether a training set or a load has itself read a reached load or seal, and not only the result of a query or run.
     pub fn has_read_rows(&self, record: &Hash) -> bool {
         self.readers.contains(record)
+    }
+
+    /// Whether a load was computed from reached rows. Those that an erasure starts at only have the rows themselves.
+    pub fn is_computed_load(&self, record: &Hash) -> bool {
+        self.computed_loads.contains(record)
     }
 
     /// Why records may be missing, if they may.

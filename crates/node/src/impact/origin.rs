@@ -9,7 +9,7 @@ use lineate_state::{
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
-use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
 
 use super::{
     Dependencies, Doubt, Verdict,
@@ -55,6 +55,8 @@ pub enum Origin<'a> {
         histories: &'a BTreeSet<HistoryId>,
         /// The training sets with such rows.
         datasets: &'a [Hash],
+        /// The result of [`super::views_keeping_keys_apart`].
+        apart: &'a BTreeSet<ViewId>,
     },
 }
 

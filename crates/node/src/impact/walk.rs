@@ -1,10 +1,10 @@
 //! The breadth-first search, and what each kind of dependency passes on.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use lineate_ledger::{
     Record,
-    graph::{Direction, Node},
+    graph::{Direction, Extent, Node, Walker},
     record::{InputRole, Kind, Run, RunEvent},
 };
 use lineate_replica::Shared;
@@ -15,11 +15,11 @@ use lineate_state::{
 use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
 
 use super::{
-    Dependencies, Doubt, Impact, Origin, Reached, Verdict,
-    columns::{self, Columns},
-    dependencies::{Dependency, is_query, load_of, read_up_to},
+    ColumnStep, ColumnTrace, Dependencies, Doubt, Impact, Origin, Reached, Verdict,
+    columns::{self, Columns, Link},
+    dependencies::{Dependency, Edge, is_query, load_of, read_up_to},
     origin::{Arrival, Part, withdrawn_starts},
-    searched::stays_with_keys,
+    searched::has_only_entity,
 };
 
 /// The most visits of one walk, which bounds its memory. A record is visited again if more of it is reached, or more surely.
@@ -41,6 +41,8 @@ pub(super) struct Walk<'a> {
     /// Each with its depth.
     queue: VecDeque<(Arrival, u32)>,
     visits_left: usize,
+    /// The links between columns that a walk up has followed, in order. They can repeat.
+    steps: Vec<ColumnStep>,
     /// With the withdrawal that this walk starts from.
     earlier: Option<(&'a EarlierWalks, &'a Withdrawal)>,
 }
@@ -95,6 +97,28 @@ impl<'a> Walk<'a> {
         walk.impact
     }
 
+    pub(super) fn up_from_column(
+        meta: &Shared<Meta>,
+        dependencies: &mut Dependencies,
+        view: Hash,
+        column: &str,
+    ) -> ColumnTrace {
+        let start = Part::of(Columns::from([column.to_owned()])).map(|part| (view, part, Verdict::Affected));
+        let mut walk = Self::new(start.into_iter().collect(), VISITS, None);
+        walk.run(meta, dependencies, None);
+        let mut known = BTreeSet::new();
+        walk.steps.retain(|step| known.insert(step.clone()));
+        let unknown = walk.impact.of_kind(Kind::View).into_iter().filter_map(|view| {
+            let visits = walk.seen.get(&view.node.id)?.iter();
+            let verdict = visits
+                .filter(|(part, _)| !matches!(part, Part::Features(_)))
+                .map(|(_, verdict)| *verdict)
+                .max()?;
+            Some((view.node.clone(), verdict.doubt().unwrap_or(Doubt::UnknownColumns)))
+        });
+        ColumnTrace { possible: unknown.collect(), steps: walk.steps, incomplete: walk.impact.incomplete }
+    }
+
     fn new(
         starts: Vec<Arrival>,
         visits_left: usize,
@@ -105,6 +129,7 @@ impl<'a> Walk<'a> {
             seen: Visits::new(),
             queue: VecDeque::new(),
             visits_left,
+            steps: Vec::new(),
             earlier,
         };
         for start in starts {
@@ -115,31 +140,24 @@ impl<'a> Walk<'a> {
 
     /// Walks down from an origin, or up without one.
     fn run(&mut self, shared: &Shared<Meta>, dependencies: &mut Dependencies, origin: Option<Origin<'_>>) {
-        let direction = if origin.is_some() { Direction::Down } else { Direction::Up };
-        let follows_loads = origin.is_some_and(|origin| !matches!(origin, Origin::View { .. }));
         dependencies.begin_walk();
         while let Some(((id, part, verdict), depth)) = self.queue.pop_front() {
             let locked = shared.read();
             let meta: &Meta = &locked;
-            let Some(near) = meta.ledger().graph().node(id) else { continue };
-            let Some(kind) = near.kind else { continue };
-            let mut edges = dependencies.of(meta, id, kind, direction);
-            // The origin has started at the readers of its own rows, whose times it knows better.
-            if follows_loads && part != Part::OwnRows {
-                edges.extend(dependencies.possible_readers(meta, id, kind));
-            }
-            for (dependency, far) in edges {
-                // Checked first, because a view can have very many loads.
-                let is_other_rows =
-                    part == Part::Answers && matches!(dependency, Dependency::WrittenTo | Dependency::Stores);
+            let Some(near) = meta.ledger().graph().node(id).filter(|near| near.kind.is_some()) else {
+                continue;
+            };
+            for (dependency, far) in dependencies.leaving(meta, &near, &part, origin) {
                 let is_new_reader = dependency == Dependency::ReadRows && !self.impact.has_read_rows(&far);
-                if is_other_rows || (!is_new_reader && self.has_seen(&far, &Part::Whole, verdict)) {
+                if !is_new_reader && self.has_seen(&far, &Part::Whole, verdict) {
                     continue;
                 }
                 let Some(far) = meta.ledger().graph().node(far) else { continue };
                 let edge = Crossing { meta, dependencies, dependency, near: &near, part: &part, far: &far };
-                if let Some((reached, of_edge)) = origin.map_or_else(|| edge.up(), |origin| edge.down(origin))
-                {
+                if let Some((reached, of_edge)) = edge.passed(origin) {
+                    if origin.is_none() {
+                        self.steps.extend(edge.steps());
+                    }
                     self.impact.readers.extend(is_new_reader.then_some(far.id));
                     self.enqueue((far.id, reached, verdict.min(of_edge)), depth + 1);
                 }
@@ -150,6 +168,9 @@ impl<'a> Walk<'a> {
                     _ => columns::matching(view, |_| true),
                 });
             }
+            self.impact
+                .computed_loads
+                .extend((near.kind == Some(Kind::Load) && part == Part::Whole).then_some(id));
             let reached = self.impact.reached.entry(id).or_insert(Reached { node: near, verdict, depth });
             reached.verdict = reached.verdict.max(verdict);
         }
@@ -199,7 +220,63 @@ impl EarlierWalks {
     }
 }
 
+impl Dependencies {
+    /// Advances a trace like [`Walker::advance`], and also along every edge that a walk from its start follows.
+    pub fn advance(&mut self, meta: &Meta, walker: &mut Walker, most: usize) -> bool {
+        let has_all = walker.has_all_dependencies();
+        walker.advance_with(meta.ledger().graph(), most, &mut |id, extent, direction| {
+            let graph = meta.ledger().graph();
+            let Some(near) = graph.node(id) else { return Vec::new() };
+            let origin = (direction == Direction::Down).then_some(Origin::Records(&[]));
+            let part = if extent == Extent::Whole { Part::Whole } else { Part::Answers };
+            let mut edges = self.leaving(meta, &near, &part, origin);
+            // A cursor of level 7 has counted the steps of a walk with only these, and the edges of records.
+            edges.retain(|(dependency, _)| {
+                has_all
+                    || matches!(
+                        dependency,
+                        Dependency::CouldRead | Dependency::LaterInput | Dependency::MadeFrom
+                    )
+            });
+            let cross = |(dependency, far): Edge| {
+                let far = graph.node(far)?;
+                let edge =
+                    Crossing { meta, dependencies: self, dependency, near: &near, part: &part, far: &far };
+                let (reached, _) = edge.passed(origin)?;
+                Some((far.id, if reached == Part::Answers { Extent::Part } else { Extent::Whole }))
+            };
+            edges.into_iter().filter_map(cross).collect()
+        })
+    }
+
+    /// The edges that a walk may follow from a part of a record: down from an origin, or up without one.
+    fn leaving(&mut self, meta: &Meta, near: &Node, part: &Part, origin: Option<Origin<'_>>) -> Vec<Edge> {
+        let Some(kind) = near.kind else { return Vec::new() };
+        let direction = if origin.is_some() { Direction::Down } else { Direction::Up };
+        let mut edges = self.of(meta, near.id, kind, direction);
+        let follows_loads = origin.is_some_and(|origin| !matches!(origin, Origin::View { .. }));
+        // The origin has started at the readers of its own rows, whose times it knows better.
+        if follows_loads && *part != Part::OwnRows {
+            edges.extend(self.possible_readers(meta, near.id, kind));
+        }
+        // The other rows of a view are not reached.
+        if *part == Part::Answers {
+            edges.retain(|(dependency, _)| !matches!(dependency, Dependency::WrittenTo | Dependency::Stores));
+        }
+        edges
+    }
+}
+
 impl Crossing<'_> {
+    /// Down from an origin, or up without one.
+    fn passed(&self, origin: Option<Origin<'_>>) -> Passed {
+        match (origin, self.part) {
+            (Some(origin), _) => self.down(origin),
+            (None, Part::Features(_)) => self.up_by_column(),
+            (None, _) => self.up(),
+        }
+    }
+
     fn down(&self, origin: Origin<'_>) -> Passed {
         // All rows of a view are followed through definitions, which know the columns. Particular rows are followed through loads.
         let by_definitions = matches!(origin, Origin::View { .. });
@@ -211,20 +288,24 @@ impl Crossing<'_> {
             Dependency::WrittenTo | Dependency::Member => surely(self.part.clone()),
             Dependency::Stores if by_definitions => surely(self.part.clone()),
             Dependency::Stores => match load_of(self.meta, self.near.id) {
-                Some((_, load)) if self.meta.withdrawn_at(load).is_some() => None,
+                Some((_, load))
+                    if self.dependencies.has_happened(self.meta, self.meta.withdrawn_at(load)) =>
+                {
+                    None
+                }
                 _ => surely(Part::Answers),
             },
             Dependency::SharesRows => surely(self.mapped(columns::shared)?),
             // A derived view answers with what its refreshes have stored.
             Dependency::Computed if only_answers && self.view(self.far)?.derived().is_some() => None,
-            Dependency::Computed => surely(self.mapped(columns::computed)?),
+            Dependency::Computed => surely(self.linked(columns::computed)?),
             Dependency::Filled | Dependency::Held | Dependency::Joined | Dependency::Names
                 if only_answers =>
             {
                 None
             }
-            Dependency::Filled => surely(self.mapped(columns::copied)?),
-            Dependency::Held => possibly(self.mapped(columns::copied)?, Doubt::Held),
+            Dependency::Filled => surely(self.linked(columns::copied)?),
+            Dependency::Held => possibly(self.linked(columns::copied)?, Doubt::Held),
             Dependency::Serves => surely(self.served()?),
             Dependency::Joined => surely(Part::Whole),
             Dependency::ReadRows if by_definitions => None,
@@ -249,14 +330,11 @@ impl Crossing<'_> {
 
     fn up(&self) -> Passed {
         match self.dependency {
-            Dependency::SharesRows | Dependency::Filled | Dependency::Held if *self.part == Part::Answers => {
-                None
-            }
+            Dependency::SharesRows if *self.part == Part::Answers => None,
+            // The loads of fills and releases lead to just the rows that they have copied.
+            Dependency::Filled | Dependency::Held => None,
             Dependency::WrittenTo | Dependency::Joined | Dependency::Names => surely(Part::Answers),
-            Dependency::SharesRows | Dependency::Filled | Dependency::Computed | Dependency::Serves => {
-                surely(self.part.clone())
-            }
-            Dependency::Held => possibly(Part::Whole, Doubt::Held),
+            Dependency::SharesRows | Dependency::Computed | Dependency::Serves => surely(self.part.clone()),
             Dependency::CouldRead => possibly(Part::Whole, Doubt::UnrecordedRead),
             Dependency::LaterInput => possibly(Part::Whole, Doubt::LaterInput),
             Dependency::Output | Dependency::MadeFrom if self.near.kind == Some(Kind::View) => {
@@ -272,12 +350,54 @@ impl Crossing<'_> {
         }
     }
 
+    /// From some columns of a view, or from a load or file with them. Definitions lead to columns, and all else to whatever was read.
+    fn up_by_column(&self) -> Passed {
+        let is_computed = self.view(self.near).is_some_and(|view| !view.inputs().is_empty());
+        match self.dependency {
+            Dependency::Computed | Dependency::Filled => {
+                surely(Part::of(self.steps().into_iter().map(|step| step.source).collect())?)
+            }
+            Dependency::SharesRows | Dependency::Stores if is_computed => None,
+            Dependency::SharesRows => surely(self.mapped(columns::shared)?),
+            Dependency::Stores => surely(self.part.clone()),
+            Dependency::MadeFrom if self.far.kind == Some(Kind::Source) => surely(self.part.clone()),
+            Dependency::WrittenTo | Dependency::ReadRows | Dependency::Held => None,
+            Dependency::Serves
+            | Dependency::Joined
+            | Dependency::Member
+            | Dependency::Names
+            | Dependency::CouldRead
+            | Dependency::Input
+            | Dependency::Continues
+            | Dependency::Output
+            | Dependency::LaterInput
+            | Dependency::MadeFrom => possibly(self.up()?.0, Doubt::UnknownColumns),
+        }
+    }
+
+    /// The links from the reached columns of the near view up to the far one.
+    fn steps(&self) -> Vec<ColumnStep> {
+        let Part::Features(reached) = self.part else { return Vec::new() };
+        let Some((to, from)) = self.view(self.near).zip(self.view(self.far)) else { return Vec::new() };
+        let links = match self.dependency {
+            Dependency::Computed => columns::computed(from, to),
+            Dependency::Filled => columns::copied(from, to),
+            _ => return Vec::new(),
+        };
+        let step = |(column, source)| ColumnStep { view: to.id, column, source_view: from.id, source };
+        links.into_iter().filter(|(column, _)| reached.contains(column)).map(step).collect()
+    }
+
     fn view(&self, node: &Node) -> Option<&ViewDefinition> {
         self.dependencies.view(self.meta, node.id)
     }
 
     /// What is reached of the far view.
-    fn mapped(&self, map: fn(&ViewDefinition, &Columns, &ViewDefinition) -> Columns) -> Option<Part> {
+    fn linked(&self, links: fn(&ViewDefinition, &ViewDefinition) -> BTreeSet<Link>) -> Option<Part> {
+        self.mapped(|from, reached, to| columns::linked_to(links(from, to), reached, to))
+    }
+
+    fn mapped(&self, map: impl Fn(&ViewDefinition, &Columns, &ViewDefinition) -> Columns) -> Option<Part> {
         let Part::Features(features) = self.part else { return Some(self.part.clone()) };
         match (self.view(self.near), self.view(self.far)) {
             (Some(from), Some(to)) => Part::of(map(from, features, to)),
@@ -307,7 +427,7 @@ impl Crossing<'_> {
 
     /// Whether an erasure has looked in the far record for all that it has of the erased rows. If it found any, the walk has started there.
     fn was_searched(&self, origin: Origin<'_>) -> bool {
-        let Origin::Erased { keys, histories, .. } = origin else { return false };
+        let Origin::Erased { keys, histories, apart, .. } = origin else { return false };
         if self.dependency != Dependency::ReadRows || *self.part != Part::OwnRows {
             return false;
         }
@@ -320,11 +440,11 @@ impl Crossing<'_> {
             return self.dependencies.joined_views(self.meta, self.far.id).into_iter().all(|view| {
                 view.aggregates().is_none()
                     || !histories.contains(&view.recorded_history())
-                    || stays_with_keys(view, keys)
+                    || has_only_entity(view, keys)
             });
         };
         self.meta.catalog().view_by_id(load.view).is_some_and(|view| match view.derived() {
-            Some(_) => stays_with_keys(view, keys),
+            Some(_) => apart.contains(&view.id),
             // A fill or a release copies whole rows.
             None => {
                 histories.contains(&view.history)

@@ -124,7 +124,7 @@ fn scanned(scan: &TableScan) -> EngineResult<Vec<Sources>> {
         return Err(refused(format!("a derived view reads only views, not `{}`", scan.table_name)));
     }
     let provider = source_as_provider(&scan.source).ok();
-    let view = provider.and_then(|provider| provider.downcast_ref::<Table>()?.view_id());
+    let view = provider.and_then(|provider| Some(provider.downcast_ref::<Table>()?.view()?.id));
     let fields = scan.projected_schema.fields().iter();
     Ok(fields.map(|field| view.map(|view| (view, field.name().clone())).into_iter().collect()).collect())
 }

@@ -11,6 +11,7 @@ mod memory;
 mod plain;
 mod planned;
 mod result;
+mod separate_keys;
 mod session;
 mod settings;
 mod table;
@@ -37,7 +38,6 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     Error, Result,
-    corrections::Rules,
     error::without_panic,
     protocol::{self, Purpose, Task, ToHost},
     values,
@@ -130,9 +130,9 @@ impl Executor {
             let session =
                 Arc::new(Session::new(&self.host, &self.blobs, task, values::parameters(parameters)?));
             used = Arc::downgrade(&session);
-            let rules = if task.is_derived { Rules::Stored(task.revision) } else { Rules::AdHoc };
             self.runtime.block_on(async {
-                let planned = Planned::new(session, self.settings.state(rules), &task.statement).await?;
+                let state = self.settings.state(task.revision);
+                let planned = Planned::new(session, state, &task.statement).await?;
                 match task.purpose {
                     Purpose::Describe => result::describe(&self.host, planned).await,
                     Purpose::Run => {

@@ -14,7 +14,9 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use super::{catalog::Schemas, derivation, functions, session::Session, table::Table, wildcard};
+use super::{
+    catalog::Schemas, derivation, functions, separate_keys, session::Session, table::Table, wildcard,
+};
 use crate::{
     Error, Result,
     corrections::{relational, warnings, with_written_names},
@@ -120,6 +122,11 @@ impl Planned {
             |_, _| {},
         )?;
         Ok(warnings::of_plan(&analyzed)?)
+    }
+
+    /// See [`separate_keys::passed_keys`].
+    pub(super) fn passed_keys(&self) -> Vec<Option<String>> {
+        separate_keys::passed_keys(&self.plan)
     }
 
     /// The numbers of the tables that it reads.

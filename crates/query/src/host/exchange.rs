@@ -97,6 +97,7 @@ impl Exchange<'_> {
                         required(session.derivation.as_ref())?.found().sources = sources
                     }
                     ToHost::Warnings(warnings) => required(session.derivation.as_ref())?.warn(warnings),
+                    ToHost::PassedKeys(keys) => *required(session.derivation.as_ref())?.passed_keys() = keys,
                     ToHost::Inputs(tables) => session
                         .inputs()
                         .extend(tables.into_iter().filter_map(|table| self.tables.get(table)?.input())),

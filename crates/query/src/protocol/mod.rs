@@ -95,6 +95,9 @@ pub(crate) enum ToHost {
     /// What the author of a derived view should know about its operators.
     #[n(10)]
     Warnings(#[n(0)] BTreeSet<String>),
+    /// The key that each column of a derived view passes on, if its query keeps entities apart.
+    #[n(11)]
+    PassedKeys(#[n(0)] Vec<Option<String>>),
 }
 
 /// A statement.

@@ -119,7 +119,7 @@ impl<'a> Describer<'a> {
                 )));
             }
         };
-        Ok(Definition { definition: Some(definition) })
+        Ok(Definition { definition: Some(definition), column_trace: None })
     }
 
     /// The newest version of each definition in a project: entities, views, then services, sorted by name.

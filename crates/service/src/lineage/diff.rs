@@ -8,10 +8,14 @@ use std::{
 use lineate_ledger::{
     Commitment, Record,
     document::ArtifactManifest,
-    graph::{At, Diff, Differ, Direction, Graph, Node},
+    graph::{At, Diff, Differ, Direction, Graph, Node, Walker},
     record::{Input, Kind, Role, Spine},
 };
-use lineate_node::{OpenedText, api::Progress, impact};
+use lineate_node::{
+    OpenedText,
+    api::Progress,
+    impact::{self, Dependencies},
+};
 use lineate_proto::v1::{
     DiffEvent, DiffReply, DiffRequest,
     diff_event::Event,
@@ -51,19 +55,27 @@ pub fn with_progress(app: &App, request: DiffRequest) -> Events<DiffEvent> {
 pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> Result<DiffReply> {
     let own = |node: &str| app.own_node(&parse::node(node)?);
     let (left, right) = (own(&request.left)?, own(&request.right)?);
-    let (mut differ, checkpoint) = {
+    let (mut differ, mut dependencies, checkpoint) = {
         let meta = app.node().meta().read();
         let graph: &Graph = meta.ledger().graph();
         let (left, right) = (meta.resolve(&left)?.id, meta.resolve(&right)?.id);
-        (Differ::begin(graph, left, right)?, messages::newest_checkpoint(meta.ledger()))
+        let mut dependencies = [Dependencies::at(graph.size()), Dependencies::at(graph.size())];
+        dependencies.iter_mut().for_each(Dependencies::begin_walk);
+        (Differ::begin(graph, left, right)?, dependencies, messages::newest_checkpoint(meta.ledger()))
     };
-    lineage::in_slices(app, |graph, most| {
+    loop {
         if let Some(found) = differ.found() {
             let done = found as u64;
             progress(Progress { phase: "finding records", done, total: None, unit: "entries", rows: 0 });
         }
-        Ok(differ.advance(graph, most)?)
-    })?;
+        let meta = app.node().meta().read();
+        let mut advance = |side: usize, walker: &mut Walker, most: usize| {
+            dependencies.get_mut(side).is_none_or(|of_side| of_side.advance(&meta, walker, most))
+        };
+        if differ.advance_with(meta.ledger().graph(), lineage::GRAPH_SLICE, &mut advance)? {
+            break;
+        }
+    }
     let mut diff = differ.finish();
     pair_views(&mut diff);
     pair_nearest(app, &mut diff);

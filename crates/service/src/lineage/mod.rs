@@ -1,5 +1,7 @@
 //! The lineage graph: tracing it from a node, and the nodes as messages.
 
+#[doc(hidden)]
+pub mod columns;
 pub mod diff;
 pub mod files;
 pub mod flow;
@@ -112,13 +114,15 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
             };
             let (depth, agents) = (request.depth, request.agents);
             let trace = WalkOptions { direction, depth, at, limit, agents, committed: false };
-            Walker::begin(graph, start, &trace)?
+            Walker::begin(graph, start, &trace)?.along_all_dependencies()
         };
         walker.starting_at(graph, |start| app.may_see(start))?
     };
     match request.drawing() {
-        // These events repeat what runs have reported, and cannot mark an input as inferred.
-        Drawing::Openlineage => in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?,
+        // A cursor of level 7 has counted no inferred edges for this drawing.
+        Drawing::Openlineage if !walker.has_all_dependencies() => {
+            in_slices(app, |graph, most| Ok(walker.advance(graph, most)))?
+        }
         _ => {
             let mut dependencies = Dependencies::at(walker.size());
             // A cursor can have a greatest depth, too.
@@ -129,7 +133,8 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         }
     }
     let walk = walker.page();
-    let unsealed = runs.beside(&walk)?;
+    let mut unsealed = runs.beside(&walk)?;
+    unsealed.retain(|view, _| walker.has_whole(app.node().meta().read().ledger().graph(), view));
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
     let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
     let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));
@@ -156,9 +161,9 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         Drawing::Json => pretty(&with_readings(app, render::json(&walk, context), &walk)),
         Drawing::Dot => render::dot(&walk, context),
         Drawing::ProvJson => pretty(&render::prov_json(&walk, context)),
-        Drawing::Openlineage => {
-            pretty(&render::openlineage(&walk, context, &|run| run_details(app, run, walk.size)))
-        }
+        Drawing::Openlineage => pretty(&render::openlineage(&as_reported(&walk), context, &|run| {
+            run_details(app, run, walk.size)
+        })),
         Drawing::Cyclonedx => pretty(&render::cyclonedx(&walk, context)),
     };
     let (nodes, edges) = match request.drawing() {
@@ -176,6 +181,13 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         cursor: walk.cursor.as_ref().map(Cursor::encode).unwrap_or_default().into(),
         checkpoint: Some(messages::checkpoint(walk.size, root)),
     })
+}
+
+/// A page without the edges that no record states. Events of OpenLineage repeat what was reported, and cannot mark an input as inferred.
+pub(crate) fn as_reported(walk: &WalkPage) -> WalkPage {
+    let mut reported = walk.clone();
+    reported.edges.retain(|edge| !edge.is_unrecorded());
+    reported
 }
 
 /// When a record was removed, if it was.
@@ -222,7 +234,7 @@ pub(crate) fn in_slices(app: &App, mut advance: impl FnMut(&Graph, usize) -> Res
 }
 
 /// Advances a trace along all dependencies to the end of its page, in slices.
-fn fill_page(app: &App, dependencies: &mut Dependencies, walker: &mut Walker) {
+pub(crate) fn fill_page(app: &App, dependencies: &mut Dependencies, walker: &mut Walker) {
     while !dependencies.advance(&app.node().meta().read(), walker, GRAPH_SLICE) {}
 }
 

@@ -404,7 +404,7 @@ mod tests {
             shares_history: true,
             ..View::default()
         };
-        let definition = Definition { definition: Some(Kind::View(view)) };
+        let definition = Definition { definition: Some(Kind::View(view)), column_trace: None };
         let mut page = Page::default();
         definition.text(&mut page);
         expect![[r#"

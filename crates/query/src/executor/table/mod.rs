@@ -18,7 +18,7 @@ use datafusion::{
 use filter::RowFilter;
 use futures::{FutureExt, future::BoxFuture};
 use labels::Labels;
-use lineate_types::ViewId;
+use lineate_types::ViewDefinition;
 pub(super) use scan::ScanExec;
 use source::Source;
 
@@ -72,9 +72,9 @@ impl Table {
     }
 
     /// `None` if it is not a view or a history.
-    pub(super) fn view_id(&self) -> Option<ViewId> {
+    pub(super) const fn view(&self) -> Option<&ViewDefinition> {
         let TableKind::View(view) = &self.info.kind else { return None };
-        Some(view.id)
+        Some(view)
     }
 
     /// `None` if conditions do not narrow what is read of this table.

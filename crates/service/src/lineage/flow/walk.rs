@@ -44,23 +44,22 @@ impl<'a> Walked<'a> {
         let (edges, parents) = Default::default();
         let mut walked = Self { app, at, size, start, nodes, edges, parents, live, is_cut: false };
         let (start, copies) = (walked.start.id, walked.copies_of_start());
-        walked.parents.extend(copies.iter().map(|copy| (*copy, start)));
+        let versions = walked.versions_with_same_rows(start);
+        walked.parents.extend(copies.iter().chain(&versions).map(|copy| (*copy, start)));
         let starts = || copies.iter().copied().chain([start]);
         if options.up > 0 {
             walked.walk(starts(), Direction::Up)?;
             if walked.is_of_definition() {
-                let loads = walked.loads_of_inputs();
-                walked.walk(loads, Direction::Up)?;
+                walked.merge_versions_of_inputs();
             }
         }
-        let inputs: BTreeSet<Hash> = walked.nodes.keys().copied().filter(|id| *id != start).collect();
         if options.down > 0 {
-            walked.walk(starts(), Direction::Down)?;
+            let reached = walked.walk(starts(), Direction::Down)?;
+            if !walked.is_of_definition() {
+                walked.add_asking_models(&reached);
+            }
         }
-        let loaded = walked.add_parents(&inputs);
-        if options.down > 0 && !walked.is_of_definition() {
-            walked.add_readers(loaded);
-        }
+        walked.add_parents();
         walked.add_services_of_datasets();
         Ok(walked)
     }
@@ -74,36 +73,50 @@ impl<'a> Walked<'a> {
         self.nodes.get(id)?.kind
     }
 
-    /// The other records with the same data. Each load of a file has a source of its own.
+    /// The other sources of the same file. Each load of a file has a source of its own.
     fn copies_of_start(&self) -> Vec<Hash> {
         let file = self.start.file.and_then(|file| format!("source:{file}").parse().ok());
         let sources = file.map(|file| self.app.node().meta().read().ledger().graph().sources_of_file(&file));
         let sources =
             sources.into_iter().flatten().filter(|copy| self.app.may_see(copy) && copy.seq < self.size);
-        let sources = sources.map(|copy| copy.id).filter(|copy| *copy != self.start.id);
-        sources.chain(self.versions_with_same_rows(self.start.id)).collect()
+        sources.map(|copy| copy.id).filter(|copy| *copy != self.start.id).collect()
     }
 
-    fn walk(&mut self, starts: impl IntoIterator<Item = Hash>, direction: Direction) -> Result<()> {
+    /// Returns the records that it has found.
+    fn walk(
+        &mut self,
+        starts: impl IntoIterator<Item = Hash>,
+        direction: Direction,
+    ) -> Result<BTreeSet<Hash>> {
+        let mut reached = BTreeSet::new();
         let (options, mut visited) = (WalkOptions { direction, at: self.at, ..WalkOptions::default() }, 0);
         let mut dependencies = Dependencies::at(self.size);
         dependencies.begin_walk();
         for start in starts {
-            let mut walker = Walker::begin(self.app.node().meta().read().ledger().graph(), start, &options)?;
+            let mut walker = Walker::begin(self.app.node().meta().read().ledger().graph(), start, &options)?
+                .along_all_dependencies();
             loop {
                 if visited >= VISITED {
                     self.is_cut = true;
-                    return Ok(());
+                    return Ok(reached);
                 }
                 fill_page(self.app, &mut dependencies, &mut walker);
                 let page = walker.page();
                 visited += page.nodes.len().max(page.edges.len());
                 let is_complete = page.is_complete();
+                reached.extend(page.nodes.iter().map(|found| found.node.id));
                 self.nodes.extend(page.nodes.into_iter().map(|found| (found.node.id, found.node)));
                 for edge in &page.edges {
                     let (later, earlier) = edge.later_and_earlier();
-                    // No rows flow from a version to the next one, except in a table of another system.
-                    if edge.role != Role::WasRevisionOf || self.kind(&later) == Some(Kind::Source) {
+                    let shares_rows = self.kind(&earlier) == Some(Kind::View)
+                        && self.kind(&later) == Some(Kind::View)
+                        && self.versions_with_same_rows(later).contains(&earlier);
+                    let has_flow = match shares_rows {
+                        true => direction == Direction::Down && !self.is_of_definition(),
+                        // No other rows flow from a version to the next one, except in a table of another system.
+                        false => edge.role != Role::WasRevisionOf || self.kind(&later) == Some(Kind::Source),
+                    };
+                    if has_flow {
                         self.edges.insert((earlier, later));
                     }
                 }
@@ -112,11 +125,11 @@ impl<'a> Walked<'a> {
                 }
             }
         }
-        Ok(())
+        Ok(reached)
     }
 
-    /// The loads and seals of the views that the start reads, or is, newest first. They can have been written to another version.
-    fn loads_of_inputs(&mut self) -> Vec<Hash> {
+    /// Shows the views that the start reads in the place of their other versions, to which rows can have been written.
+    fn merge_versions_of_inputs(&mut self) {
         let mut earlier: BTreeMap<Hash, Vec<Hash>> = BTreeMap::new();
         for (from, to) in self.edges.iter().filter(|(from, _)| self.kind(from) == Some(Kind::View)) {
             earlier.entry(*to).or_default().push(*from);
@@ -126,21 +139,12 @@ impl<'a> Walked<'a> {
             unvisited.extend(earlier.get(&id).filter(|_| !read.contains(&id)).into_iter().flatten());
             read.insert(id);
         }
-        let mut written = read.clone();
         for view in &read {
             for other in self.versions_with_same_rows(*view).into_iter().filter(|other| !read.contains(other))
             {
                 self.parents.entry(other).or_insert(*view);
-                written.insert(other);
             }
         }
-        let meta = self.app.node().meta().read();
-        let edges =
-            written.iter().flat_map(|view| meta.ledger().graph().edges(*view, Direction::Down, self.at));
-        let loads = edges.filter(|edge| edge.role == Role::SpecializationOf).map(|edge| edge.target);
-        let mut loads: Vec<Hash> = loads.collect();
-        loads.sort_by_cached_key(|load| std::cmp::Reverse(meta.ledger().entry(load).map(|entry| entry.seq)));
-        loads
     }
 
     /// The other versions of a view that have its history. Empty for any other record.
@@ -157,10 +161,9 @@ impl<'a> Walked<'a> {
         same.filter_map(|one| meta.view_record(one.id)).filter(|id| *id != view && existed(id)).collect()
     }
 
-    /// Adds the view of each load and the run of each event. Returns the views that got rows by other loads than these inputs.
-    fn add_parents(&mut self, inputs: &BTreeSet<Hash>) -> BTreeSet<Hash> {
+    /// Adds the view of each load and the run of each event.
+    fn add_parents(&mut self) {
         let found: Vec<(Hash, Option<Kind>)> = self.nodes.values().map(|node| (node.id, node.kind)).collect();
-        let mut loaded = BTreeSet::new();
         for (id, kind) in found {
             let role = match kind {
                 Some(Kind::Load | Kind::Seal) => Role::SpecializationOf,
@@ -169,7 +172,6 @@ impl<'a> Walked<'a> {
             };
             let Some(parent) = self.app.records().neighbour(id, Direction::Up, role) else { continue };
             self.add(parent);
-            loaded.extend((role == Role::SpecializationOf && !inputs.contains(&id)).then_some(parent));
             if id != self.start.id {
                 self.parents.insert(id, parent);
             } else if role == Role::SpecializationOf {
@@ -178,27 +180,10 @@ impl<'a> Walked<'a> {
                 self.edges.insert((id, parent));
             }
         }
-        loaded
     }
 
-    /// Adds the views and services that answer with the rows of these views, and the live models that ask these services.
-    fn add_readers(&mut self, loaded: BTreeSet<Hash>) {
-        let mut reached = loaded.clone();
-        for view in loaded {
-            for other in self.versions_with_same_rows(view).into_iter().filter(|other| reached.insert(*other))
-            {
-                self.add(other);
-                self.edges.insert((view, other));
-            }
-        }
-        let mut unvisited: Vec<Hash> = reached.iter().copied().collect();
-        while let Some(view) = unvisited.pop() {
-            for reader in self.readers_of(view) {
-                self.add(reader);
-                self.edges.insert((view, reader));
-                unvisited.extend(reached.insert(reader).then_some(reader));
-            }
-        }
+    /// Adds the live models that ask a reached service.
+    fn add_asking_models(&mut self, reached: &BTreeSet<Hash>) {
         let not_trained_on_it = self.live.iter().filter(|(model, _)| !self.nodes.contains_key(model));
         let datasets =
             not_trained_on_it.flat_map(|(model, live)| live.datasets.iter().map(move |one| (one, *model)));
@@ -207,17 +192,6 @@ impl<'a> Walked<'a> {
             self.add(model);
             self.edges.insert((service, model));
         }
-    }
-
-    /// The views and services that read the rows of a view version.
-    fn readers_of(&self, view: Hash) -> Vec<Hash> {
-        let meta = self.app.node().meta().read();
-        let is_definition = |id: &Hash| {
-            meta.ledger().entry(id).is_some_and(|entry| matches!(entry.kind, Kind::View | Kind::Service))
-        };
-        let edges = meta.ledger().graph().edges(view, Direction::Down, self.at);
-        let reads = edges.filter(|edge| matches!(edge.role, Role::HadMember | Role::WasDerivedFrom));
-        reads.map(|edge| edge.target).filter(is_definition).collect()
     }
 
     /// A walk down reaches a training set through its loads, and not through its service.

@@ -10,7 +10,7 @@ use lineate_ledger::record::Kind;
 use lineate_node::impact::{self, Doubt, Impact, Origin};
 use lineate_proto::v1::{
     WithdrawalReport,
-    withdrawal_report::{ComputedLoad, Model},
+    withdrawal_report::{ComputedLoad, Model, PossiblyAffected},
 };
 use lineate_state::{
     LoadId,
@@ -60,7 +60,8 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let made = meta.models().map(|model| model.record).chain(meta.datasets().map(|dataset| dataset.record));
     let services: Vec<Hash> = services(&meta, &impact).filter(is_named).collect();
     let reached = made.filter(is_kept).chain(loads.iter().map(|(_, load)| load.record));
-    notices.extend(doubts(&meta, &impact, reached.chain(services.iter().copied())));
+    let reached: Vec<Hash> = reached.chain(services.iter().copied()).collect();
+    notices.extend(doubts(&meta, &impact, reached.iter().copied()));
     let mut left_out = hidden.borrow().len() as u64;
     notices.extend((left_out > 0).then(|| notice(NoticeKind::Unknown, lineage::HIDDEN.to_owned())));
     let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
@@ -70,7 +71,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     });
     let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
     let repetitions = repetitions(&meta);
-    Ok(WithdrawalReport {
+    let mut report = WithdrawalReport {
         title: impact::title_of_rows(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
         until_us: match withdrawal.rows {
@@ -89,7 +90,51 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         commit_time_us: withdrawal.record.map(|_| time_us(withdrawal.at)),
         notices: messages::notices(notices),
         ..WithdrawalReport::default()
-    })
+    };
+    let is_hidden = !hidden.borrow().is_empty();
+    report.incomplete = match impact.incomplete() {
+        Some(doubt) => doubt.to_string(),
+        None if is_hidden => lineage::HIDDEN.to_owned(),
+        None if report.left_out > 0 => format!("each list has at most {LISTED} entries"),
+        None => String::new(),
+    };
+    let doubted: Vec<(Hash, String, Doubt)> = reached
+        .iter()
+        .filter_map(|record| impact.verdict(record).doubt().map(|doubt| (*record, title(record), doubt)))
+        .collect();
+    drop(meta);
+    report.possibly_affected = possibly_affected(app, &report, doubted);
+    Ok(report)
+}
+
+/// Those of some records that a report lists, each with its title and its reason.
+fn possibly_affected(
+    app: &App,
+    report: &WithdrawalReport,
+    doubted: Vec<(Hash, String, Doubt)>,
+) -> Vec<PossiblyAffected> {
+    let models: BTreeSet<&String> = report.models.iter().map(|one| &one.model).collect();
+    let datasets: BTreeSet<&String> = report.datasets.iter().collect();
+    let others: BTreeSet<&String> =
+        report.services.iter().chain(report.computed.iter().map(|one| &one.load)).collect();
+    let sets = doubted.iter().filter(|(_, title, _)| datasets.contains(title)).map(|(record, ..)| *record);
+    let models_of = |made: Impact| -> Vec<String> {
+        made.of_kind(Kind::Model)
+            .iter()
+            .map(|one| one.node.title())
+            .filter(|title| models.contains(title))
+            .collect()
+    };
+    let mut made: BTreeMap<Hash, Vec<String>> = impact::downstream_of_each(app.node().meta(), sets.collect())
+        .map(|(set, made)| (set, models_of(made)))
+        .collect();
+    let is_listed = |title: &String| [&models, &datasets, &others].iter().any(|list| list.contains(title));
+    let entry = |(record, node, doubt): (Hash, String, Doubt)| PossiblyAffected {
+        node,
+        reason: doubt.to_string(),
+        models: made.remove(&record).unwrap_or_default(),
+    };
+    doubted.into_iter().filter(|(_, title, _)| is_listed(title)).map(entry).collect()
 }
 
 fn listed<T>(mut all: impl Iterator<Item = T>, left_out: &mut u64) -> Vec<T> {
