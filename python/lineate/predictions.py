@@ -13,7 +13,6 @@ never change; `crates/replica/src/foreign_keys/prediction_logs.rs` computes them
 
 from __future__ import annotations
 
-import contextlib
 import datetime
 import logging
 import random
@@ -29,7 +28,6 @@ import pyarrow as pa
 from . import _columns, _fork, _types, _wire
 from ._names import name, names
 from ._push import Push
-from ._served import trained_services
 from ._values import plain
 from ._yaml import definitions_yaml
 from .definitions import Duration, Entity, Feature, View, duration_us
@@ -37,7 +35,6 @@ from .errors import (
     AlreadyExistsError,
     ConflictError,
     InvalidError,
-    LineateError,
     MissingColumnError,
     NotFoundError,
     UnavailableError,
@@ -169,7 +166,9 @@ class _Table:
         self.view = View(title, Entity("prediction", {_KEY: "string"}), _FIXED, event_time=_TIME)
         self._columns: dict[str, Mapping[str, tuple[str, str]]] = {}
         """The column of each feature, key and value of a request, and its type, by the version of the service."""
-        self._at_column: str | None = None
+        self._at_columns: dict[str, str] = {}
+        """The column for `_AT`, by the version of the service."""
+        self._warned: set[str] = set()
         # Now, so that the caller sees what is wrong.
         columns = self._add({_OUTPUT: self.output} if self.output else {}, retention)
         self._outputs = {self.output: columns[_OUTPUT]} if self.output else {}
@@ -190,18 +189,19 @@ class _Table:
         # Without warnings about converted numbers, which would be raised here.
         opening = _wire.PushOpen(view=self._reference)
         try:
-            Push(self._store._client, opening).run(self._with_all_columns(rows))
+            pushed = Push(self._store._client, opening).run(self._with_all_columns(rows))
         except (MissingColumnError, NotFoundError):
             # Another process has added columns, or removed the view.
             self._add({})
-            Push(self._store._client, opening).run(self._with_all_columns(rows))
+            pushed = Push(self._store._client, opening).run(self._with_all_columns(rows))
+        for notice in pushed.notices:
+            if notice.kind == _wire.Notice.KIND_REDEFINED and notice.message not in self._warned:
+                self._warned.add(notice.message)
+                _log.warning("%s", notice.message)
 
     def _columns_of(self, service: str) -> Mapping[str, tuple[str, str]]:
         """Adds what a service looks up, and what it is asked with."""
         found = self._store._describe("service", service).service
-        # A writer that may not read the training sets still logs.
-        with contextlib.suppress(LineateError):
-            self._warn_if_redefined(found)
         types = {column.name: column.type for column in found.keys}
         types |= {feature.column: feature.type for feature in found.features}
         types |= {column.name: column.type for column in found.request}
@@ -210,38 +210,6 @@ class _Table:
         places = {one: (columns[titles[one]], data_type) for one, data_type in types.items()}
         sources = self._key_sources(found)
         return places | {source: places[key] for source, key in sources.items() if source not in places}
-
-    def _warn_if_redefined(self, served: Any) -> None:
-        """Warns if a service defines a feature differently than the model's training sets. A monitor does the same, and
-        also follows derived views and the inputs of features."""
-        client, title = self._store._client, f"{served.project}/{served.name}@v{served.version}"
-        shown = client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=f"model:{self.model}"))
-        trained = trained_services(client, shown)
-        if not trained or title in trained:
-            return
-        before = [self._definitions(self._store._describe("service", one).service) for one in trained]
-        changed = []
-        for column, now in self._definitions(served).items():
-            known = [definitions[column] for definitions in before if column in definitions]
-            if known and now not in known:
-                changed.append(column)
-        if changed:
-            message = "%s was trained on %s, but gets another definition of %s from %s"
-            _log.warning(message, self.model, " and ".join(trained), ", ".join(changed), title)
-
-    def _definitions(self, service: Any) -> dict[str, object]:
-        """For each feature of a service, a value that is equal if it is defined in the same way."""
-        titles = {one.view for one in service.features if one.view}
-        views = {title: self._store._describe("view", f"{service.project}/{title}").view for title in titles}
-        found: dict[str, object] = {}
-        for one in service.features:
-            own = [one.type, "".join(one.expression.lower().split()), list(one.key_columns)]
-            if one.view:
-                view = views[one.view]
-                aggregates = dict(zip((feature.name for feature in view.features), view.aggregates, strict=False))
-                own += [view.name, view.ttl_us, view.events.partition("@")[0], aggregates.get(one.feature)]
-            found[one.column] = own
-        return found
 
     def _key_sources(self, service: Any) -> dict[str, str]:
         """The keys of a service by the names that they have in the data, which a lookup may use instead."""
@@ -329,8 +297,7 @@ class _Table:
             self._output_column(logged.outputs): logged.outputs.take(rows),
         }
         if would_expire:
-            self._at_column = self._at_column or self._add({_AT: "timestamp"})[_AT]
-            found[self._at_column] = pa.array([features.at] * len(logged), _UTC_US)
+            found[self._at_column(logged.service)] = pa.array([features.at] * len(logged), _UTC_US)
         for table in (features._sent(), without_extensions(features.to_arrow())):
             sent = set(table.column_names)
             # A key comes before its other names.
@@ -338,6 +305,16 @@ class _Table:
                 if one in sent and column not in found:
                     found[column] = _types.read(table[one], data_type).take(rows)
         return pa.table(found)
+
+    def _at_column(self, service: str) -> str:
+        """Adds the column for `_AT`. It has another name if the service has a column of this one."""
+        if service not in self._at_columns:
+            column = self._add({_AT: "timestamp"})[_AT]
+            if any(column == taken for taken, _ in self._columns[service].values()):
+                other = name(_AT, [_AT])
+                column = self._add({other: "timestamp"})[other]
+            self._at_columns[service] = column
+        return self._at_columns[service]
 
     def _would_expire(self, features: Features) -> bool:
         """Whether a prediction would be too old for the log at once, if it had the time that was looked up."""

@@ -1,5 +1,7 @@
-"""Releases, fills, repairs and erasures that are sent to a follower give the right values on all nodes."""
+"""Releases, fills, repairs, erasures, gates and monitors give the right answers on all nodes, through a follower."""
 
+import datetime
+import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -60,6 +62,55 @@ def connected(node: Lineate) -> lineate.Store:
     return lineate.connect(node.target[1])
 
 
+def gate_and_monitor(cluster: Cluster) -> None:
+    """A model learns from a load that is withdrawn, and is served another definition."""
+    follower, ids = cluster.follower(), list(range(100, 200))
+    risk = """views: [{name: risk, entity: card, event_time: ts, ttl: %s, features: [{name: x, type: int64}]}]
+services: [{name: risk, features: [risk.x]}]
+"""
+    with connected(follower) as store:
+        store.apply(ENTITIES + risk % "36500d", quiet=True)
+        rows = follower.write("risk.csv", "id,ts,x\n" + "".join(f"{one},{day(1).isoformat()},{one}\n" for one in ids))
+        load = follower.json("ingest", "risk", rows)["load_id"]
+        labels = [{"id": one, "event_timestamp": day(2), "bad": one % 2} for one in ids]
+        store.training_set(labels, "risk", name="risky", mode="event")
+        gate = "{test: risky@v1, label: bad, expect: [auc >= 0.7]}"
+        store.apply(ENTITIES + f"monitors: [{{model: m@production, gate: {gate}}}]", quiet=True)
+        versions = [store.register_model("m", datasets=["risky"]) for _ in range(2)]
+        for version in versions:
+            store.evaluate(version, "risky@v1", [one % 2 for one in ids], label="bad")
+        store.promote(versions[0], "production")
+        store.apply(ENTITIES + risk % "30000d", yes=True, quiet=True)
+        log, features = store.log_predictions(versions[0]), store.get("risk", {"id": ids})
+        log.add(features, [0.5] * len(ids))
+        log.close()
+        (result,) = store.check("model:m@production", at=features.as_of + datetime.timedelta(days=1)).results
+        found = {one.column: one.state for one in result.findings}
+        assert (found["risk__x"], found["(service risk@v2)"], found["(view risk)"]) == ("passed", "failed", "failed")
+        assert not store.check("model:m@production")
+        store.withdraw(f"load:l{load}", yes=True)
+    forged = {"check": "model:m@production", "column": "", "checked_at": features.as_of.isoformat(), "state": "passed"}
+    for node in cluster.nodes:
+        assert "made from withdrawn" in node.refused("model", "promote", "m@v2", "production", kind="conflict")
+        node.refused("push", "check_results", "--allow-absent", stdin=json.dumps(forged), kind="permission_denied")
+        last = json.loads(node.run("check", "--last", "--format", "json").stdout)["checks"]
+        assert [(one["state"], one["models"]) for one in last] == [("failed", ["m@v1"])]
+
+
+def revoke_one_project(cluster: Cluster) -> None:
+    follower = cluster.follower()
+    admin = ("--token", follower.json("access", "grant", "admin", "--role", "operate")["token"])
+    token = follower.json("access", "grant", "both", "--project", "main", *admin)["token"]
+    follower.json("access", "grant", "both", "--project", "other", *admin)
+    lookup = ("get", "risk", "--entity", "id=1", "--token", token)
+    follower.json("access", "revoke", "both", "--only", "other", *admin)
+    for node in cluster.nodes:
+        node.json(*lookup)
+    follower.json("access", "revoke", "both", "--only", "main", *admin)
+    for node in cluster.nodes:
+        node.refused(*lookup, kind="permission_denied")
+
+
 def test_a_cluster_releases_fills_repairs_and_erases_through_a_follower(tmp_path):
     with running_cluster(tmp_path) as started:
         cluster = Cluster(tmp_path, started)
@@ -112,3 +163,5 @@ def test_a_cluster_releases_fills_repairs_and_erases_through_a_follower(tmp_path
             assert left.stdout.split()[1:] == ["1,,,", "2,30,88,35", "3,5,88,35"]
             node.verified()
         follower.json("cluster", "compare")
+        gate_and_monitor(cluster)
+        revoke_one_project(cluster)

@@ -1,6 +1,7 @@
 """A monitor fails for harm, and passes harmless changes. Days are counted from the first one of the training set."""
 
 import datetime
+import json
 import logging
 import re
 
@@ -9,7 +10,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pytest
-from program import serving
+from program import Lineate, serving
 from shop import ask
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -196,6 +197,39 @@ def test_a_lookup_from_before_the_retention_is_kept_with_its_time(store):
     assert kept == [{"as_of": features.as_of, "looked_up_at": day(3)}]
 
 
+@pytest.mark.parametrize("request_column", ["asked_at", "looked_up_at"])
+def test_a_lookup_from_before_the_retention_counts_for_its_own_time(shared, request_column):
+    name, ids = f"old_{request_column}", list(range(100))
+    view = lineate.View(name, USER, {"x": "float64"})
+    request, computed = {request_column: "timestamp"}, {"is_asked": f"{request_column} IS NOT NULL"}
+    shared.apply(lineate.Service(name, [view], request=request, on_demand=computed), quiet=True)
+    rows = [{"id": one, "event_timestamp": day(number), "x": one + 1e3 * number} for number in (0, 5) for one in ids]
+    shared.ingest(view, pa.Table.from_pylist(rows))
+    sent = {"id": ids, request_column: [day(9)] * len(ids)}
+    training = shared.training_set(pd.DataFrame(sent | {"event_timestamp": START}), name, mode="event")
+    watch(shared, name, training).close()
+    log = shared.log_predictions(f"{name}@v1", retention="1d")
+    features = shared.get(name, sent, at=day(3), mode="event")
+    logged = log.add(features, [0.5] * len(ids))
+    log.close()
+
+    then = judged(shared, name, day(4))
+    assert (then.state, then.detail[:15]) == ("passed", "100 predictions"), then.detail
+    assert "has 0 of this version" in judged(shared, name, features.as_of + DAY).detail
+    wrong = {"prediction_id": "wrong", "model": "none@v1", f"{name}_x": 0.25}
+    row = shared.sql(f"SELECT * FROM {name}_predictions WHERE id = 7").to_arrow().to_pylist()[0]
+    shared.push(f"{name}_predictions", row | wrong)
+    for prediction, differs in ((logged[7], False), ("wrong", True)):
+        form = f"project=main&prediction={prediction}&near={name}"
+        page = ask(shared.address, "/lookup", form.encode()).text
+        assert f"{day(3):%Y-%m-%d}" in page
+        assert ("differs" in page, "a later lookup for this time" in page) == (differs, not differs)
+    kept = shared.sql(f"SELECT DISTINCT {request_column} AS asked FROM {name}_predictions").to_arrow()
+    assert kept["asked"].to_pylist() == [day(9)]
+    if request_column == "asked_at":
+        assert shared.sql(then.query).to_arrow().num_rows == 100
+
+
 def test_a_failure_ends_only_with_a_window_within_all_limits(shared):
     view = lineate.View("turns", USER, {"a": "float64", "b": "float64"})
     shared.apply(lineate.Service("turns", [view]), quiet=True)
@@ -220,7 +254,7 @@ def test_a_failure_ends_only_with_a_window_within_all_limits(shared):
     assert (result.state, result.models) == ("failed", ["turns@v1"])
 
 
-def test_only_a_change_of_what_the_model_reads_fails_its_definitions(shared, caplog):
+def test_only_a_change_of_what_the_model_reads_fails_its_definitions(shared, caplog, tmp_path):
     now, ids = datetime.datetime.now(datetime.UTC), list(range(100))
 
     def apply(over=("7d",), total="x", share="stats__total_7d / 99", doubled="2 * x AS doubled", more=None):
@@ -258,12 +292,17 @@ def test_only_a_change_of_what_the_model_reads_fails_its_definitions(shared, cap
     assert list(found) == ["(service sums@v3)"] and "another definition of share;" in found["(service sums@v3)"]
     assert "trained on main/sums@v1, but gets another definition of share from main/sums@v3" in warned
     assert served("pinned", "sums@v1") == ({}, "")
+    # Every client that logs predictions is told.
+    row = {"prediction_id": "p", "as_of": now.isoformat(), "model": "mirrored@v1", "service": "sums@v3"}
+    client, push = Lineate(tmp_path, ("--addr", shared.address)), ("push", "mirrored_predictions", "-")
+    notices = client.json(*push, "--allow-absent", stdin=json.dumps(row))["notices"]
+    assert [one["message"] in warned for one in notices if one["kind"] == "redefined"] == [True]
 
     apply(total="x + 0.001", doubled="2.001 * x AS doubled", more={"y": "int64"})
     found, warned = served("redefined")
     assert found.keys() == {"(service sums@v4)", "(view stats)", "(view twice)"}
     assert "of share, stats__total_7d, twice__doubled;" in found["(service sums@v4)"]
-    assert "stats__total_7d" in warned
+    assert "of share, stats__total_7d, twice__doubled from" in warned
 
 
 def test_a_key_or_time_from_another_column_is_another_definition(shared):

@@ -289,6 +289,30 @@ def test_a_caller_is_told_about_its_own_project_and_what_a_revocation_ends(prote
     assert ran.code == 0 and re.search("`market` is ignored.*also lost.*credit", ran.stderr), ran
 
 
+def test_the_role_for_one_project_is_revoked_alone(protected):
+    admin, writer = protected
+    both = granted(admin, "both", "write", "market")
+    admin.program.json("access", "grant", "both", "--role", "read", "--project", "credit")
+    revoke, lookup = ("access", "revoke", "both", "--only"), ("get", "credit/people_scoring", "--entity", "id=1")
+    writer.program.refused(*revoke, "market", kind="permission_denied")
+    left = admin.program.json(*revoke, "market", "--project", "credit")["left"]
+    assert (left["projects"], left["has_token"]) == ({"credit": "read"}, True)
+    both.program.json(*lookup)
+    both.program.refused("apply", "-", stdin="project: market", kind="permission_denied")
+    admin.program.refused(*revoke, "market", kind="not_found")
+    # An empty variable in a script must not end all access.
+    admin.program.refused(*revoke, "")
+    assert "no role left" in admin.program.run(*revoke, "credit").stdout
+    both.program.refused(*lookup, kind="permission_denied")
+
+    for where in ((), ("--role", "write", "--project", "credit")):
+        admin.program.json("access", "grant", "both", *where)
+    assert "still has the role read in `credit`" in admin.program.run(*revoke, "credit").stderr
+    both.program.json(*lookup)
+    assert "for all projects" in admin.program.refused(*revoke, "credit", kind="conflict")
+    both.store.close()
+
+
 def test_a_past_check_judges_the_version_that_had_the_alias_then(protected):
     _, writer = protected
     writer.gated("watched")

@@ -1,7 +1,9 @@
 //! Access control.
 
 use bytes::Bytes;
-use lineate_proto::v1::{Caller, CallerListing, GrantAccessRequest, ListCallersRequest, RevokeAccessRequest};
+use lineate_proto::v1::{
+    Caller, CallerListing, GrantAccessRequest, ListCallersRequest, RevokeAccessRequest, RevokeRoleRequest,
+};
 use lineate_types::AccessRole;
 
 use crate::{Client, Error, Result, Token, change::Change, connect::service};
@@ -90,5 +92,24 @@ impl Client {
             })
             .await?;
         Ok(())
+    }
+
+    /// Revokes the role that a caller has for one project. It keeps its other roles and its token. Returns what it may still do, unless
+    /// all its access was revoked meanwhile.
+    ///
+    /// # Errors
+    /// There is no such caller or role, a server is too old, or it is unavailable.
+    pub async fn revoke_role(&self, caller: &str, project: &str) -> Result<Option<Caller>> {
+        let request =
+            RevokeRoleRequest { caller: caller.to_owned(), project: project.to_owned(), position: None };
+        let change = Change::new(self, "revoke role", &request)?;
+        let revoked = change
+            .send(|attempt, position| {
+                let mut roles = service!(attempt, roles_client::RolesClient);
+                let request = RevokeRoleRequest { position, ..request.clone() };
+                async move { roles.revoke(request).await }
+            })
+            .await?;
+        Ok(revoked.caller)
     }
 }

@@ -141,8 +141,12 @@ fn read(app: &App, view: &ViewDefinition, row: &RecordBatch) -> Result<Predictio
         .map(|feature| feature.name.as_str())
         .filter(|name| *name == OUTPUT || name.starts_with("output_"));
     let output = outputs.find(|name| column(name).is_some_and(|(_, array)| array.is_valid(0)));
-    let as_of =
-        column(TIME).map_or(0, |(_, times)| times.as_primitive::<TimestampMicrosecondType>().value(0));
+    let is_taken = |name: &Name| features.values().any(|logged| logged.name == *name);
+    let past = PredictionLog::of(view).map(|log| log.lookup_times(is_taken)).unwrap_or_default();
+    let mut times = past.into_iter().map(Name::as_str).chain([TIME]).filter_map(column);
+    let as_of = times
+        .find(|(_, times)| times.is_valid(0))
+        .map_or(0, |(_, times)| times.as_primitive::<TimestampMicrosecondType>().value(0));
     Ok(Prediction {
         model: if model.contains('/') { model } else { format!("{}/{model}", view.project) },
         as_of: TimestampUs(as_of),

@@ -24,7 +24,7 @@ pub struct CallerAccess {
     /// When the access ends.
     #[n(3)]
     pub expires: Option<TimestampUs>,
-    /// The agent that granted access last.
+    /// The agent that changed its roles last.
     #[n(4)]
     pub granted_by: Hash,
     /// When that was.
@@ -66,6 +66,16 @@ pub enum AccessChange {
         /// The agent of the caller.
         #[n(0)]
         caller: Hash,
+    },
+    /// The caller loses the role that it was granted for one project. It keeps its other roles and its token. Since level 8.
+    #[n(2)]
+    RevokeRole {
+        /// The agent of the caller.
+        #[n(0)]
+        caller: Hash,
+        /// The project.
+        #[n(1)]
+        project: Name,
     },
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! - what cannot be computed is unknown, never passed;
+//! - only results that the store has written count (`writers`);
 //! - results contain no value of a row, so erasures need not reach them;
 //! - all that a leader needs is in the results, so the next one continues from there.
 //!
@@ -20,6 +21,7 @@ mod query;
 mod result;
 mod results;
 mod watcher;
+mod writers;
 
 use std::sync::Arc;
 

@@ -1,16 +1,24 @@
 //! The view `check_results`. A result is one push: a row without a column for the whole check, and a row for each of its parts.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use lineate_intake::values;
 use lineate_node::{InputRows, Node, WantedRows, WantedVersions, history_schema, system};
 use lineate_segment::segment::TimeRange;
 use lineate_state::catalog::{authored::Definitions, watches::RESULTS};
-use lineate_types::{Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Name, TimestampUs, ViewDefinition, Withdrawals, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{CheckResult, Finding, Present, Result, blocking, result::optional_time};
+use crate::{
+    CheckResult, Finding, Present, Result, State, alerts, blocking, result::optional_time, writers::Writers,
+};
+
+const DOUBTFUL: &str =
+    "its last result cannot be told from rows that a caller wrote; `lineate check` computes it again";
 
 /// A row of the view.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -54,15 +62,48 @@ fn view(node: &Node, project: &Name) -> Option<ViewDefinition> {
     (view.keys.len() == 2 && view.feature("alert").is_some()).then(|| view.clone())
 }
 
-/// The last result of each check of a project, by its name.
+/// The last result of each check of a project, by its name. It is unknown if the store may have written a later one than it can tell.
 pub(crate) async fn latest(
     node: &Node,
+    writers: &Writers,
     project: &Name,
     present: Present,
 ) -> Result<BTreeMap<String, CheckResult>> {
-    let wanted = WantedRows { versions: WantedVersions::LatestAt(present.now), ..WantedRows::EVERYTHING };
-    let rows = read(node, project, present, wanted, |_| true).await?;
-    Ok(results_of(project, rows).into_iter().map(|result| (result.check.clone(), result)).collect())
+    let Some(view) = view(node, project) else { return Ok(BTreeMap::new()) };
+    let (callers, withdrawn) =
+        (writers.caller_rows(node, view.history).await?, withdrawn(node, &view, present));
+    let latest_without = async |hidden: Withdrawals| -> Result<BTreeMap<String, CheckResult>> {
+        let wanted = WantedRows { versions: WantedVersions::LatestAt(present.now), ..WantedRows::EVERYTHING };
+        let rows = read(node, view.clone(), present, wanted, hidden, |_| true).await?;
+        Ok(results_of(project, rows).into_iter().map(|result| (result.check.clone(), result)).collect())
+    };
+    let mut own = latest_without(callers.hiding_all(withdrawn.clone())).await?;
+    let Some(mixed_until) = callers.mixed_until() else { return Ok(own) };
+    let mixed_until = node.time().time_of(mixed_until);
+    let possible = latest_without(callers.hiding_foreign(withdrawn)).await?;
+    // An earlier position of an address only repeats alerts.
+    let checks = own.keys().chain(possible.keys()).filter(|check| !check.starts_with(alerts::PREFIX));
+    for check in checks.cloned().collect::<BTreeSet<_>>() {
+        let [known, other] =
+            [&own, &possible].map(|results| results.get(&check).map(|result| result.checked_at));
+        if known != other && known <= Some(mixed_until) {
+            let unknown = Finding::new("", State::Unknown, DOUBTFUL);
+            own.insert(
+                check.clone(),
+                CheckResult::new(project, check, mixed_until.min(present.now), unknown),
+            );
+        }
+    }
+    Ok(own)
+}
+
+/// Whether [`latest`] has put this in the place of a result.
+pub(crate) fn is_doubtful(result: &CheckResult) -> bool {
+    result.summary.detail.as_deref() == Some(DOUBTFUL)
+}
+
+fn withdrawn(node: &Node, view: &ViewDefinition, present: Present) -> Withdrawals {
+    node.meta().read().withdrawn(view.history).until(present.up_to)
 }
 
 /// The results that a check has had since a time, oldest first.
@@ -75,13 +116,24 @@ pub async fn history(
     check: String,
     since: TimestampUs,
 ) -> Result<Vec<CheckResult>> {
-    let rows = after(node, project, since, move |row| row.check == check).await?;
+    history_of(node, &Writers::default(), project, check, since).await
+}
+
+pub(crate) async fn history_of(
+    node: &Node,
+    writers: &Writers,
+    project: &Name,
+    check: String,
+    since: TimestampUs,
+) -> Result<Vec<CheckResult>> {
+    let rows = after(node, writers, project, since, move |row| row.check == check).await?;
     Ok(results_of(project, rows))
 }
 
 /// The wanted rows that are later than a time, oldest first.
 pub(crate) async fn after(
     node: &Node,
+    writers: &Writers,
     project: &Name,
     time: TimestampUs,
     is_wanted: impl Fn(&Row) -> bool + Send + 'static,
@@ -89,7 +141,10 @@ pub(crate) async fn after(
     let event_times = TimeRange { min: TimestampUs(time.0.saturating_add(1)), max: TimestampUs::MAX };
     let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
     let is_wanted = move |row: &Row| row.checked_at > Some(time) && is_wanted(row);
-    let mut rows = read(node, project, Present::of(node).await?, wanted, is_wanted).await?;
+    let present = Present::of(node).await?;
+    let Some(view) = view(node, project) else { return Ok(Vec::new()) };
+    let hidden = writers.caller_rows(node, view.history).await?.hiding_all(withdrawn(node, &view, present));
+    let mut rows = read(node, view, present, wanted, hidden, is_wanted).await?;
     rows.sort_by_key(|row| row.checked_at);
     Ok(rows)
 }
@@ -118,17 +173,17 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
 /// Rows that are no results are left out: without the setting `protect_records`, callers can write to the view.
 async fn read(
     node: &Node,
-    project: &Name,
+    view: ViewDefinition,
     present: Present,
     wanted: WantedRows,
+    hidden: Withdrawals,
     is_wanted: impl Fn(&Row) -> bool + Send + 'static,
 ) -> Result<Vec<Row>> {
-    let Some(view) = view(node, project) else { return Ok(Vec::new()) };
     let columns: Vec<usize> = (0..history_schema(&view).fields().len() - 1).collect();
     let rows = node.reads().open_rows(Arc::new(view), present.up_to, wanted, Arc::default()).await?;
     blocking(move || {
         let mut found = Vec::new();
-        rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+        rows.without(hidden).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
             for row in 0..batch.num_rows() {
                 let cells = batch.schema_ref().fields().iter().zip(batch.columns());
                 let cells =
@@ -144,7 +199,7 @@ async fn read(
 }
 
 /// Writes rows, all or none. Defines the view again if it was removed.
-pub(crate) async fn write(node: &Node, project: &Name, rows: &[Row]) -> Result<()> {
+pub(crate) async fn write(node: &Node, writers: &Writers, project: &Name, rows: &[Row]) -> Result<()> {
     if view(node, project).is_none()
         && node.meta().read().catalog().watches().any(|watch| watch.project == *project)
     {
@@ -160,6 +215,10 @@ pub(crate) async fn write(node: &Node, project: &Name, rows: &[Row]) -> Result<(
     let view = view(node, project).ok_or_else(|| {
         crate::invalid(format!("`{RESULTS}` of project {project} is no view of results; remove it"))
     })?;
+    if writers.caller_rows(node, view.history).await?.is_unsealed {
+        // Seals the run, so that these rows begin one of their own.
+        node.reads().snapshot(None, &[view.history]).await?;
+    }
     let line = |row: &Row| serde_json::to_string(row).expect("invariant: texts and numbers are JSON") + "\n";
     let pusher = node.writes().pusher(&system(), &view);
     let push =

@@ -8,18 +8,20 @@ use std::{
     },
 };
 
+use arrow::array::RecordBatch;
 use lineate_node::Node;
 use lineate_state::{
     catalog::watches::{DefinedWatch, Watch},
     meta::Meta,
 };
-use lineate_types::{Hash, Name, TimestampUs};
+use lineate_types::{Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::{
     CheckResult, Finding, Present, Result, State, Store, alerts, freshness,
-    monitor::{self, Baselines, Distributions},
+    monitor::{self, Baselines, Distributions, Redefinitions},
     query,
     results::{self, Row},
+    writers::Writers,
 };
 
 const SECOND_US: i64 = 1_000_000;
@@ -33,6 +35,8 @@ const GRACE_US: i64 = 300 * SECOND_US;
 #[derive(Clone, Default)]
 pub struct Watcher {
     baselines: Baselines,
+    redefinitions: Redefinitions,
+    pub(crate) writers: Writers,
     /// Held while a result is compared with the last one and written. So the times of results ascend in the order of their commits.
     recording: Arc<tokio::sync::Mutex<()>>,
     schedule: Arc<Mutex<Schedule>>,
@@ -102,6 +106,42 @@ impl Watcher {
         monitor::distributions(node, &self.baselines, &defined.project, watch, column, at).await
     }
 
+    /// Warnings for rows that are written to a view, if it is a log of predictions and a model is served other definitions than it
+    /// was trained on. Internal.
+    ///
+    /// # Errors
+    /// The process cannot start a thread.
+    #[doc(hidden)]
+    pub async fn redefined(
+        &self,
+        node: &Node,
+        view: &ViewDefinition,
+        rows: &RecordBatch,
+    ) -> Result<Vec<String>> {
+        self.redefinitions.in_rows(node, view, rows).await
+    }
+
+    /// Makes rows that callers wrote count as results, or not. At first they do not. Internal.
+    #[doc(hidden)]
+    pub fn trust_callers(&self, trusts: bool) {
+        self.writers.trust_callers(trusts);
+    }
+
+    /// Like [`history`](crate::history), with the rows of callers if they are trusted. Internal.
+    ///
+    /// # Errors
+    /// The cluster has no leader, or a segment is damaged.
+    #[doc(hidden)]
+    pub async fn history(
+        &self,
+        node: &Node,
+        project: &Name,
+        check: String,
+        since: TimestampUs,
+    ) -> Result<Vec<CheckResult>> {
+        results::history_of(node, &self.writers, project, check, since).await
+    }
+
     /// Writes a result, and an alert if its outcome is another than before. Does nothing if a newer one was written meanwhile, or
     /// if the watch has changed.
     ///
@@ -126,7 +166,7 @@ impl Watcher {
         let _alone = self.recording.lock().await;
         let (present, project, check) =
             (Present::of(node).await?, result.project.clone(), result.check.clone());
-        let before = results::latest(node, &project, present).await?.remove(&check);
+        let before = results::latest(node, &self.writers, &project, present).await?.remove(&check);
         let is_current =
             node.meta().read().catalog().watch(&project, &check).is_some_and(|now| now.record == definition);
         if !is_current || before.as_ref().is_some_and(|before| before.checked_at > result.checked_at) {
@@ -148,7 +188,7 @@ impl Watcher {
         let gone = gone.filter(|column| result.findings.iter().all(|finding| finding.column != *column));
         let rows =
             [summary].into_iter().chain(parts).chain(gone.map(|column| Row::tombstone(&check, column, now)));
-        let written = results::write(node, &project, &rows.collect::<Vec<_>>()).await;
+        let written = results::write(node, &self.writers, &project, &rows.collect::<Vec<_>>()).await;
         // Also after an error: the rows may be committed.
         self.alerts.fetch_add(u64::from(is_changed), Ordering::Relaxed);
         written?;
@@ -164,7 +204,7 @@ impl Watcher {
     /// The cluster has no leader, or a segment is damaged.
     pub async fn last(&self, node: &Node, project: &Name) -> Result<Vec<CheckResult>> {
         let present = Present::of(node).await?;
-        let latest = results::latest(node, project, present).await?;
+        let latest = results::latest(node, &self.writers, project, present).await?;
         let (meta, schedule) = (node.meta().read(), self.lock());
         let current = |mut result: CheckResult| {
             let Some(defined) = meta.catalog().watch(project, &result.check) else {
@@ -233,20 +273,27 @@ impl Watcher {
             let (present, mut gone) = (Present::of(node).await?, Vec::new());
             // The checks of such a project are run, and cannot be recorded. That must not stop those of the others.
             let failed = |error: &crate::Error| tracing::warn!(%project, %error, "failed to read or clean up the results of checks");
-            for (check, result) in
-                results::latest(node, &project, present).await.inspect_err(failed).unwrap_or_default()
+            for (check, result) in results::latest(node, &self.writers, &project, present)
+                .await
+                .inspect_err(failed)
+                .unwrap_or_default()
             {
                 let key = (project.clone(), check);
                 let is_current = times.get(&key).map(|defined_at| Some(result.checked_at) >= *defined_at);
                 if is_current == Some(true) || self.lock().addresses.contains(&key.1) {
-                    last.insert(key, (result.checked_at, result.summary.state));
+                    // A doubtful result is due at once.
+                    let ran =
+                        if results::is_doubtful(&result) { TimestampUs::MIN } else { result.checked_at };
+                    last.insert(key, (ran, result.summary.state));
                 } else if is_current.is_none() && !key.1.starts_with(alerts::PREFIX) {
                     let columns = [&result.summary].into_iter().chain(&result.findings);
                     gone.extend(columns.map(|finding| Row::tombstone(&key.1, &finding.column, present.now)));
                 }
             }
             if !gone.is_empty() {
-                results::write(node, &project, &gone).await.unwrap_or_else(|error| failed(&error));
+                results::write(node, &self.writers, &project, &gone)
+                    .await
+                    .unwrap_or_else(|error| failed(&error));
             }
         }
         let mut schedule = self.lock();

@@ -32,6 +32,8 @@ struct Lookup {
     sent: Vec<(String, Option<String>)>,
     at: Option<TimestampUs>,
     prediction: Option<Prediction>,
+    /// Whether the prediction has the values of a lookup of the past, which saw rows that were committed later.
+    is_of_past: bool,
 }
 
 pub(crate) async fn page(visit: Visit) -> Result<Reply> {
@@ -89,12 +91,42 @@ impl Lookup {
                 .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
                 .collect(),
         };
-        Ok(Self { subject, service, sent, at: prediction.as_ref().map(|logged| logged.as_of), prediction })
+        Ok(Self {
+            subject,
+            service,
+            sent,
+            at: prediction.as_ref().map(|logged| logged.as_of),
+            prediction,
+            is_of_past: false,
+        })
     }
 
     async fn ask(&mut self, visit: &Visit) -> Result<Answer> {
         self.at = self.at.or(visit.time("at")?);
-        let mode = if self.prediction.is_some() { "served" } else { "" };
+        if self.prediction.is_none() {
+            return self.ask_in(visit, "").await;
+        }
+        let served = self.ask_in(visit, "served").await?;
+        if !self.has_logged_values(&served) {
+            // A log has the time of a lookup, but not its mode.
+            for mode in ["", "known", "event"] {
+                if let Ok(answer) = self.ask_in(visit, mode).await
+                    && self.has_logged_values(&answer)
+                {
+                    self.is_of_past = true;
+                    return Ok(answer);
+                }
+            }
+        }
+        Ok(served)
+    }
+
+    fn has_logged_values(&self, answer: &Answer) -> bool {
+        let logged = |name: &str| self.prediction.as_ref()?.values.get(name);
+        answer.of_entity(0).all(|found| logged(found.name).is_none_or(|logged| *logged == found.value))
+    }
+
+    async fn ask_in(&self, visit: &Visit, mode: &str) -> Result<Answer> {
         let request = GetFeaturesRequest {
             service: self.subject.reference(),
             at_us: self.at.map(|at| at.0),
@@ -164,7 +196,7 @@ impl Lookup {
         let lost = (!lost.is_empty()).then(|| format!("Rows of {lost} were withdrawn after this time"));
         let (marks, at) = (WithdrawalMarks::at(app, u64::MAX), self.at.unwrap_or_else(|| app.now()));
         // Unless it repeats a prediction, a lookup of a past time can see later loads.
-        let known = if self.prediction.is_some() { at } else { TimestampUs::MAX };
+        let known = if self.prediction.is_some() && !self.is_of_past { at } else { TimestampUs::MAX };
         let computed = views.iter().filter_map(|view| {
             marks.of_answers(app, view, at, at).or_else(|| marks.of_answers(app, view, at, known))
         });
@@ -251,7 +283,10 @@ fn text(value: &Value) -> Option<String> {
 
 fn meaning(mode: &str, is_prediction: bool) -> &'static str {
     match mode {
-        _ if is_prediction => "",
+        "" | "served" if is_prediction => "",
+        _ if is_prediction => {
+            "(these are the values of a later lookup for this time, not those that the service answered then)"
+        }
         "" => "(now)",
         "served" => "(what the service answered then)",
         _ => "(as in a training set made now, since this version did not answer then)",

@@ -33,6 +33,13 @@ Roles, each including those before it:
 
 Without --project the role is for all projects. A caller keeps the roles that it has.";
 
+const REVOKE_EXAMPLES: &str = "\
+Examples:
+  lineate access revoke trainer                  all roles and the token
+  lineate access revoke trainer --only flights   it keeps its other roles and its token
+
+--project and LINEATE_PROJECT are ignored: without --only, access ends in all projects.";
+
 /// Manage who may use the store, and for what
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -41,7 +48,8 @@ pub(crate) enum Command {
     Grant(Grant),
     /// List callers and their roles
     List,
-    /// Revoke all roles and the token of a caller, immediately and in all projects; --project is ignored
+    /// Revoke all roles and the token of a caller immediately, or with --only its role for one project
+    #[command(after_help = REVOKE_EXAMPLES)]
     Revoke(Revoke),
 }
 
@@ -69,6 +77,9 @@ pub(crate) struct Revoke {
     /// The caller
     #[arg(value_name = "NAME")]
     caller: String,
+    /// Revoke only its role for this project
+    #[arg(long, value_name = "PROJECT")]
+    only: Option<String>,
 }
 
 pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) -> Result<Outcome, Error> {
@@ -95,7 +106,18 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
             }
         }
         Command::List => output.report(&client.list_callers().await?)?,
-        Command::Revoke(Revoke { caller }) => {
+        Command::Revoke(Revoke { caller, only: Some(project) }) => {
+            let left = client.revoke_role(&caller, &project).await?;
+            let everywhere = left.iter().map(|left| &left.role).find(|role| !role.is_empty());
+            let warning = everywhere.map(|role| {
+                format!("{caller} still has the role {role} in `{project}`, because it has that role for all projects")
+            });
+            output.report(&RevokedRole { caller, project, left })?;
+            if let Some(text) = warning {
+                failure::warn(&text, output.format());
+            }
+        }
+        Command::Revoke(Revoke { caller, only: None }) => {
             let warning = loss_in_other_projects(client, &caller).await?;
             client.revoke_access(&caller).await?;
             output.report(&Revoked { caller })?;
@@ -116,7 +138,7 @@ async fn loss_in_other_projects(client: &Client, caller: &str) -> Result<Option<
     let lost = roles(&known);
     Ok((!lost.is_empty()).then(|| {
         format!(
-            "the project `{project}` is ignored, because a revocation ends all access: {caller} also lost `{lost}`; \
+            "the project `{project}` is ignored, because a revocation without `--only {project}` ends all access: {caller} also lost `{lost}`; \
              `lineate access grant {caller} --role ROLE --project PROJECT` grants a role again, with a new token"
         )
     }))
@@ -254,6 +276,25 @@ impl Report for Revoked {
 
     fn json(&self) -> Value {
         json!({"revoked": self.caller})
+    }
+}
+
+struct RevokedRole {
+    caller: String,
+    project: String,
+    left: Option<Caller>,
+}
+
+impl Report for RevokedRole {
+    fn text(&self, page: &mut Page) {
+        let Self { caller, project, left } = self;
+        let kept = left.as_ref().map(roles).filter(|kept| !kept.is_empty());
+        let kept = kept.map_or_else(|| "it has no role left".to_owned(), |kept| format!("it keeps {kept}"));
+        page.verdict(true, &format!("{caller} has lost its role for {project}"), &kept);
+    }
+
+    fn json(&self) -> Value {
+        json!({"revoked": self.caller, "project": self.project, "left": self.left.as_ref().map(Report::json)})
     }
 }
 

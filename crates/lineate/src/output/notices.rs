@@ -61,6 +61,7 @@ fn word(kind: Kind) -> &'static str {
         Kind::Removed => "removed",
         Kind::Broken => "broken",
         Kind::Held => "held",
+        Kind::Redefined => "redefined",
     }
 }
 

@@ -7,6 +7,7 @@ use lineate_replica::{Replica, system};
 use lineate_state::{
     access::{AccessChange, Grant},
     command::{Command, Reply},
+    level::Level,
 };
 use lineate_types::{AccessRole, Hash, Name, Principal, Requester, TimestampUs, limits};
 use uuid::Uuid;
@@ -74,6 +75,25 @@ pub(crate) async fn revoke(replica: &Replica, requester: &Requester, caller: &Pr
     let (reader, wanted) = (replica.clone(), caller.0.clone());
     let found = tokio::task::spawn_blocking(move || find(&reader, &wanted)).await??;
     change(replica, requester, AccessChange::Revoke { caller: found }).await
+}
+
+/// Revokes the role of a caller for one project.
+///
+/// # Errors
+/// It has none, or a node runs a release that cannot do this.
+pub(crate) async fn revoke_role(
+    replica: &Replica,
+    requester: &Requester,
+    caller: Principal,
+    project: Name,
+) -> Result<()> {
+    replica.require_level(Level::REMAINING_ROWS).await?;
+    if is_repeated(replica, requester).await? {
+        return Ok(());
+    }
+    let reader = replica.clone();
+    let caller = tokio::task::spawn_blocking(move || find(&reader, &caller.0)).await??;
+    change(replica, requester, AccessChange::RevokeRole { caller, project }).await
 }
 
 /// Ends the access that a caller has in a restored store, because its name was erased later. One operator must always be left. If it was

@@ -94,6 +94,14 @@ pub struct Push {
     notices: Vec<Notice>,
 }
 
+impl Push {
+    /// The rows for the version that was asked for, in its stored columns. Internal.
+    #[doc(hidden)]
+    pub fn rows(&self) -> Option<&RecordBatch> {
+        self.write.parts.first().map(|part| part.rows.batch())
+    }
+}
+
 /// Committed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
@@ -134,6 +142,12 @@ impl Pusher {
             Target { intake: intake.allowing_absent_fields(allows_absent), ..target }
         });
         Self { targets: targets.collect(), ..self }
+    }
+
+    /// The version that was asked for. Internal.
+    #[doc(hidden)]
+    pub fn view(&self) -> Option<&ViewDefinition> {
+        self.targets.first().map(|target| &target.view)
     }
 
     /// Earlier versions read the rows like the one that was asked for, so that all get the same values.

@@ -18,6 +18,7 @@ use super::{Condition, ForeignKey};
 
 const KEY: &str = "prediction_id";
 const TIME: &str = "as_of";
+const LOOKED_UP_AT: &str = "looked_up_at";
 const MODEL: &str = "model";
 const SERVICE: &str = "service";
 const OUTPUT: &str = "output";
@@ -83,6 +84,20 @@ impl<'a> PredictionLog<'a> {
             .into_iter()
             .map(|(column, feature)| (column.to_owned(), feature));
         Some((service, logged.collect()))
+    }
+
+    /// The features that have the time of a lookup which was too long ago for `as_of`. A row has a value in at most one of them. They
+    /// have another name if the usual one has another type, or `is_taken` by a column of the row's service. Internal.
+    #[doc(hidden)]
+    pub fn lookup_times(self, is_taken: impl Fn(&Name) -> bool) -> Vec<&'a Name> {
+        let names = [
+            LOOKED_UP_AT.to_owned(),
+            format!("{LOOKED_UP_AT}_timestamp"),
+            column_name(LOOKED_UP_AT, |_| true),
+        ];
+        let features = names.iter().filter_map(|name| self.0.feature(name)).map(|(_, feature)| feature);
+        let times = features.filter(|feature| feature.data_type == DataType::Timestamp);
+        times.map(|feature| &feature.name).filter(|name| !is_taken(name)).collect()
     }
 }
 

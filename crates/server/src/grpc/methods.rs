@@ -19,15 +19,16 @@ use lineate_proto::v1::{
     ProveRequest, PushAck, PushRequest, RecallEvent, RecallReply, RecallRequest, RefreshEvent,
     RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest, RegisterModelRequest, Removal, RemoveEvent,
     RemoveNodeReply, RemoveNodeRequest, RemoveRequest, ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply,
-    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RowCounts, Run,
-    RunChecksEvent, RunChecksRequest, RunEventRequest, RunListing, SearchReply, SearchRequest, Session,
-    SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest, ShowNodeRequest, SignRequest, SignedHead,
-    StartRunRequest, StatusReply, StatusRequest, TraceReply, TraceRequest, UploadHold, UploadReply,
-    UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent,
-    WithdrawRequest, Writer, access_server::Access, admin_server::Admin, backups_server::Backups,
-    catalog_server::Catalog, checks_server::Checks, datasets_server::Datasets,
-    derived_views_server::DerivedViews, ledger_server::Ledger, lineage_server::Lineage,
-    models_server::Models, online_server::Online, runs_server::Runs, store_server::Store,
+    ReplaceNodeRequest, RetireRequest, Retirement, RevokeAccessReply, RevokeAccessRequest, RevokeRoleReply,
+    RevokeRoleRequest, RowCounts, Run, RunChecksEvent, RunChecksRequest, RunEventRequest, RunListing,
+    SearchReply, SearchRequest, Session, SetDefaultProjectRequest, ShowDatasetRequest, ShowModelRequest,
+    ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
+    TraceRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent, VerifyDatasetRequest,
+    VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer, access_server::Access,
+    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, checks_server::Checks,
+    datasets_server::Datasets, derived_views_server::DerivedViews, ledger_server::Ledger,
+    lineage_server::Lineage, models_server::Models, online_server::Online, roles_server::Roles,
+    runs_server::Runs, store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -60,7 +61,7 @@ grpc_service! {
         fn list(ListCatalogRequest) -> CatalogListing =
             read(app, request, |app, request| catalog::list(app, &request.project)).await?;
         fn describe(DescribeRequest) -> Definition =
-            read(app, request, |app, request| catalog::describe(app, &request.node)).await?;
+            read(app, request, lineage::columns::describe).await?;
         fn search(SearchRequest) -> SearchReply = read(app, request, catalog::search::search).await?;
         fn set_default_project(SetDefaultProjectRequest) -> DefaultProject =
             catalog::set_default_project(app, request.into_inner()).await?;
@@ -265,6 +266,12 @@ grpc_service! {
         fn list(ListCallersRequest) -> CallerListing = grants::list(app.clone()).await?;
         fn revoke(RevokeAccessRequest) -> RevokeAccessReply =
             grants::revoke(app, request.into_inner()).await?;
+    }
+}
+
+grpc_service! {
+    impl Roles for Service, |Service(app), request| {
+        fn revoke(RevokeRoleRequest) -> RevokeRoleReply = grants::revoke_role(app, request.into_inner()).await?;
     }
 }
 

@@ -97,6 +97,12 @@ impl Caller {
         callers.get(agent).is_some_and(|access| access.has_expired(now))
     }
 
+    /// Whether it is still a caller, with the token with which its request began. Its roles may have changed.
+    pub(crate) fn is_known_among(&self, callers: &Callers) -> bool {
+        let Roles::Granted(agent, before) = &self.roles else { return false };
+        callers.get(agent).is_some_and(|access| before.token.is_none() || access.token == before.token)
+    }
+
     /// Whether it still has the roles and the token with which its request began.
     pub(crate) fn is_among(&self, callers: &Callers) -> bool {
         let (agent, before) = match &self.roles {
@@ -106,7 +112,7 @@ impl Caller {
         };
         callers.get(agent).is_some_and(|access| {
             let mut projects = before.projects.iter();
-            (before.token.is_none() || access.token == before.token)
+            self.is_known_among(callers)
                 && access.everywhere >= before.everywhere
                 && projects.all(|(project, role)| access.role_in(project) >= Some(*role))
         })

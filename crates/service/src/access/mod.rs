@@ -26,6 +26,5 @@ pub(crate) use catch_up::CatchUp;
 pub(crate) use known::KnownCallers;
 pub use sender::{Admission, Sender, is_node_name, node_name};
 
-/// The refusal of a caller that was admitted before the first grant.
-pub const CLOSED_MEANWHILE: &str =
-    "the first access was granted after this request was admitted; retry with a token or a certificate";
+/// The refusal of a caller that was admitted before the first grant, or with a role that it has lost.
+pub const CLOSED_MEANWHILE: &str = "the first access was granted, or a role was revoked, after this request was admitted; retry with a token or a certificate";

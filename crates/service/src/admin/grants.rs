@@ -4,6 +4,7 @@ use lineate_ledger::Commitment;
 use lineate_node::AccessGrant;
 use lineate_proto::v1::{
     Caller, CallerListing, GrantAccessReply, GrantAccessRequest, RevokeAccessReply, RevokeAccessRequest,
+    RevokeRoleReply, RevokeRoleRequest,
 };
 use lineate_state::access::CallerAccess;
 use lineate_types::{AccessRole, Hash, Name, Principal};
@@ -17,8 +18,6 @@ use crate::{App, Error, Result, blocking, messages::parse};
 pub async fn grant(app: &App, request: GrantAccessRequest) -> Result<GrantAccessReply> {
     let requester = parse::requester(app.principal(), request.position)?;
     let role: AccessRole = request.role.parse().map_err(Error::Invalid)?;
-    let project =
-        |name: &String| Name::new(name.as_str()).map_err(|cause| Error::Invalid(format!("project {cause}")));
     let token = match &request.token_hash[..] {
         [] => None,
         bytes => Some(Hash::from_bytes(bytes.try_into().map_err(|_| {
@@ -28,7 +27,7 @@ pub async fn grant(app: &App, request: GrantAccessRequest) -> Result<GrantAccess
     let grant = AccessGrant {
         caller: Principal(request.caller.clone()),
         role,
-        projects: request.projects.iter().map(project).collect::<Result<_>>()?,
+        projects: request.projects.iter().map(|name| project(name)).collect::<Result<_>>()?,
         token,
         replaces_token: request.replace_token,
         expires: parse::time(request.expires_us),
@@ -60,6 +59,23 @@ pub async fn revoke(app: &App, request: RevokeAccessRequest) -> Result<RevokeAcc
     let requester = parse::requester(app.principal(), position)?;
     app.node().access().revoke_access(requester, Principal(caller)).await?;
     Ok(RevokeAccessReply {})
+}
+
+/// Takes the role for one project from a caller. Internal.
+///
+/// # Errors
+/// It has none, or a node runs a release that cannot do this.
+#[doc(hidden)]
+pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<RevokeRoleReply> {
+    let requester = parse::requester(app.principal(), request.position)?;
+    let (caller, project) = (Principal(request.caller.clone()), project(&request.project)?);
+    app.node().access().revoke_role(requester, caller, project).await?;
+    let callers = list(app.clone()).await?.callers;
+    Ok(RevokeRoleReply { caller: callers.into_iter().find(|caller| caller.name == request.caller) })
+}
+
+fn project(name: &str) -> Result<Name> {
+    Name::new(name).map_err(|cause| Error::Invalid(format!("project {cause}")))
 }
 
 /// All callers, by name. Reads erasable texts from disk, so it must run on a blocking thread.

@@ -154,7 +154,11 @@ impl App {
             };
         }
         if !caller.is_among(&callers) {
-            return Err(Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal)));
+            return Err(match caller.is_known_among(&callers) {
+                // The request may be about a project that it keeps. Its next attempt is checked against the new roles.
+                true => Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned()),
+                false => Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal)),
+            });
         }
         match caller.has_expired_among(&callers, self.node().time().now()) {
             true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),

@@ -170,6 +170,7 @@ impl App {
     #[doc(hidden)]
     pub fn set_protect_records(&self, protect: bool) {
         self.shared.protects_records.store(protect, Ordering::Relaxed);
+        self.shared.watcher.trust_callers(!protect);
     }
 
     /// Whether gates refuse versions made from withdrawn rows and cover all of MLflow's routes, and only the store writes check results.

@@ -1,4 +1,4 @@
-//! Keeps callers from changing the view `check_results`. A row does not say who wrote it, so this is checked before it is written.
+//! Keeps callers from changing the view `check_results`. Their rows would not count, but queries would show them.
 
 use lineate_state::catalog::{authored::Definitions, watches::RESULTS};
 use lineate_types::{Name, ViewId};

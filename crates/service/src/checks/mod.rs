@@ -157,7 +157,7 @@ pub async fn by_window(app: &App, project: &str, check: &str, windows: u32) -> R
         return Ok(Vec::new());
     };
     let since = TimestampUs(app.now().0.saturating_sub(monitor.window.0.saturating_mul(windows.into())));
-    let mut results = lineate_watch::history(app.node(), &project, check.to_owned(), since).await?;
+    let mut results = app.watcher().history(app.node(), &project, check.to_owned(), since).await?;
     results.reverse();
     results.dedup_by_key(|result| result.summary.window);
     Ok(results.into_iter().rev().filter(|result| result.summary.window.is_some()).map(message).collect())

@@ -8,7 +8,7 @@ use lineate_node::{
     InputRows, Push, Pusher, Written,
     api::{self, Notice},
 };
-use lineate_proto::v1::PushAck;
+use lineate_proto::v1::{self, PushAck, notice::Kind};
 use lineate_state::Refusal;
 use lineate_types::{
     FileOptions, Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
@@ -76,21 +76,24 @@ pub fn write_stream<Decoding>(
 where
     Decoding: Future<Output = Result<DecodedBatch>> + Send + 'static,
 {
-    let preparer = pusher.clone();
+    let (preparer, comparer) = (pusher.clone(), app.clone());
     let preparing = batches.map(move |decoding| {
-        let preparer = preparer.clone();
+        let (preparer, app) = (preparer.clone(), comparer.clone());
         async move {
             let DecodedBatch { sequence, layout, rows, rows_before, position } = decoding.await?;
-            Ok(((sequence, layout), preparer.prepare(rows, rows_before, position).await?))
+            let push = preparer.prepare(rows, rows_before, position).await?;
+            Ok(((sequence, layout, redefined(&app, &preparer, &push).await?), push))
         }
     });
     let in_flight = if is_session { IN_FLIGHT } else { 1 };
-    let mut sent = SentNotices::default();
+    let (mut sent, mut sent_warnings) = (SentNotices(BTreeSet::new()), SentNotices(BTreeSet::new()));
     let acks = in_order(preparing.buffered(READY_AHEAD), pusher, in_flight).map(move |written| {
-        let ((sequence, layout), Written { commit_time, rows, repeated, notices }) = written?;
+        let ((sequence, layout, warnings), Written { commit_time, rows, repeated, notices }) = written?;
         app.metrics().rows_written(if repeated { 0 } else { rows });
-        let (commit_time_us, notices) =
-            (app.time_us(commit_time), messages::notices(sent.retain_unsent(notices)));
+        let (commit_time_us, notices) = (
+            app.time_us(commit_time),
+            all_notices(sent.retain_unsent(notices), sent_warnings.retain_unsent(warnings)),
+        );
         Ok(layout.encode(&PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }))
     });
     acks.boxed()
@@ -149,6 +152,7 @@ pub async fn write_lines(
         lineate_node::Error::ResourceExhausted(too_large) => Error::Invalid(too_large),
         other => other.into(),
     })?;
+    let warnings = redefined(app, &pusher, &push).await?;
     let written = async { pusher.write(push).await?.await }.await;
     let Written { commit_time, rows, repeated, notices } = written.map_err(|error| match error {
         lineate_node::Error::Refused(Refusal::SequenceReused { .. }) => Error::State(lineate_state::Error::Conflict(
@@ -157,8 +161,19 @@ pub async fn write_lines(
         other => other.into(),
     })?;
     app.metrics().rows_written(if repeated { 0 } else { rows });
-    let (commit_time_us, notices) = (app.time_us(commit_time), messages::notices(notices));
+    let (commit_time_us, notices) = (app.time_us(commit_time), all_notices(notices, warnings));
     Ok(PushAck { sequence: 1, rows, duplicate: repeated, commit_time_us, notices })
+}
+
+/// Warns if the rows are predictions of a model that is served other definitions than it was trained on.
+async fn redefined(app: &App, pusher: &Pusher, push: &Push) -> Result<Vec<String>> {
+    let Some((view, rows)) = pusher.view().zip(push.rows()) else { return Ok(Vec::new()) };
+    Ok(app.watcher().redefined(app.node(), view, rows).await?)
+}
+
+fn all_notices(notices: Vec<Notice>, redefined: Vec<String>) -> Vec<v1::Notice> {
+    let notice = |message| v1::Notice { kind: Kind::Redefined.into(), message, ..v1::Notice::default() };
+    messages::notices(notices).into_iter().chain(redefined.into_iter().map(notice)).collect()
 }
 
 /// Writes all rows of a stream, and returns their number.
@@ -212,12 +227,11 @@ fn in_order<Label: Send>(
 }
 
 /// The notices that a stream has sent. Most batches have the same ones.
-#[derive(Default)]
-struct SentNotices(BTreeSet<Notice>);
+struct SentNotices<T>(BTreeSet<T>);
 
-impl SentNotices {
+impl<T: Ord + Clone> SentNotices<T> {
     /// Keeps those that were not sent before.
-    fn retain_unsent(&mut self, mut notices: Vec<Notice>) -> Vec<Notice> {
+    fn retain_unsent(&mut self, mut notices: Vec<T>) -> Vec<T> {
         // Sending a notice twice is better than unbounded memory.
         if self.0.len() > limits::NOTICES {
             self.0.clear();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lineate_storage::kv::KvBatch;
-use lineate_types::{AccessRole, Hash, TimestampUs, limits};
+use lineate_types::{AccessRole, Hash, Name, TimestampUs, limits};
 
 use super::{Meta, layout};
 use crate::{
@@ -11,6 +11,7 @@ use crate::{
     access::{AccessChange, CallerAccess, Callers, Grant},
     codec,
     command::Reply,
+    level::Level,
 };
 
 impl Meta {
@@ -39,6 +40,12 @@ impl Meta {
                 self.check_revocation(&caller)?;
                 batch.delete(layout::caller(&caller));
                 Arc::make_mut(&mut self.callers).remove(&caller);
+            }
+            AccessChange::RevokeRole { caller, project } => {
+                let access = self.without_role(&caller, &project)?;
+                let access = CallerAccess { granted_by: agent, granted_at: now, ..access };
+                batch.put(layout::caller(&caller), codec::encode(&access));
+                Arc::make_mut(&mut self.callers).insert(caller, access);
             }
         }
         Ok(Reply::Done)
@@ -101,18 +108,36 @@ impl Meta {
         Ok(access)
     }
 
+    /// What a caller may do without its role for a project. Only a role for all projects allows granting, so no operator is lost.
+    fn without_role(&self, caller: &Hash, project: &Name) -> Result<CallerAccess> {
+        self.check_level(Level::REMAINING_ROWS, "revoking the role for one project")?;
+        let mut access = self.caller(caller)?.clone();
+        match (access.projects.remove(project), access.everywhere) {
+            (Some(_), _) => Ok(access),
+            (None, Some(role)) => Err(Error::Conflict(format!(
+                "the caller has the role {role} for all projects, and `{project}` cannot be left out of it; revoke all its access, \
+                 and grant it the other projects"
+            ))),
+            (None, None) => Err(Error::NotFound {
+                what: "role in the project".into(),
+                name: project.to_string(),
+                hint: "; `lineate access list` shows the roles of the caller".into(),
+            }),
+        }
+    }
+
+    fn caller(&self, caller: &Hash) -> Result<&CallerAccess> {
+        let unknown =
+            || Error::NotFound { what: "caller".into(), name: caller.to_string(), hint: String::new() };
+        self.callers.get(caller).ok_or_else(unknown)
+    }
+
     fn may_others_always_grant(&self, caller: &Hash) -> bool {
         self.callers.iter().any(|(other, access)| other != caller && access.may_always_grant())
     }
 
     fn check_revocation(&self, caller: &Hash) -> Result<()> {
-        if !self.callers.contains_key(caller) {
-            return Err(Error::NotFound {
-                what: "caller".into(),
-                name: caller.to_string(),
-                hint: String::new(),
-            });
-        }
+        self.caller(caller)?;
         match self.may_others_always_grant(caller) {
             true => Ok(()),
             false => Err(Error::Conflict(

@@ -2,7 +2,9 @@
 
 use lineate_state::{
     access::{AccessChange, CallerAccess, Grant},
+    codec,
     command::{Command, Reply},
+    level::{Level, RaiseLevel},
 };
 use lineate_types::{AccessRole, ErrorKind, HasKind, Hash, TimestampUs};
 
@@ -56,6 +58,56 @@ fn one_caller_can_always_grant() {
     assert_eq!(revoke(&mut host, OPERATOR), Reply::Done);
     assert_eq!(refusal(revoke(&mut host, OPERATOR)).kind(), ErrorKind::NotFound);
     assert_eq!(refusal(revoke(&mut host, TRAINER)).kind(), ErrorKind::Conflict);
+}
+
+#[test]
+fn the_role_for_one_project_is_revoked_from_level_8_on() {
+    let mut host = with_operator();
+    let projects = |caller, role| Grant { projects: [name("p"), name("q")].into(), ..grant(caller, role) };
+    apply(&mut host, projects(TRAINER, AccessRole::Write));
+    apply(&mut host, projects(OPERATOR, AccessRole::Read));
+    let revoke = |host: &mut Host, caller, project| {
+        host.apply(Command::ChangeAccess(AccessChange::RevokeRole {
+            caller: hash(caller),
+            project: name(project),
+        }))
+    };
+    let raise = |host: &mut Host, level| {
+        host.apply(Command::RaiseLevel(RaiseLevel {
+            level,
+            release: "test".into(),
+            nodes: [(1, level)].into(),
+        }));
+    };
+    let before = access(&host, TRAINER).expect("granted");
+    raise(&mut host, Level::REVISIONS);
+    assert!(refusal(revoke(&mut host, TRAINER, "p")).to_string().contains("needs level 8"));
+    assert_eq!(access(&host, TRAINER).as_ref(), Some(&before));
+
+    raise(&mut host, Level::REMAINING_ROWS);
+    assert_eq!(revoke(&mut host, TRAINER, "p"), Reply::Done);
+    host.restart();
+    let left = access(&host, TRAINER).expect("is kept");
+    assert_eq!((left.projects, left.token), ([(name("q"), AccessRole::Write)].into(), before.token));
+    assert_eq!(refusal(revoke(&mut host, TRAINER, "p")).kind(), ErrorKind::NotFound);
+    assert_eq!(refusal(revoke(&mut host, 9, "p")).kind(), ErrorKind::NotFound);
+    assert_eq!(revoke(&mut host, TRAINER, "q"), Reply::Done);
+    assert_eq!(
+        access(&host, TRAINER).map(|left| (left.greatest_role(), left.token)),
+        Some((None, before.token))
+    );
+
+    // A role for all projects has no exceptions, so the last operator stays one.
+    assert_eq!(revoke(&mut host, OPERATOR, "p"), Reply::Done);
+    assert_eq!(refusal(revoke(&mut host, OPERATOR, "p")).kind(), ErrorKind::Conflict);
+    assert!(access(&host, OPERATOR).expect("is kept").may_always_grant());
+}
+
+#[test]
+fn golden_bytes_of_revoking_a_role() {
+    let change = AccessChange::RevokeRole { caller: hash(0x27), project: name("p") };
+    let expected = format!("8217818202825820{}6170", "27".repeat(32));
+    assert_eq!(hex::encode(codec::encode(&Command::ChangeAccess(change))), expected);
 }
 
 #[test]

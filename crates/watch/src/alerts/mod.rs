@@ -134,7 +134,9 @@ impl Sender {
     ) -> Result<Delivery> {
         let mut noted = self.position(node, project).await?;
         let sent_up_to = noted.window.unwrap_or(TimestampUs::MIN);
-        for row in results::after(node, project, sent_up_to, |row| row.alert.is_some()).await? {
+        for row in results::after(node, &self.watcher.writers, project, sent_up_to, |row| row.alert.is_some())
+            .await?
+        {
             let id = row.alert.as_deref().unwrap_or_default();
             let sent = self.post(node, id, body(&row).to_string()).await;
             let next = match &sent {
@@ -156,7 +158,7 @@ impl Sender {
     /// Sends the checks of a project that have not passed, and ends the alerts of those that have another state or were removed.
     async fn send_firing(&mut self, node: &Node, project: &Name) -> Result<Delivery> {
         let present = Present::of(node).await?;
-        let mut open = results::latest(node, project, present).await?;
+        let mut open = results::latest(node, &self.watcher.writers, project, present).await?;
         open.retain(|check, result| {
             let meta = node.meta().read();
             result.summary.state != State::Passed
@@ -199,7 +201,7 @@ impl Sender {
     async fn position(&self, node: &Node, project: &Name) -> Result<Finding> {
         let alone = self.watcher.without_results().await;
         let present = Present::of(node).await?;
-        let mut latest = results::latest(node, project, present).await?;
+        let mut latest = results::latest(node, &self.watcher.writers, project, present).await?;
         drop(alone);
         if let Some(known) = latest.remove(&self.webhook.name()) {
             return Ok(known.summary);
@@ -211,8 +213,13 @@ impl Sender {
 
     async fn note(&self, node: &Node, project: &Name, finding: Finding) -> Result<Finding> {
         let noted = CheckResult::new(project, self.webhook.name(), Present::of(node).await?.now, finding);
-        results::write(node, project, &[Row::new(&noted.check, noted.checked_at, noted.summary.clone())])
-            .await?;
+        results::write(
+            node,
+            &self.watcher.writers,
+            project,
+            &[Row::new(&noted.check, noted.checked_at, noted.summary.clone())],
+        )
+        .await?;
         self.watcher.note(&noted);
         Ok(noted.summary)
     }

@@ -36,8 +36,12 @@ impl<'a> Definitions<'a> {
         Self { reviewer, trained, ignore, corrected: BTreeMap::new() }
     }
 
-    /// A failure if a service defines a column as no training set does. A column that it lacks counts as missing values instead.
-    pub(super) fn of_served(&mut self, served: &'a ServiceDefinition) -> Option<Finding> {
+    /// The columns that a service defines as no training set does, with a service that the model was trained on. A column that it lacks
+    /// counts as missing values instead.
+    pub(super) fn changed_in(
+        &mut self,
+        served: &'a ServiceDefinition,
+    ) -> Option<(&'a ServiceDefinition, String)> {
         if self.trained.contains(served) {
             return None;
         }
@@ -52,7 +56,12 @@ impl<'a> Definitions<'a> {
             }
         }
         changed.retain(|column, _| now.contains_key(column));
-        let (trained, columns) = (changed.values().next()?, listed(changed.keys()));
+        Some((*changed.values().next()?, listed(changed.keys())))
+    }
+
+    /// A failure if a service has [changed](Self::changed_in) columns.
+    pub(super) fn of_served(&mut self, served: &'a ServiceDefinition) -> Option<Finding> {
+        let (trained, columns) = self.changed_in(served)?;
         let why = format!(
             "it was trained on {trained}, and is served another definition of {columns}; look up {trained}, or train it again"
         );
@@ -105,7 +114,7 @@ impl<'a> Definitions<'a> {
             let (sources, mut texts) = self.sources(service, &column);
             texts.extend(sources.into_iter().map(|source| self.signature(source)));
             if corrected.iter().any(|name| name.as_str() == column) {
-                texts.insert("revision 1".to_owned());
+                texts.insert(format!("revision {}", service.revision));
             }
             all.insert(column, texts);
         }
@@ -174,7 +183,7 @@ impl<'a> Definitions<'a> {
         };
         let rows = match is_aggregated {
             true => format!("{:?}", view.written_identity()),
-            false => format!("{:?} {is_corrected}", view.ttl),
+            false => format!("{:?} {:?}", view.ttl, is_corrected.then_some(view.revision)),
         };
         let data_type = feature.map(|feature| &feature.data_type);
         let ViewDefinition { name, entity, event_time, .. } = view;

@@ -1,6 +1,12 @@
 //! Reads the predictions of one version of a model from its log.
+//!
+//! A prediction belongs to the window of its lookup. That time is `as_of`, unless the log would not have kept so old a row. Then it is in
+//! `looked_up_at`, and `as_of` is later by at least the TTL.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch},
@@ -26,6 +32,10 @@ pub(super) struct Window {
 pub(super) struct Log {
     view: Arc<ViewDefinition>,
     model: String,
+    /// The time of a lookup, in SQL.
+    time: String,
+    /// How long before its `as_of` a lookup with `looked_up_at` is at least. `None` if the log has no such column.
+    least_age: Option<DurationUs>,
 }
 
 /// Predictions that are open for reading.
@@ -55,8 +65,27 @@ impl Log {
     /// `None` if the model has no log.
     pub(super) fn of(catalog: &Catalog, model: &ModelState) -> Option<Self> {
         let name = Name::new(PredictionLog::name_for(&model.draft.name)).ok()?;
-        let view = catalog.view_versions(&model.draft.project, &name).pop()?;
-        PredictionLog::of(view).map(|_| Self { view: Arc::new(view.clone()), model: models::title(model) })
+        let versions = catalog.view_versions(&model.draft.project, &name);
+        let view = *versions.last()?;
+        let log = PredictionLog::of(view)?;
+        let shortest_ttl = versions.iter().filter_map(|version| version.ttl).min_by_key(|ttl| ttl.0);
+        let has_past_lookups = !log.lookup_times(|_| false).is_empty();
+        let has_column = |service: &ServiceDefinition, name: &Name| {
+            service.request_columns().iter().any(|column| column.name == *name)
+                || service.on_demand_features().iter().any(|feature| feature.name == *name)
+        };
+        let past = log.lookup_times(|name| catalog.every_service().any(|service| has_column(service, name)));
+        let past: Vec<&str> = past.into_iter().map(Name::as_str).collect();
+        Some(Self {
+            view: Arc::new(view.clone()),
+            model: models::title(model),
+            time: if past.is_empty() {
+                "as_of".to_owned()
+            } else {
+                format!("coalesce({}, as_of)", past.join(", "))
+            },
+            least_age: has_past_lookups.then(|| shortest_ttl.unwrap_or(DurationUs(0))),
+        })
     }
 
     pub(super) fn project(&self) -> &Name {
@@ -65,14 +94,18 @@ impl Log {
 
     /// The query for the predictions of a window.
     pub(super) fn query(&self, Window { start, end }: Window) -> String {
-        let (ViewDefinition { project, name, .. }, model) = (self.view.as_ref(), &self.model);
+        let (ViewDefinition { project, name, .. }, Self { model, time, .. }) = (self.view.as_ref(), self);
         format!(
-            r#"SELECT * FROM "{project}"."{name}__history" WHERE model = '{project}/{model}' AND as_of >= '{start}' AND as_of < '{end}'"#
+            r#"SELECT * FROM "{project}"."{name}__history" WHERE model = '{project}/{model}' AND {time} >= '{start}' AND {time} < '{end}'"#
         )
     }
 
     pub(super) async fn open(&self, node: &Node, present: Present, window: Window) -> Result<Predictions> {
-        let event_times = TimeRange { min: window.start, max: TimestampUs(window.end.0.saturating_sub(1)) };
+        let may_be_logged_later =
+            self.least_age.is_some_and(|age| window.start <= present.now.saturating_sub(age));
+        let max =
+            if may_be_logged_later { TimestampUs::MAX } else { TimestampUs(window.end.0.saturating_sub(1)) };
+        let event_times = TimeRange { min: window.start, max };
         let wanted = WantedRows { event_times, ..WantedRows::EVERYTHING };
         let rows = node.reads().open_rows(self.view.clone(), present.up_to, wanted, Arc::default()).await?;
         Ok(Predictions { log: self.clone(), catalog: node.catalog(), rows, window })
@@ -89,6 +122,7 @@ impl Predictions {
         let full_title = format!("{}/{}", view.project, self.log.model);
         let columns: Vec<usize> = (0..history_schema(view).fields().len() - 1).collect();
         let mut services: BTreeMap<String, BTreeMap<String, Name>> = BTreeMap::new();
+        let mut in_window = BTreeSet::new();
         self.rows.read_share(
             0..limits::BUCKETS,
             &columns,
@@ -99,29 +133,52 @@ impl Predictions {
                     |name: &str| batch.column_by_name(name).expect("invariant: a log has these columns");
                 let (models, titles) =
                     (column("model").as_string::<i32>(), column("service").as_string::<i32>());
-                let (deleted, times) = (column(DELETED_COLUMN).as_boolean(), times_of(&batch));
+                let deleted = column(DELETED_COLUMN).as_boolean();
                 let mut of_services: BTreeMap<&str, Vec<bool>> = BTreeMap::new();
-                for (row, (model, time)) in models.iter().zip(times).enumerate() {
+                for (row, model) in models.iter().enumerate() {
                     let is_own = model.is_some_and(|model| model == full_title || model == self.log.model);
-                    if is_own && !deleted.value(row) && (start.0..end.0).contains(time) {
+                    if is_own && !deleted.value(row) {
                         let title = if titles.is_valid(row) { titles.value(row) } else { "" };
                         let marks = of_services.entry(title).or_insert_with(|| vec![false; batch.num_rows()]);
                         marks.get_mut(row).into_iter().for_each(|mark| *mark = true);
                     }
                 }
-                for (title, marks) in of_services {
+                for (title, mut marks) in of_services {
                     let names = services.entry(title.to_owned()).or_insert_with(|| self.names_of(title));
-                    take(Logged { rows: filter_record_batch(&batch, &BooleanArray::from(marks))?, names })?;
+                    for (mark, time) in marks.iter_mut().zip(self.lookup_times(&batch, names)) {
+                        *mark &= (start.0..end.0).contains(&time);
+                    }
+                    if marks.contains(&true) {
+                        in_window.insert(title.to_owned());
+                        take(Logged {
+                            rows: filter_record_batch(&batch, &BooleanArray::from(marks))?,
+                            names,
+                        })?;
+                    }
                 }
                 Ok(())
             },
         )?;
         let named =
-            services.keys().filter_map(|title| PredictionLog::of(view)?.service(&self.catalog, title));
+            in_window.iter().filter_map(|title| PredictionLog::of(view)?.service(&self.catalog, title));
         // A title may or may not have the project.
         let distinct: BTreeMap<_, _> =
             named.map(|(service, _)| ((&service.project, &service.name, service.version), service)).collect();
         Ok(distinct.into_values().cloned().collect())
+    }
+
+    /// The time of each lookup, for rows of the service with these columns.
+    fn lookup_times(&self, rows: &RecordBatch, names: &BTreeMap<String, Name>) -> Vec<i64> {
+        let is_taken = |name: &Name| names.values().any(|logged| logged == name);
+        let past =
+            PredictionLog::of(&self.log.view).map(|log| log.lookup_times(is_taken)).unwrap_or_default();
+        let mut times = times_of(rows).to_vec();
+        for column in past.into_iter().filter_map(|name| rows.column_by_name(name.as_str())) {
+            for (time, past) in times.iter_mut().zip(column.as_primitive::<TimestampMicrosecondType>()) {
+                *time = past.unwrap_or(*time);
+            }
+        }
+        times
     }
 
     /// A service that does not exist has no columns.

@@ -5,6 +5,7 @@ mod definitions;
 mod drift;
 mod labels;
 mod log;
+mod logged;
 mod select_list;
 mod served;
 
@@ -21,7 +22,7 @@ use lineate_state::{
 use lineate_statistics::reference::Bar;
 use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs};
 
-pub(crate) use self::baseline::Baselines;
+pub(crate) use self::{baseline::Baselines, logged::Redefinitions};
 use self::{
     definitions::Definitions,
     drift::{Compared, Comparison},
@@ -175,23 +176,30 @@ impl Watched {
     }
 
     fn of(meta: &Meta, model: &ModelState, monitor: &Monitor, at: TimestampUs) -> Self {
-        let records = models::training_sets(meta, model);
-        let sets: Vec<&DatasetState> =
-            records.iter().filter_map(|record| models::dataset(meta, record)).collect();
+        let sets = training_sets(meta, model);
         let created = meta.clock_corrections().time_of(model.created);
         let age = monitor.max_age.map(|most| age(DurationUs(at.0.saturating_sub(created.0).max(0)), most));
-        let is_trained = |service: &&ServiceDefinition| {
-            let own = (&service.project, &service.name, service.version);
-            sets.iter().any(|set| (&set.draft.project, &set.draft.service, set.draft.service_version) == own)
-        };
         Self {
-            trained: meta.catalog().every_service().filter(is_trained).cloned().collect(),
+            trained: services_of(meta, &sets),
             reference: sets.iter().max_by_key(|set| set.draft.rows).map(|set| (*set).clone()),
             log: Log::of(meta.catalog(), model),
             findings: Vec::from_iter(age),
             model: model.clone(),
         }
     }
+}
+
+/// The training sets of a model that were not removed.
+fn training_sets<'m>(meta: &'m Meta, model: &ModelState) -> Vec<&'m DatasetState> {
+    models::training_sets(meta, model).iter().filter_map(|record| models::dataset(meta, record)).collect()
+}
+
+fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {
+    let is_trained = |service: &&ServiceDefinition| {
+        let own = (&service.project, &service.name, service.version);
+        sets.iter().any(|set| (&set.draft.project, &set.draft.service, set.draft.service_version) == own)
+    };
+    meta.catalog().every_service().filter(is_trained).cloned().collect()
 }
 
 /// The version that had an alias at a past time. Before the first promotion it is the first one, so that an imported log can be checked.

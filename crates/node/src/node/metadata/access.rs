@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lineate_state::access::Callers;
-use lineate_types::{Hash, Principal, Requester};
+use lineate_types::{Hash, Name, Principal, Requester};
 
 use crate::{
     Result,
@@ -37,6 +37,19 @@ impl AccessHandle<'_> {
         let requester = requester.into();
         self.node
             .change(|node| async move { meta::revoke_access(&node.inner.replica, &requester, &caller).await })
+            .await
+    }
+
+    /// Revokes the role of a caller for one project. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if it has none, or if a node runs a release that cannot do this.
+    #[doc(hidden)]
+    pub async fn revoke_role(self, requester: Requester, caller: Principal, project: Name) -> Result<()> {
+        self.node
+            .change(|node| async move {
+                meta::revoke_role(&node.inner.replica, &requester, caller, project).await
+            })
             .await
     }
 
