@@ -1,9 +1,11 @@
 """In a store that is in use, `dataset certify` writes what its script accepts, or refuses and names the cause."""
 
 import datetime
+import json
 import shutil
 import subprocess
 import time
+from unittest import mock
 
 import pytest
 from program import DEADLINE_S, binary, environment, module_of, serving
@@ -91,7 +93,7 @@ def test_rows_of_fills_and_releases_are_certified(store):
     assert_certified(store, "filled")
 
 
-def test_an_erasure_is_named_as_the_cause(store):
+def test_an_erasure_only_stops_a_set_that_has_lost_rows(store):
     for view, command in (("loaded", "ingest"), ("pushed", "push")):
         define(store, view)
         load(store, view, [1000, 1001], command=command)
@@ -99,14 +101,9 @@ def test_an_erasure_is_named_as_the_cause(store):
     create(store, "before", "loaded.amount", keys=[1000])
     store.json("erase", "--entity", "card=1001", "--order", "request", "--yes")
     create(store, "after", "pushed.amount", keys=[1000])
-    for name, what in (
-        ("with_person", "the training set"),
-        ("before", "load:l"),
-        ("after", "the pushes to view pushed"),
-    ):
-        assert f"removed rows or values from {what}" in refusal(store, name)
-    # A repeated join needs no hash of a load.
-    assert all(store.json("dataset", "verify", name)["verified"] for name in ("before", "after"))
+    assert "removed rows or values from the training set" in refusal(store, "with_person")
+    assert_certified(store, "before")
+    assert_certified(store, "after")
     assert "1 rows of dataset shop/with_person@v1 were erased" in store.refused(
         "dataset", "verify", "with_person", kind="not_found"
     )
@@ -122,6 +119,35 @@ def test_verify_names_an_erasure_that_only_took_values(store):
     store.json("erase", "--entity", "shop=7", "--order", "request", "--yes")
     assert "an erasure removed values" in store.refused("dataset", "verify", "joined", kind="not_found")
     assert "removed rows or values from the training set" in refusal(store, "joined")
+
+
+def test_a_load_that_has_lost_all_its_rows_needs_no_hash(store):
+    define(store, "emptied")
+    load(store, "emptied")
+    load(store, "emptied", [3000])
+    store.json("erase", "--entity", "card=3000", "--order", "request", "--yes")
+    create(store, "rest", "emptied.amount")
+    assert_certified(store, "rest")
+
+
+def test_success_depends_on_whether_a_correction_changes_a_value(store):
+    squares = ", {name: squares, entity: card, events: small, aggregates: [{name: all, sum: n * n, over: [36500d]}]}"
+    define(store, "small", "{name: n, type: int32}", ", identity: row", squares)
+    service = (
+        '{name: squared, features: [small.n, "squares.*"], on_demand: [{name: own, expression: small__n * small__n}]}'
+    )
+    store.json("apply", "-", "--yes", stdin=f"{HEAD}services: [{service}]")
+    columns = ["squares__all_36500d", "own"]
+    for name, value, differing in (("fitting", 5, []), ("wrapping", 50_000, columns)):
+        store.json("ingest", "small", store.write("small.csv", f"id,at,n\n1,2024-01-01T00:00:00Z,{value}\n"))
+        store.write("labels.csv", "id,event_timestamp\n1,2024-06-01T00:00:00Z\n")
+        store.json("dataset", "create", name, "--spine", "labels.csv", "--service", "squared")
+        run = store.run("dataset", "certify", name, "--output", name, "--format", "json")
+        report = json.loads(run.stdout)
+        assert (report["corrected_columns"], report["not_recomputed_columns"]) == (columns, differing)
+        with mock.patch("sys.argv", ["leaks.py"]):
+            checked = module_of(store.directory / name / "leaks.py").main()
+        assert (run.code, report["certified"], checked) == ((1, False, 2) if differing else (0, True, 0))
 
 
 def test_a_retention_is_named_as_the_cause(store):
@@ -150,5 +176,5 @@ def test_no_success_is_reported_if_corrected_commit_times_can_matter(place):
         for mode in ("event", "served"):
             create(store, mode, "ahead.amount", "--mode", mode, at=datetime.datetime.now(datetime.UTC).isoformat())
         assert_certified(store, "event")
-        said = store.run("dataset", "certify", "served", "--output", "served").stdout
-        assert "✓" not in said and "corrections of the store's clock" in said
+        run = store.run("dataset", "certify", "served", "--output", "served")
+        assert run.code == 1 and "✓" not in run.stdout and "corrections of the store's clock" in run.stdout

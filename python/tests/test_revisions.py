@@ -1,5 +1,6 @@
 """Definitions of an earlier release keep their values, wrong ones too, until they are upgraded."""
 
+import json
 import subprocess
 import sys
 import urllib.request
@@ -37,11 +38,13 @@ def is_warned(change):
 
 
 def certified(store, name):
-    report = store.json("dataset", "certify", name, "--output", name)
+    run = store.run("dataset", "certify", name, "--output", name, "--format", "json")
+    report = json.loads(run.stdout)
     line = [sys.executable, store.directory / name / "leaks.py"]
     ended = subprocess.run(line, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
     unchecked = [line.split(":")[0] for line in ended.stdout.splitlines() if "not recomputed" in line]
     assert ended.returncode == (2 if unchecked else 0), ended.stdout + ended.stderr
+    assert (run.code, report["not_recomputed_columns"]) == (1 if unchecked else 0, unchecked)
     return report["corrected_columns"], unchecked
 
 

@@ -1,10 +1,10 @@
 //! The lineage graph.
 
 use lineate_proto::v1::{
-    Approval, ApproveRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest, EraseRowsRequest, Erasure,
-    Link, LinkRequest, NodeDetail, Progress, RecallReply, RecallRequest, Removal, RemoveRequest,
-    RetireRequest, Retirement, RowErasure, ShowNodeRequest, TraceReply, TraceRequest, VerifyReport,
-    VerifyRequest,
+    Approval, ApproveRequest, CheckRowHashesRequest, Checkpoint, DiffReply, DiffRequest, EraseRequest,
+    EraseRowsRequest, Erasure, HashedRows, Link, LinkRequest, NodeDetail, Progress, RecallReply,
+    RecallRequest, RecordRowHashesRequest, Removal, RemoveRequest, RetireRequest, Retirement, RowErasure,
+    ShowNodeRequest, TraceReply, TraceRequest, VerifyReport, VerifyRequest,
 };
 
 use crate::{
@@ -103,6 +103,36 @@ impl Client {
                 Err(error) => change.again(error, &mut []).await?,
             }
         }
+    }
+
+    /// Compares the rows that a training set has read with their hashes, as far as they have one. `None` if the server is too old for it.
+    ///
+    /// # Errors
+    /// The training set is unknown, or the server is unavailable.
+    pub async fn check_row_hashes(
+        &self,
+        dataset: &str,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<Option<HashedRows>> {
+        let check = || {
+            let request = CheckRowHashesRequest { dataset: self.reference(dataset) };
+            let mut hashes = service!(self, row_hashes_client::RowHashesClient);
+            async move { hashes.check(request).await }
+        };
+        follow_again_if_known(&self.retry(), check, on_progress).await
+    }
+
+    /// Records hashes of the rows that erasures have left of a view without one, so that its training sets can be certified.
+    ///
+    /// # Errors
+    /// The view is unknown, not all nodes are upgraded, or the server is unavailable.
+    pub async fn rehash(&self, view: &str, on_progress: impl FnMut(Progress)) -> Result<HashedRows> {
+        let record = || {
+            let request = RecordRowHashesRequest { view: self.reference(view) };
+            let mut hashes = service!(self, row_hashes_client::RowHashesClient);
+            async move { hashes.record(request).await }
+        };
+        follow_again(&self.retry(), record, on_progress).await
     }
 
     /// Removes versions of a training set, model, service or view, or an empty project, or returns which ones would be removed.

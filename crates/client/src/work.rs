@@ -43,6 +43,7 @@ work_event!(CreateDatasetEvent, create_dataset_event, Dataset, Dataset);
 work_event!(VerifyDatasetEvent, verify_dataset_event, Report, VerifyReport);
 work_event!(VerifyEvent, verify_event, Report, VerifyReport);
 work_event!(EraseRowsEvent, erase_rows_event, Report, RowErasure);
+work_event!(RowHashesEvent, row_hashes_event, Report, HashedRows);
 work_event!(RemoveEvent, remove_event, Report, Removal);
 work_event!(RecallEvent, recall_event, Report, RecallReply);
 work_event!(PlanEvent, plan_event, Report, Plan);

@@ -1,19 +1,22 @@
 //! Finds out whether `leaks.py` can check a certificate: the evidence must have the hashes and definitions that it needs, and each view must
-//! still have the rows of all loads and seals that the training set has read.
+//! still have the rows of all loads and seals that the training set has read, except erased ones.
 //!
-//! Deliberately absent: hashing the rows again, and comparing values. That is the check itself.
+//! Deliberately absent: hashing the rows again, and comparing values. The server does that for `certify`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{
     Commitment, Entry, Record, SealedText,
-    record::{Dataset, View},
+    record::{Assertion, Dataset, View},
 };
 use lineate_types::{Hash, MatchMode, TimestampUs};
 use minicbor::{Decoder, decode};
 
-/// The position, in the definition of a view, of the first version with its history.
+/// The positions, in the definition of a view, of its features and of the first version with its history.
+const FEATURES: usize = 9;
 const HISTORY_SINCE: usize = 10;
+/// The newest rules for training sets that `leaks.py` knows.
+const CONTRACT: u32 = 2;
 
 /// Why a certificate cannot be checked.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +27,12 @@ pub enum Obstacle {
         "the erasure of {at} removed rows or values from {what}, and with them the hash that proves the others"
     )]
     RowsErased { what: String, at: TimestampUs },
+    #[error("the erasure of {at} removed rows from {what}, and the others have no hash since")]
+    Unhashed { what: String, at: TimestampUs },
+    #[error("the erasure of {at} found that the rows of {what} did not match their hash")]
+    RowsChanged { what: String, at: TimestampUs },
+    #[error("{0} is newer than this program; use the release of the server")]
+    TooNew(String),
     #[error("the hashes of {what} were erased at {at}")]
     HashesErased { what: String, at: TimestampUs },
     #[error("the hashes of {0} are lost or damaged, which `lineate verify` reports")]
@@ -65,6 +74,10 @@ struct Contents {
     records: BTreeMap<Hash, (Record, TimestampUs)>,
     texts: BTreeSet<Commitment>,
     definitions: BTreeMap<Hash, Vec<u8>>,
+    /// The number of rows that were erased from each record.
+    erased_rows: BTreeMap<Hash, u64>,
+    /// The last assertion about the remaining rows of each load or seal, with its commit time.
+    remaining: BTreeMap<Hash, (Assertion, TimestampUs)>,
 }
 
 /// A load or a seal.
@@ -99,6 +112,9 @@ impl DatasetEvidence {
         let Record::Dataset(dataset) = contents.record(&subject)?.clone() else {
             return Err(unreadable("it is not about a training set"));
         };
+        if dataset.contract_version > CONTRACT {
+            return Err(Obstacle::TooNew("the version of its rules".to_owned()));
+        }
         contents.check_hashes(dataset.hashes, "the training set")?;
         if !contents.definitions.contains_key(&dataset.service) {
             return Err(Obstacle::NoDefinition("its feature service".to_owned()));
@@ -114,6 +130,26 @@ impl DatasetEvidence {
         self.dataset.snapshot
     }
 
+    /// The column in which each feature of a view of the training set's project is stored. A renamed feature keeps its column.
+    ///
+    /// # Errors
+    /// The evidence lacks the definition of the view.
+    pub fn stored_columns(&self, name: &str, version: u32) -> Result<BTreeMap<String, String>, Obstacle> {
+        let mut d = self.contents.field(self.view_record(name, version)?, FEATURES)?;
+        let mut read = || {
+            let mut columns = BTreeMap::new();
+            for _ in 0..d.array()?.unwrap_or_default() {
+                let fields = d.array()?.unwrap_or_default();
+                let feature = d.str()?;
+                d.skip()?;
+                columns.insert(feature.to_owned(), d.str()?.to_owned());
+                (3..fields).try_for_each(|_| d.skip())?;
+            }
+            Ok::<_, decode::Error>(columns)
+        };
+        read().map_err(unreadable)
+    }
+
     /// Begins to count the rows of a view of the training set's project.
     ///
     /// # Errors
@@ -121,12 +157,9 @@ impl DatasetEvidence {
     pub fn tally(&self, name: &str, version: u32) -> Result<RowTally, Obstacle> {
         let (Self { dataset, contents }, title) = (self, format!("view {name}@v{version}"));
         let is_wanted = |view: &View| view.project == dataset.project && view.name.as_str() == name;
-        let own = contents.records.iter().find(
-            |(_, (record, _))| matches!(record, Record::View(view) if is_wanted(view) && view.version == version),
-        );
-        let history = contents.history_since(own.ok_or_else(|| Obstacle::NoDefinition(title.clone()))?.0)?;
+        let history = contents.history_since(self.view_record(name, version)?)?;
         let (mut inputs, mut newest) = (Vec::new(), version);
-        for record in self.inputs()? {
+        for (id, record) in self.inputs()? {
             let (view, hashes, rows, origin, what) = match record {
                 Record::Load(load) => {
                     let what = format!("load:l{} of view {name}", load.load_id);
@@ -147,7 +180,10 @@ impl DatasetEvidence {
             };
             let written_to = contents.view(&view)?;
             if is_wanted(written_to) && contents.history_since(&view)? == history {
-                contents.check_hashes(hashes, &what)?;
+                let rows = rows.saturating_sub(contents.erased_rows.get(id).copied().unwrap_or_default());
+                if rows > 0 {
+                    contents.check_hash_of_rows(id, hashes, &what)?;
+                }
                 newest = newest.max(written_to.version);
                 inputs.push(Input { title: what, rows, origin });
             }
@@ -168,8 +204,18 @@ impl DatasetEvidence {
         })
     }
 
+    /// The id of a view of the training set's project.
+    fn view_record(&self, name: &str, version: u32) -> Result<&Hash, Obstacle> {
+        let is_wanted = |view: &View| {
+            view.project == self.dataset.project && view.name.as_str() == name && view.version == version
+        };
+        let mut records = self.contents.records.iter();
+        let found = records.find(|(_, (record, _))| matches!(record, Record::View(view) if is_wanted(view)));
+        found.map(|(id, _)| id).ok_or_else(|| Obstacle::NoDefinition(format!("view {name}@v{version}")))
+    }
+
     /// The loads and seals that the training set has read, also through collections, oldest first.
-    fn inputs(&self) -> Result<Vec<&Record>, Obstacle> {
+    fn inputs(&self) -> Result<Vec<(&Hash, &Record)>, Obstacle> {
         let (mut left, mut found) = (Vec::from_iter(&self.dataset.inputs), BTreeMap::new());
         while let Some(id) = left.pop() {
             let (record, committed) = self.contents.entry(id)?;
@@ -179,7 +225,7 @@ impl DatasetEvidence {
                 left.extend(&collection.members);
             }
         }
-        Ok(found.into_values().collect())
+        Ok(found.into_iter().map(|((_, id), record)| (id, record)).collect())
     }
 }
 
@@ -240,6 +286,18 @@ impl Contents {
             d.array()?;
             let entry = Entry::decode(d.bytes()?).map_err(decode::Error::message)?;
             let record = Record::decode(d.bytes()?).map_err(decode::Error::message)?;
+            match &record {
+                Record::Erasure(erasure) => {
+                    *contents.erased_rows.entry(erasure.about).or_default() +=
+                        erasure.rows.unwrap_or_default();
+                }
+                Record::Assertion(said)
+                    if said.is_hash_of_rows() || said.predicate.as_str() == Assertion::CHANGED_ROWS =>
+                {
+                    contents.remaining.insert(said.about, (said.clone(), entry.commit_time));
+                }
+                _ => {}
+            }
             contents.records.insert(entry.record, (record, entry.commit_time));
             for _ in 0..d.array()?.unwrap_or_default() {
                 d.array()?;
@@ -272,13 +330,32 @@ impl Contents {
 
     /// The first version that shares the rows of a view version.
     fn history_since(&self, id: &Hash) -> Result<u32, Obstacle> {
+        self.field(id, HISTORY_SINCE)?.u32().map_err(unreadable)
+    }
+
+    /// Returns a decoder that is at a field of the definition of a view.
+    fn field(&self, id: &Hash, position: usize) -> Result<Decoder<'_>, Obstacle> {
         let View { name, version, .. } = self.view(id)?;
         let form = self.definitions.get(id);
         let form = form.ok_or_else(|| Obstacle::NoDefinition(format!("view {name}@v{version}")))?;
         // The first byte is the version of the form.
         let mut d = Decoder::new(form.get(1..).unwrap_or_default());
         d.array().map_err(unreadable)?;
-        (0..HISTORY_SINCE).try_for_each(|_| d.skip()).and_then(|()| d.u32()).map_err(unreadable)
+        (0..position).try_for_each(|_| d.skip()).map_err(unreadable)?;
+        Ok(d)
+    }
+
+    /// Checks that the rows which a load or seal has now have a hash. `recorded` is that of its record.
+    fn check_hash_of_rows(&self, id: &Hash, recorded: Commitment, what: &str) -> Result<(), Obstacle> {
+        let hashes = match self.remaining.get(id) {
+            Some((said, _)) if said.is_hash_of_rows() => said.value.unwrap_or(recorded),
+            Some((_, at)) => return Err(Obstacle::RowsChanged { what: what.to_owned(), at: *at }),
+            None => recorded,
+        };
+        self.check_hashes(hashes, what).map_err(|obstacle| match obstacle {
+            Obstacle::RowsErased { what, at } => Obstacle::Unhashed { what, at },
+            other => other,
+        })
     }
 
     fn check_hashes(&self, hashes: Commitment, what: &str) -> Result<(), Obstacle> {

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Read features", &["get", "sql", "export"]),
     ("Train and monitor models", &["dataset", "model", "run", "check"]),
     ("Follow lineage", &["trace", "diff", "recall", "link"]),
-    ("Audit and erase", &["verify", "approve", "evidence", "ledger", "erase"]),
+    ("Audit and erase", &["verify", "approve", "evidence", "ledger", "erase", "rehash"]),
     ("Operate a store", &["cluster", "access", "backup", "restore", "upgrade", "accept-clock"]),
     ("Get help in editors and shells", &["schema", "completions"]),
 ];

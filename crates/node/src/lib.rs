@@ -53,6 +53,8 @@ pub use background::{
     CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,
     WantedKeys,
 };
+#[doc(hidden)]
+pub use background::{HashedRows, RowHashes};
 #[allow(deprecated)]
 pub use deprecated::Caller;
 pub use meta::{

@@ -30,7 +30,7 @@ pub use gate::{Evaluate, PromoteThroughGate};
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
-pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RowErasureStep};
+pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
 pub use source::SourceDraft;
 pub use withdraw::{Withdraw, WithdrawnRows};
 
@@ -347,7 +347,7 @@ impl Request {
                 std::iter::once(source.path).chain(foreign_commitments(source.foreign.as_ref())).collect()
             }
             Command::Erase(erase) => erase.order.into_iter().collect(),
-            Command::EraseRows(RowErasureStep::Begin { order, .. }) => vec![*order],
+            Command::EraseRows(step) => step.commitments(),
             Command::Approve { note, .. }
             | Command::Retire { note, .. }
             | Command::Remove(Remove { note, .. })

@@ -28,7 +28,7 @@ pub(crate) fn erase_rows(
         RowErasureStep::History(step) => {
             let erasure = parts.rows().check_history_erasure(&step)?;
             // The record comes first, as for a removal of old rows.
-            parts.meta().record_erased_rows(at, &erasure, &step.records, &step.rewritten, batch)?;
+            parts.meta().erase_from_history(at, &erasure, &step, batch)?;
             parts.rows().erase(at, step, batch);
         }
         RowErasureStep::HistoriesDone { erasure } => {
@@ -41,6 +41,7 @@ pub(crate) fn erase_rows(
             let erasure = erasure.ok_or_else(|| no_erasure(step.erasure))?;
             parts.meta().erase_from_dataset(at, &erasure, step, batch)?;
         }
+        RowErasureStep::Rehash(remaining) => parts.meta().rehash(at, agent, &remaining, batch)?,
         RowErasureStep::Finish { erasure } => {
             let known = parts.rows().erasures().get(erasure).cloned();
             if known.is_some_and(|erasure| !erasure.is_done) {

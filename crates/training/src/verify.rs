@@ -130,7 +130,8 @@ async fn check(
         progress,
         cancellation,
     };
-    tokio::task::spawn_blocking(move || {
+    let (node, made) = (node.clone(), dataset.clone());
+    let compare = move || -> Result<VerifyReport> {
         let (recorded, files_recorded) = recorded_hashes(&worker.node, &dataset)?;
         let columns = worker.recompute(&dataset)?;
         let recomputed =
@@ -170,6 +171,14 @@ async fn check(
         let verified =
             columns.iter().all(ColumnCheck::is_equal) && files.iter().all(|file| file.fault.is_none());
         Ok(VerifyReport { dataset, columns, files, corrected_since, ledger_size, ledger_root, verified })
+    };
+    tokio::task::spawn_blocking(move || {
+        let outcome = compare();
+        if !outcome.as_ref().is_ok_and(|report| report.verified) {
+            // An erasure may have replaced its files meanwhile.
+            recorded_hashes(&node, &made)?;
+        }
+        outcome
     })
     .await?
 }
@@ -200,10 +209,10 @@ fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Opti
     if let Some(removal) = removal.filter(|removal| removal.at > *snapshot) {
         return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
     }
-    if view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty() {
-        return None;
-    }
-    let erased_at = erasure_since(node, view.recorded_history(), *snapshot).transpose()?;
+    // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it.
+    let only_unfinished =
+        view.aggregates().is_none() && node.erasures().row_eraser().foreign_keys(view).is_empty();
+    let erased_at = erasure_since(node, view.recorded_history(), *snapshot, only_unfinished).transpose()?;
     Some(erased_at.map_or_else(
         |error| error,
         |erased_at| Error::EventsErased { dataset, view: view.to_string(), erased_at },
@@ -211,14 +220,20 @@ fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Opti
 }
 
 /// Returns the time of the first erasure that has removed rows of a history after a commit time.
-fn erasure_since(node: &Node, history: HistoryId, since: TimestampUs) -> Result<Option<TimestampUs>> {
+fn erasure_since(
+    node: &Node,
+    history: HistoryId,
+    since: TimestampUs,
+    only_unfinished: bool,
+) -> Result<Option<TimestampUs>> {
     let erasures = node.rows().read().erasures().clone();
     let meta = node.meta().read();
     let views = meta.catalog().every_view().filter(|view| view.history == history);
     let views: Vec<Hash> = views.filter_map(|view| meta.view_record(view.id)).collect();
     let is_of_history = |record: &Record| matches!(record, Record::Load(record::Load { view, .. }) | Record::Seal(record::Seal { view, .. }) if views.contains(view));
     for erasure in (0..=erasures.begun()).filter_map(|number| erasures.get(number)) {
-        if erasure.rows_gone.is_none_or(|gone| gone > since)
+        if !(only_unfinished && erasure.is_done)
+            && erasure.rows_gone.is_none_or(|gone| gone > since)
             && meta.erased_by(&erasure.order)?.iter().any(|(_, record, _)| is_of_history(record))
         {
             return Ok(Some(meta.clock_corrections().time_of(erasure.began)));

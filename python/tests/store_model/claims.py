@@ -5,6 +5,7 @@ A claim has two bounds. It must name all that an experiment changes, and nothing
 
 import contextlib
 import io
+import json
 import re
 import warnings
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ from lineate import _wire
 from program import module_of
 
 from . import experiments
-from .answers import NEWEST
+from .answers import NEWEST, joined
 from .comparisons import Difference, expect
 from .definitions import WRITTEN
 from .experiments import Source
@@ -31,6 +32,17 @@ def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
     yield from _expect_named("withdrawal", named, changed, experiments.may_have_read(model, write), model.sources())
     if any(write.view not in source.views() for source in changed):
         yield "named through a derived view"
+    expect("withdrawal", "why it is incomplete", report.incomplete, "")
+
+    # Only a run that names a view leaves in doubt which rows it has read.
+    doubted = {one.node for one in report.possibly_affected}
+    unrecorded = _titles([one for one in model.sources() if isinstance(one, Reading) and not one.is_query])
+    known = named & _titles(model.sources())
+    expect("withdrawal", "what is only possibly affected", doubted & known, unrecorded & known)
+
+    if write.record:
+        traced = {node.title for node in session.store.trace(write.record, down=True).nodes}
+        expect("trace", "what only the withdrawal names", known - traced, set())
 
 
 def recall(session: Session, view: str, write: Write | None, since: int | None = None) -> Iterator[str]:
@@ -63,6 +75,7 @@ def recall(session: Session, view: str, write: Write | None, since: int | None =
 def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]:
     """Checks the plan of an erasure that the model has not made yet."""
     model = session.model
+    expect("erasure", "why it is incomplete", plan.incomplete, "")
     rows = {name: [row for row in experiments.rows_of(model, name) if row.key(entity) == key] for name in WRITTEN}
     losing = [stored for stored in model.training_sets if stored.rows_after_erasing(entity, key) != stored.rows]
     listed = {f"dataset:{one.name}" for one in plan.datasets}
@@ -105,29 +118,36 @@ def promotion(session: Session, source: Source, name: str, alias: str, *, has_ga
 
 
 def certificate(session: Session, stored: TrainingSet) -> Iterator[str]:
-    """The checker accepts what `certify` writes. Only an erasure is a reason to write nothing."""
+    """`certify` succeeds exactly if the checker does. It refuses if an erasure has changed the set or its join."""
     directory = session.directory / f"certificate{session.operation}"
     run = session.server.client.run("dataset", "certify", stored.name, "--output", directory, "--format", "json")
-    if run.code:
-        read = {view.history for view in stored.service.read_views()}
-        has_cause = stored.is_rewritten or any(history.is_erased for history in read)
-        if not (has_cause and "eras" in run.error()["message"]):
-            raise Difference("certify", stored.name, run.stderr, "certified" + " or names the erasure" * has_cause)
+    if stored.is_rewritten or joined(stored.service, stored.rows, stored.mode, stored.snapshot) != stored.rows:
+        if run.stdout or "eras" not in run.error()["message"]:
+            raise Difference("certify", stored.name, run.stdout + run.stderr, "names the erasure")
         yield "refused"
         return
+    if not run.stdout:
+        raise Difference("certify", stored.name, run.stderr, "a certificate")
 
     said = io.StringIO()
     with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said), mock.patch("sys.argv", ["leaks.py"]):
         code = module_of(directory / "leaks.py").main()
+    reported = run.code, json.loads(run.stdout)["not_recomputed_columns"]
     # Plain DataFusion wraps around where the store has a null, and `certify` says so beforehand.
     limit = f"limits__{stored.service.views['limits'].shape.amount_name}"
     if any(None not in (row.get("paid"), row.get(limit)) and row["risk"] is None for row in stored.rows):
-        expect("certify", "it names `risk` as corrected", "risk" in run.document()["corrected_columns"], True)
+        expect("certify", "its exit code, and what is not recomputed", reported, (1, ["risk"]))
         last = said.getvalue().splitlines()[-1]
         expect("leaks.py", said.getvalue(), (code, last), (2, "not checked: risk; all other columns are right"))
         yield "accepted but for an overflow"
+        return
+    expect("certify", "its exit code, and what is not recomputed", reported, (0, []))
+    expect("leaks.py", said.getvalue(), code, 0)
+    if "unchanged since" in said.getvalue():
+        has_lost_rows = any(view.history.is_erased for view in stored.service.read_views())
+        expect("leaks.py", f"whether rows were erased: {said.getvalue()}", True, has_lost_rows)
+        yield "accepted after an erasure"
     else:
-        expect("leaks.py", said.getvalue(), code, 0)
         yield "accepted"
 
 

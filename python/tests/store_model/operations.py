@@ -163,6 +163,7 @@ class Erase:
             yield from claims.erasure_plan(session, self.entity, self.key, plan)
             session.model.erase(self.entity, self.key, session.now())
             report = client.change("Lineage.EraseRows", _wire.EraseRowsRequest(entities=entities, order="law"))
+            expect("erasure", "rows that it left without a hash", [one for one in report.left if "hash" in one], [])
             if any(view.rows for view in report.views):
                 yield self.entity
             for stored in session.model.training_sets[-3:]:
@@ -607,7 +608,7 @@ class Promote:
         store.apply(path, yes=True, quiet=True)
 
 
-@operation(0, "accepted", "accepted but for an overflow", "refused")
+@operation(0, "accepted", "accepted after an erasure", "accepted but for an overflow", "refused")
 class Certify:
     """Certifies the training set that is `age` sets before the newest one, and runs the offline checker."""
 

@@ -4,7 +4,8 @@ if features are computed on demand, or aggregates have expressions.
 usage: python leaks.py [VKEY]
 
 `lineate dataset certify` wrote everything that it needs beside it. First it checks that the rows in views/ are those whose hashes the ledger
-got when they arrived. Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
+got when they arrived. If an erasure has removed some of them, it checks the hash of the others, and says since when they are unchanged.
+Then it finds for each label what was known at its time: the newest row of the entity among those known by then. Any
 other value in the training set is named. Rows without a created time are assumed to be known at their event time. Aggregates of the events that
 were known are computed again, and so is what is computed on demand. The query of a derived view is not run again, and the output says so.
 The store corrects some results of DataFusion. A column that corrected.txt lists, and that DataFusion computes otherwise, is named as not recomputed.
@@ -12,6 +13,7 @@ It does not pass: if nothing else is wrong, the exit code is 2.
 VKEY is the public key that you trust, as for verify.py.
 """
 
+import datetime
 import pathlib
 import sys
 
@@ -38,7 +40,7 @@ KNOWN_SINCE = {
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 18
 # The newest revision of definitions that it knows.
-REVISION = 2
+REVISION = 3
 # Later than all times, and earlier.
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.
@@ -56,21 +58,47 @@ class Evidence:
     def __init__(self, data: bytes):
         evidence = cbor2.loads(data)
         self.records, self.forms, self.texts = {}, {}, {}
+        # The position and the commit time of each record, the number of its erased rows, and the last assertion about the others.
+        self.entries, self.erased, self.remaining = {}, {}, {}
         for entry, record, texts, forms in evidence[3]:
-            _, _, kind, record_id = list(cbor2.loads(entry).values())[:4]
-            self.records[record_id] = (kind, cbor2.loads(record)[2])
+            _, position, kind, record_id, committed = list(cbor2.loads(entry).values())[:5]
+            fields = cbor2.loads(record)[2]
+            self.records[record_id], self.entries[record_id] = (kind, fields), (position, committed)
+            if kind == "erasure":
+                self.erased[fields[1]] = self.erased.get(fields[1], 0) + fields.get(5, 0)
+            elif kind == "assertion" and fields[2] in ("remaining_rows", "unverified_rows", "changed_rows"):
+                self.remaining[fields[1]] = record_id
             for salt, text in texts:
                 self.texts[blake3.blake3(salt + text, derive_key_context=verify.SEALED).digest()] = text
             for form in forms:
                 self.forms[record_id] = cbor2.loads(form[1:])
-        kind, self.dataset = self.records[evidence[1]]
+        (kind, self.dataset), self.created = self.records[evidence[1]], self.entries[evidence[1]][0]
         expect(kind == "dataset", "the evidence is not about a training set")
 
     def hashes(self, commitment: bytes) -> list[bytes]:
         expect(commitment in self.texts, "the hashes of the data are not in the evidence, or were erased")
         return cbor2.loads(self.texts[commitment])[1]
 
-    def inputs(self, view: list) -> list[tuple[str, dict]]:
+    def hash_of_remaining(self, record: bytes, name: str) -> tuple[bytes, str]:
+        """The commitment to the hash of the rows that erasures have left of a load or seal, and what it proves."""
+        expect(record in self.remaining, f"an erasure has left the rows of {name} without a hash")
+        last = earlier = self.remaining[record]
+        predicates = []
+        while earlier:
+            expect(earlier in self.records, f"an earlier hash of {name} is not in the evidence")
+            predicates.append(self.records[earlier][1][2])
+            earlier = self.records[earlier][1].get(4)
+        expect("changed_rows" not in predicates, f"an erasure found that the rows of {name} were changed")
+        position, committed = self.entries[last]
+        time = datetime.datetime(1970, 1, 1) + datetime.timedelta(microseconds=committed)
+        order = "before" if position < self.created else "after"
+        if "unverified_rows" in predicates:
+            before = "an operator recorded a hash without comparing them with the one from their arrival"
+        else:
+            before = "the store says that until then they matched the hash from their arrival"
+        return self.records[last][1][3], f"unchanged since {time:%Y-%m-%dT%H:%M:%S.%fZ}, {order} the training set was made; {before}"
+
+    def inputs(self, view: list) -> list[tuple[bytes, str, dict]]:
         """The loads and seals that the training set has read from the history of a view. Those behind a derived view are not among them."""
         found, left, seen = [], list(self.dataset[9]), set()
         while left:
@@ -81,8 +109,8 @@ class Evidence:
             if kind == "collection":
                 left += fields[1]
             elif self.records[fields[1]][1][1] == view[1] and history(self.form(fields[1])) == history(view):
-                found.append((kind, fields))
-        return found
+                found.append((record, kind, fields))
+        return sorted(found, key=lambda one: self.entries[one[0]])
 
     def form(self, record: bytes) -> list:
         expect(record in self.forms, "a definition is not in the evidence: the view or service was removed")
@@ -136,15 +164,23 @@ def visible(rows: pa.Table, dataset: dict) -> int:
     return int(np.sum(is_committed & (withdrawn(rows, dataset) != ALWAYS)))
 
 
-def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> int:
-    """Checks that the rows are those of the recorded loads and streams. Returns how many the training set could see."""
-    seen = 0
-    for kind, fields in evidence.inputs(view):
+def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> list[str]:
+    """Checks that the rows are those of the recorded loads and streams. Says how many the training set could see, and what was erased."""
+    seen, erasures = 0, []
+    for record, kind, fields in evidence.inputs(view):
         is_load, names = kind == "load", columns(evidence.form(fields[1]))
         name = f"load {fields[3]}" if is_load else "a stream"
         part = arrived(rows, kind, fields)
         count, commitment = (fields[4], fields[6]) if is_load else (fields[5], fields[7])
+        erased = evidence.erased.get(record, 0)
+        count -= erased
         expect(len(part) == count, f"{len(part)} of the {count} rows of {name} are in {view[1]}; were old rows removed?")
+        if erased and not count:
+            erasures.append(f"all {erased} rows of {name} were erased")
+            continue
+        if erased:
+            commitment, proven = evidence.hash_of_remaining(record, f"{name} in {view[1]}")
+            erasures.append(f"{erased} rows of {name} were erased, and the other {count} are {proven}")
         if is_load:
             is_later = pc.not_equal(part["__commit_time"].cast(pa.int64()), fields[7])
             expect(not pc.any(is_later).as_py(), f"the commit times of {name} in {view[1]} were changed")
@@ -154,7 +190,7 @@ def check_rows(evidence: Evidence, view: list, rows: pa.Table) -> int:
         expect([found] == evidence.hashes(commitment), f"the rows of {name} in {view[1]} were changed")
         seen += visible(part, evidence.dataset)
     expect(seen == visible(rows, evidence.dataset), f"{view[1]} has rows that the ledger does not know")
-    return seen
+    return [f"{seen} rows are those that the ledger recorded", *erasures]
 
 
 def quoted(name: str) -> str:
@@ -309,7 +345,8 @@ class Expected:
         name = f"{view[1]}@v{view[2]}"
         if name not in self.checked:
             rows = pq.read_table(HERE / "views" / f"{name}.parquet")
-            print(f"{name}: {check_rows(self.evidence, view, rows)} rows are those that the ledger recorded")
+            for finding in check_rows(self.evidence, view, rows):
+                print(f"{name}: {finding}")
             if taken := np.sum(withdrawn(rows, self.evidence.dataset) != NEVER):
                 print(f"{name}: the store says that {taken} rows were withdrawn; labels that must not see them are checked without them")
             self.checked[name] = rows

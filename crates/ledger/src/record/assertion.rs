@@ -46,4 +46,15 @@ impl Assertion {
     pub const WATCH: &str = "watch";
     /// The predicate of an assertion that a model version got an alias through a gate. The value is the report.
     pub const GATE: &str = "gate";
+    /// The predicate of the hash of the rows that an erasure has left of a load or seal. They matched the hash before it.
+    pub const REMAINING_ROWS: &str = "remaining_rows";
+    /// The predicate of such a hash that an operator has recorded, because there was none to compare the rows with.
+    pub const UNVERIFIED_ROWS: &str = "unverified_rows";
+    /// The predicate of an assertion that the rows of a load or seal did not match their hash, when an erasure was about to replace it.
+    pub const CHANGED_ROWS: &str = "changed_rows";
+
+    /// Whether its value is the hash of the rows that are left of a load or seal.
+    pub fn is_hash_of_rows(&self) -> bool {
+        [Self::REMAINING_ROWS, Self::UNVERIFIED_ROWS].contains(&self.predicate.as_str())
+    }
 }

@@ -113,7 +113,7 @@ impl Report for Rows {
     }
 
     fn json(&self) -> Value {
-        let RowErasure { views, datasets, models, queries, left, checkpoint } = &self.found;
+        let RowErasure { views, datasets, models, queries, left, incomplete, checkpoint } = &self.found;
         let counts = |counts: &[Count]| -> Vec<Value> {
             counts.iter().map(|count| json!({"name": count.name, "rows": count.rows})).collect()
         };
@@ -125,6 +125,7 @@ impl Report for Rows {
             "models": models,
             "queries": queries,
             "left": left,
+            "incomplete": (!incomplete.is_empty()).then_some(incomplete),
         });
         checkpoint::put(&mut document, checkpoint.as_ref());
         document

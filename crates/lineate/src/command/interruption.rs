@@ -105,6 +105,7 @@ impl Unfinished {
             Command::Backup(arguments) => always(arguments.if_interrupted()),
             Command::Restore(_) => always("no store was restored; run it again"),
             Command::Upgrade(_) => always("nothing is lost; run it again, which completes the upgrade"),
+            Command::Rehash(_) => always("some hashes may have been recorded; it is safe to run it again"),
             Command::Erase(_) => always("it may have taken effect; run it again to see what is left"),
             // The store completes a removal even if its caller disconnects.
             Command::Remove(_) | Command::Retire(_) => {

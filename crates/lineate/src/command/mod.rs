@@ -35,6 +35,7 @@ mod push;
 mod reading;
 mod recall;
 mod refresh;
+mod rehash;
 mod remove;
 mod restore;
 mod retire;
@@ -141,6 +142,8 @@ pub(crate) enum Command {
     Approve(approve::Arguments),
     /// Erase personal text, such as owners, paths and names, or all rows of a person
     Erase(erase::Arguments),
+    /// Hash the rows that earlier erasures left, for certificates
+    Rehash(rehash::Arguments),
     /// Remove training sets, models, services, views, entities and empty projects
     #[command(alias = "delete")]
     Remove(remove::Arguments),
@@ -330,6 +333,7 @@ async fn perform(command: Command, client: &Client, output: &mut Output) -> Resu
         Command::Recall(arguments) => recall::run(arguments, client, output).await,
         Command::Approve(arguments) => approve::run(arguments, client, output).await,
         Command::Erase(arguments) => erase::run(arguments, client, output).await,
+        Command::Rehash(arguments) => rehash::run(arguments, client, output).await,
         Command::Remove(arguments) => remove::run(arguments, client, output).await,
         Command::Retire(arguments) => retire::run(arguments, client, output).await,
         Command::Verify(arguments) => verify::run(arguments, client, output).await,

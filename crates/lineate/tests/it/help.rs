@@ -50,6 +50,7 @@ const COMMANDS: [&str; 77] = [
     "recall",
     "approve",
     "erase",
+    "rehash",
     "remove",
     "retire",
     "verify",

@@ -25,6 +25,7 @@ pub use delta_tables::LinkedTable;
 pub(crate) use delta_tables::{DeltaTables, SegmentPlace};
 pub use erasure::referring_rows::ReferringRows;
 pub use erasure::row_eraser::{RowEraser, SegmentsErased};
+pub use erasure::row_hashes::{HashedRows, RowHashes};
 pub use erasure::wanted_keys::{WantedEntity, WantedKeys};
 pub(crate) use event_copies::CopyFiller;
 pub(crate) use files::objects::ObjectMover;

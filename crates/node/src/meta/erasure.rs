@@ -7,7 +7,7 @@ use lineate_ledger::Record;
 use lineate_replica::{Replica, blobs::RewriteOutcome, system};
 use lineate_state::{
     Refusal,
-    command::{Command, Erase, Reply, RewrittenBlob},
+    command::{Command, Erase, Reply, RewrittenBlob, TextBlob},
     meta::Text,
 };
 use lineate_storage::blob::Lease;
@@ -231,13 +231,15 @@ const ATTEMPTS: usize = 3;
 /// The maximum number of blobs that are rewritten at a time to remove unreferenced texts.
 const BLOBS_AT_ONCE: usize = 256;
 
-/// Blobs without texts whose references a command changes.
+/// Blobs whose references a command changes, besides those that are rewritten.
 #[derive(Debug, Default)]
 pub(crate) struct OtherBlobs {
     /// Those that it refers to. A lease of the caller keeps them.
     pub(crate) named: BTreeSet<Hash>,
     /// Those that it stops referring to.
     pub(crate) dropped: BTreeSet<Hash>,
+    /// The one among `named` with the new texts of a command that has no order.
+    pub(crate) texts: Option<TextBlob>,
 }
 
 /// Rewrites all blobs that contain texts in `erased`, without these and without unreferenced texts. Then proposes the
@@ -272,7 +274,7 @@ pub(crate) async fn erase_from_blobs(
         let old: Vec<Hash> = rewritten.iter().map(|rewritten| rewritten.blob).collect();
         let garbage: Vec<_> = old.iter().chain(&others.dropped).copied().collect();
         let retired = replica.blobs.retire(garbage).await?;
-        let command = command(rewritten, order);
+        let (command, texts) = (command(rewritten, order), texts.or(others.texts));
         let answered = replica.commands.propose_naming(&lease, agent, position, command, texts).await;
         retired.release(&answered);
         drop(blocking);

@@ -124,6 +124,17 @@ impl ErasableTexts {
         Ok((erasable.commitment().0, write(lease, std::iter::once(&erasable))?))
     }
 
+    /// Like [`Self::store_alone`], for several texts of one command. Internal.
+    ///
+    /// # Errors
+    /// Returns the errors of `store`.
+    #[doc(hidden)]
+    pub fn store_together(&self, lease: &Lease, texts: &[Vec<u8>]) -> Result<(Vec<Hash>, TextBlob)> {
+        let erasable = texts.iter().map(|text| Ok(SealedText::new(random_salt()?, text.as_slice())?));
+        let erasable: Vec<SealedText> = erasable.collect::<Result<_>>()?;
+        Ok((erasable.iter().map(|text| text.commitment().0).collect(), write(lease, erasable.iter())?))
+    }
+
     /// Stores texts durably, in one blob with those of concurrent callers.
     async fn keep(&self, texts: Vec<SealedText>) -> Result<StoredTexts> {
         let texts = Arc::new(texts);

@@ -1,5 +1,6 @@
 //! Takes data out of a store for good: personal texts, the rows of a person, and whole views, training sets and models.
 
 pub mod nodes;
+pub mod row_hashes;
 pub mod rows;
 pub mod texts;

@@ -13,7 +13,7 @@ use lineate_proto::v1::{
     erase_rows_request::EntityKey as Sent, row_erasure::Count,
 };
 use lineate_segment::schema::EntityKeys;
-use lineate_training::{ErasureReport, RowsOfKeys, erase_entities, plan_erasure};
+use lineate_training::{ErasureReport, RowsOfKeys, erase_entities_with_sql, plan_erasure_with_sql};
 use lineate_types::{EntityKey, KeyType, Name};
 use tokio::time::sleep;
 
@@ -53,10 +53,14 @@ pub fn erase(app: &App, request: EraseRowsRequest) -> Result<Events<EraseRowsEve
         app,
         |progress| async move {
             let node = eraser.node();
+            let has_queries = node.catalog().every_view().any(|view| view.derived().is_some());
+            let engine = if has_queries { eraser.sql_engine().await.ok().cloned() } else { None };
             if plan {
-                return Ok(message(&eraser, plan_erasure(node, keys, progress).await?, Vec::new()));
+                let planned = plan_erasure_with_sql(node, engine, keys, progress).await?;
+                return Ok(message(&eraser, planned, Vec::new()));
             }
-            let erased = erase_entities(node, requester, keys, order, progress.clone()).await?;
+            let erased =
+                erase_entities_with_sql(node, engine, requester, keys, order, progress.clone()).await?;
             let left = wait_until_forgotten(&eraser, &progress).await?;
             Ok(message(&eraser, erased, left))
         },
@@ -145,7 +149,12 @@ fn place(reported: &Reported) -> String {
 
 fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasure {
     let ErasureReport {
-        rows: RowsOfKeys { views, datasets, models, lost }, queries, unsearched, copies, ..
+        rows: RowsOfKeys { views, datasets, models, lost },
+        queries,
+        unsearched,
+        copies,
+        incomplete,
+        ..
     } = report;
     let is_named = |project: Option<&Name>| project.is_none_or(|project| lineage::may_name(app, project));
     let project_of = |title: &str| Name::new(title.strip_prefix("model:")?.split_once('/')?.0).ok();
@@ -154,7 +163,12 @@ fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasur
     let (copies, hidden_copies): (Vec<_>, Vec<_>) =
         copies.into_iter().partition(|(project, _)| is_named(project.as_ref()));
     left.extend(copies.into_iter().map(|(_, message)| message));
-    if !hidden_models.is_empty() || !hidden_copies.is_empty() {
+    let is_hidden = !hidden_models.is_empty() || !hidden_copies.is_empty();
+    let is_damaged = !unsearched.is_empty() || !lost.is_empty();
+    let incomplete = incomplete
+        .or_else(|| is_hidden.then(|| lineage::HIDDEN.to_owned()))
+        .or_else(|| is_damaged.then(|| "a lost or damaged file or record could not be searched".to_owned()));
+    if is_hidden {
         left.push(format!(
             "{}, as copies or in models; tell an operator of the whole store",
             lineage::HIDDEN
@@ -172,6 +186,7 @@ fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -> RowErasur
         models,
         queries,
         left,
+        incomplete: incomplete.unwrap_or_default(),
         checkpoint: Some(messages::newest_checkpoint(app.node().meta().read().ledger())),
     }
 }

@@ -41,8 +41,10 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
     // Found first, so that the checkpoint covers it.
     let subject = ledger::entry(app, &wanted)?;
     let signed = app.signed_checkpoint().await?;
-    let collection = Collection { app: app.clone(), subject, signed, without_texts };
+    let collector = app.clone();
     Ok(read_ahead(app, permit, move |send| {
+        let with_hashes = records_with_hashes(&collector, &subject);
+        let collection = Collection { app: collector, subject, signed, without_texts, with_hashes };
         let mut report = |progress: Progress| -> Result<()> {
             if with_progress {
                 send(EvidencePart { progress: Some(progress), ..EvidencePart::default() })?;
@@ -64,12 +66,26 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
     }))
 }
 
+/// The only records whose hashes of data the evidence may have. `None` if all may.
+///
+/// A certificate has all rows that are left. With them, the hash of a file or of an earlier copy would confirm a guess of the erased ones.
+fn records_with_hashes(app: &App, subject: &Entry) -> Option<BTreeSet<Hash>> {
+    let has_erased = app.node().rows().read().erasures().begun() > 0;
+    (has_erased && subject.kind == Kind::Dataset).then(|| {
+        let mut records = app.node().meta().read().rows_read_by(subject.record);
+        records.insert(subject.record);
+        records
+    })
+}
+
 /// What is collected.
 struct Collection {
     app: App,
     subject: Entry,
     signed: SignedCheckpoint,
     without_texts: bool,
+    /// See [`records_with_hashes`].
+    with_hashes: Option<BTreeSet<Hash>>,
 }
 
 /// The tree of the ledger, locked for one node at a time. A long proof would otherwise delay commands.
@@ -167,12 +183,22 @@ impl Collection {
         let app = &self.app;
         let mut walker =
             Walker::begin(app.node().meta().read().ledger().graph(), self.subject.record, &options)?;
+        let mut dependencies = lineate_node::impact::Dependencies::at(walker.size());
+        if !options.committed {
+            walker = walker.along_all_dependencies();
+            dependencies.begin_walk();
+        }
         let mut is_over = false;
         Ok(std::iter::from_fn(move || {
             if is_over {
                 return None;
             }
-            let walked = lineage::in_slices(app, |graph, most| Ok(walker.advance(graph, most)));
+            let walked = if options.committed {
+                lineage::in_slices(app, |graph, most| Ok(walker.advance(graph, most)))
+            } else {
+                lineage::fill_page(app, &mut dependencies, &mut walker);
+                Ok(())
+            };
             let page = walked.map(|()| walker.page());
             is_over = page.as_ref().map_or(true, WalkPage::is_complete);
             Some(page)
@@ -213,7 +239,7 @@ impl Collection {
             let is_readable = record.project().is_none_or(|project| self.app.check_project(project).is_ok());
             let definition = definition.filter(|_| is_readable);
             let texts = match is_readable && !self.without_texts {
-                true => self.texts(&record, &mut known)?,
+                true => self.texts(entry.record, &record, &mut known)?,
                 false => Vec::new(),
             };
             let item = Item { entry: entry.encode(), record: record.encode(), texts, definition };
@@ -232,8 +258,13 @@ impl Collection {
         Ok(items)
     }
 
-    /// The texts that a record is the first one to commit to. Erased ones are left out.
-    fn texts(&self, record: &Record, known: &mut BTreeSet<Commitment>) -> Result<Vec<SealedText>> {
+    /// The texts that a record is the first one to commit to. Erased ones are left out, and hashes that may cover erased rows.
+    fn texts(&self, id: Hash, record: &Record, known: &mut BTreeSet<Commitment>) -> Result<Vec<SealedText>> {
+        let (about, hashes) = match record {
+            Record::Assertion(assertion) if assertion.is_hash_of_rows() => (assertion.about, assertion.value),
+            _ => (id, record.hashes()),
+        };
+        known.extend(hashes.filter(|_| self.with_hashes.as_ref().is_some_and(|only| !only.contains(&about))));
         let new = record.commitments().into_iter().filter(|commitment| known.insert(*commitment));
         let texts =
             new.map(|commitment| self.app.node().texts().sealed_text(commitment).map_err(Error::from));
@@ -250,13 +281,16 @@ impl Collection {
         let pages = self.walk(WalkOptions { agents: true, ..WalkOptions::default() })?;
         let (mut files, mut bytes, mut nodes) = (Vec::new(), 0, 0);
         for (number, page) in (1..).zip(pages) {
-            let page = page?;
+            let mut page = page?;
+            if self.with_hashes.is_some() {
+                page.nodes.iter_mut().for_each(|found| found.node.file = None);
+            }
             nodes += page.nodes.len();
             report(step("exporting the graph", Unit::Entries, nodes, None))?;
             let part = if number == 1 { String::new() } else { format!("-{number}") };
             for (format, document) in [
                 ("prov", render::prov_json(&page, context)),
-                ("openlineage", render::openlineage(&page, context, &run_details)),
+                ("openlineage", render::openlineage(&lineage::as_reported(&page), context, &run_details)),
                 ("cyclonedx", render::cyclonedx(&page, context)),
             ] {
                 let content = format!("{document:#}\n").into_bytes();

@@ -44,6 +44,9 @@ pub enum RowErasureStep {
         #[n(0)]
         erasure: u64,
     },
+    /// Records hashes of the rows that earlier erasures have left without one. It belongs to no erasure. Since level 8.
+    #[n(5)]
+    Rehash(#[n(0)] Vec<RemainingRows>),
 }
 
 /// The segments of a history without the erased rows.
@@ -67,6 +70,23 @@ pub struct HistoryErasure {
     /// The blobs that contained the hashes of these records.
     #[n(5)]
     pub rewritten: Vec<RewrittenBlob>,
+    /// What replaces these hashes. `None` if nothing does. Since level 8.
+    #[n(6)]
+    pub remaining: Option<Vec<RemainingRows>>,
+}
+
+/// What is known about the rows that are left of a load or sealed run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct RemainingRows {
+    /// The record of the load or run.
+    #[n(0)]
+    pub record: Hash,
+    /// The commitment to the logical hash of these rows. If they were changed, to a text that says so.
+    #[n(1)]
+    pub text: Hash,
+    /// Their number. `None` if the rows did not match their hash before the erasure.
+    #[n(2)]
+    pub rows: Option<u64>,
 }
 
 /// A segment that is replaced because it has erased rows.
@@ -107,12 +127,22 @@ pub struct DatasetErasure {
 }
 
 impl RowErasureStep {
+    /// The commitments to its texts.
+    pub(crate) fn commitments(&self) -> Vec<Hash> {
+        match self {
+            Self::Begin { order, .. } => vec![*order],
+            Self::History(step) => step.remaining.iter().flatten().map(|rows| rows.text).collect(),
+            Self::Rehash(remaining) => remaining.iter().map(|rows| rows.text).collect(),
+            Self::Dataset(_) | Self::HistoriesDone { .. } | Self::Finish { .. } => Vec::new(),
+        }
+    }
+
     /// The blobs of texts that it replaces.
     pub(crate) fn rewritten(&self) -> &[RewrittenBlob] {
         match self {
             Self::History(step) => &step.rewritten,
             Self::Dataset(step) => &step.rewritten,
-            Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } => &[],
+            Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } | Self::Rehash(_) => &[],
         }
     }
 
@@ -123,7 +153,9 @@ impl RowErasureStep {
                 step.inputs.iter().flat_map(|input| [input.segment, input.key_index]).collect()
             }
             Self::Dataset(step) => step.replaced.iter().copied().collect(),
-            Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } => Vec::new(),
+            Self::Begin { .. } | Self::HistoriesDone { .. } | Self::Finish { .. } | Self::Rehash(_) => {
+                Vec::new()
+            }
         }
     }
 }

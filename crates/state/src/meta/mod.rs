@@ -48,6 +48,8 @@ pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetS
 pub use objects::{Objects, StoredObject};
 pub use refreshes::Refreshes;
 pub use removal::erase::Text;
+#[doc(hidden)]
+pub use removal::remaining_rows::RowsHash;
 pub use removal::withdrawals::Withdrawal;
 use removal::withdrawals::WithdrawalIndex;
 pub use texts::{SpillFile, SpillWriter, Texts};

@@ -16,9 +16,9 @@ use lineate_state::{
     command::{
         ArtifactDraft, AssertionDraft, ChangeObjects, ColumnDraft, Command, Compact, CreateDataset,
         DatasetErasure, Define, Erase, ErasedSegment, FileDraft, FilledFrom, HistoryErasure, Import,
-        LinkDraft, Load, ObjectName, Promote, RecordSource, RegisterModel, Remove, RemoveEntity,
-        RemoveOldRows, Reply, Request, RewrittenBlob, RowErasureStep, RunEventDraft, RunKey, Seal,
-        SigningKeyDraft, SourceDraft, SpineDraft, StartRun, TextBlob, UploadedFile, ViewMatches, Write,
+        LinkDraft, Load, ObjectName, Promote, RecordSource, RegisterModel, RemainingRows, Remove,
+        RemoveEntity, RemoveOldRows, Reply, Request, RewrittenBlob, RowErasureStep, RunEventDraft, RunKey,
+        Seal, SigningKeyDraft, SourceDraft, SpineDraft, StartRun, TextBlob, UploadedFile, ViewMatches, Write,
     },
     level::{Level, RaiseLevel},
 };
@@ -297,6 +297,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
             outputs: vec![segment(2, 1, 5)],
             records: [(hash(17), 2)].into(),
             rewritten: rewritten.clone(),
+            remaining: None,
         }),
         RowErasureStep::HistoriesDone { erasure: 1 },
         RowErasureStep::Dataset(DatasetErasure {
@@ -361,6 +362,23 @@ fn golden_bytes_of_commands_and_replies() {
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/testdata/commands-v4.txt");
     expect_file![path].assert_eq(&text);
+}
+
+#[test]
+fn golden_bytes_of_hashes_of_remaining_rows() {
+    let hashed = RemainingRows { record: hash(17), text: hash(49), rows: Some(5) };
+    let erasure = HistoryErasure {
+        erasure: 1,
+        history: HistoryId(2),
+        inputs: Vec::new(),
+        outputs: Vec::new(),
+        records: [(hash(17), 2)].into(),
+        rewritten: Vec::new(),
+        remaining: Some(vec![hashed, RemainingRows { rows: None, ..hashed }]),
+    };
+    let steps = [RowErasureStep::History(erasure), RowErasureStep::Rehash(vec![hashed])];
+    let text = steps.map(|step| line("command", &Command::EraseRows(step))).concat();
+    expect![[""]].assert_eq(&text);
 }
 
 #[test]

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use lineate_ledger::{
-    Record,
+    Commitment, Record,
     record::{Erasure, Kind},
 };
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     Refusal,
     command::{
-        Command, DatasetErasure, ErasedSegment, FileDraft, HistoryErasure, Reply, RowErasureStep, SpineDraft,
+        Command, DatasetErasure, ErasedSegment, FileDraft, HistoryErasure, RemainingRows, Reply,
+        RowErasureStep, SpineDraft,
     },
+    level::{Level, RaiseLevel},
+    meta::RowsHash,
 };
 use lineate_types::{Hash, HistoryId, TimestampUs};
 
@@ -58,6 +61,7 @@ impl Host {
             outputs: outputs.to_vec(),
             records: [(load.record, rows - left)].into(),
             rewritten: self.rewritten(&hashes),
+            remaining: None,
         }
     }
 
@@ -72,6 +76,50 @@ impl Host {
             other => unreachable!("it is an erasure: {other:?}"),
         }
     }
+}
+
+#[test]
+fn remaining_rows_have_one_hash_that_covers_no_erased_row() {
+    let mut host = Host::new();
+    host.load(1, &[1, 2, 3, 4, 5], false);
+    let record = host.store.meta.loads().last().expect("a load").1.record;
+    let remaining = |text: u8, rows| RemainingRows { record, text: hash(text), rows };
+    // Each leaves one row less.
+    let erase = |host: &mut Host, new: Option<RemainingRows>| {
+        let (erasure, left) = (host.begin_erasure(), host.store.meta.remaining_rows(&record) - 1);
+        let step = host.history_erasure(HISTORY, erasure, &[segment(1, 40 + 2 * left as u8, left)]);
+        host.erase(RowErasureStep::History(HistoryErasure { remaining: new.map(|new| vec![new]), ..step }))
+    };
+    let rehash = |host: &mut Host, new| host.erase(RowErasureStep::Rehash(vec![new]));
+    let state = |host: &mut Host| {
+        host.restart();
+        let meta = &host.store.meta;
+        let is_kept = |text: &u8| meta.texts().blob_of(&hash(*text)).expect("is read").is_some();
+        (meta.hash_of_rows(&record).expect("is read"), (60..70).filter(is_kept).collect::<Vec<u8>>())
+    };
+    let sealed = |text: u8| (RowsHash::Sealed(Commitment(hash(text))), vec![text]);
+
+    assert!(refusal(erase(&mut host, Some(remaining(60, Some(4))))).to_string().contains("needs level 8"));
+    assert_eq!(erase(&mut host, None), Reply::Done);
+    assert!(refusal(rehash(&mut host, remaining(61, Some(4)))).to_string().contains("needs level 8"));
+    assert_eq!(state(&mut host), (RowsHash::Erased, vec![]));
+
+    let level = Level::REMAINING_ROWS;
+    host.apply(Command::RaiseLevel(RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() }));
+    // It was computed before the erasure.
+    refusal(rehash(&mut host, remaining(62, Some(5))));
+    assert_eq!(rehash(&mut host, remaining(63, Some(4))), Reply::Done);
+    refusal(rehash(&mut host, remaining(64, Some(4))));
+    assert_eq!(state(&mut host), sealed(63));
+
+    refusal(erase(&mut host, Some(remaining(65, Some(4)))));
+    assert_eq!(erase(&mut host, Some(remaining(66, Some(3)))), Reply::Done);
+    assert_eq!(host.last_erasure().texts, [Commitment(hash(63))].into());
+    assert_eq!(state(&mut host), sealed(66));
+
+    assert_eq!(erase(&mut host, Some(remaining(67, None))), Reply::Done);
+    refusal(rehash(&mut host, remaining(68, Some(2))));
+    assert_eq!(state(&mut host), (RowsHash::Changed, vec![67]));
 }
 
 #[test]

@@ -75,9 +75,43 @@ async fn an_erasure_counts_segments_and_labels() {
     phases.dedup();
     assert_eq!(
         phases,
-        ["searching training sets", "searching segments", "rewriting segments", "erasing from training sets"]
+        [
+            "searching training sets",
+            "searching segments",
+            "rewriting segments",
+            "hashing rows",
+            "erasing from training sets"
+        ]
     );
     node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_erasure_is_no_damage_and_leaves_a_hash_of_the_other_rows() {
+    for (phase, are_rows_gone) in [("hashing rows", false), ("erasing from training sets", true)] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let node = open(directory.path()).await;
+        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+        ingest(&node, "weather", WEATHER).await.expect("loads");
+        let dataset = create(&node, SPINE, None, None).await.expect("joins").record;
+        // The task of the erasure ends at once, as if the process had.
+        let stop: OnProgress = Arc::new(move |step: Progress| assert_ne!(step.phase, phase, "interrupted"));
+        erase_rows(&node, &tester(), lga(), "order".into(), stop).await.expect_err("is interrupted");
+        node.shutdown().await.expect("stops");
+        drop(node);
+
+        let node = open(directory.path()).await;
+        match verify(&node, None, &"delays".parse().expect("a name"), quiet()).await {
+            Ok(report) => assert!(report.verified && !are_rows_gone, "{phase}: {report:?}"),
+            Err(error) => assert!(matches!(error, Error::EventsErased { .. }) && are_rows_gone, "{error}"),
+        }
+        finish_row_erasures(&node).await.expect("completes without the key");
+        let hashes = node.erasures().row_eraser().row_hashes();
+        let checking = |stop| async move { hashes.check(dataset, &quiet(), &stop).await };
+        let checked = node.tasks().work(checking).await.expect("hashes");
+        assert_eq!((checked.records, checked.rows, checked.problems), (1, 1, vec![]), "{phase}");
+        node.shutdown().await.expect("stops");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, RecordBatch},
+    array::{Array, AsArray, RecordBatch},
     datatypes::{TimestampMicrosecondType, UInt64Type},
 };
 use clap::Args;
@@ -19,10 +19,11 @@ use lineate_evidence::{
     archive::{EVIDENCE, LEAK_SCRIPTS, WINDOWS_SCRIPT},
     certificate::{DatasetEvidence, Obstacle, RowTally},
 };
+use lineate_types::{ErrorKind, HasKind};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Outcome, corrected, pull};
+use super::{Outcome, corrected, pull, uncorrected};
 use crate::{
     command::evidence,
     error::Error,
@@ -31,6 +32,7 @@ use crate::{
         file::{OutputFile, RowFile},
         formulas::Formulas,
         number,
+        progress::Bar,
         receiving::Receiving,
     },
 };
@@ -43,7 +45,8 @@ Examples:
 The directory gets the evidence, the training set, and all rows of its views. leaks.py compares their hashes with the signed ledger, and \
 names every value that is not what was known at the time of its label. It needs no server, and shares no code with this program.
 
-It writes nothing, and names the cause, if an erasure or a retention has removed rows or hashes that leaks.py needs.";
+It first repeats the join and hashes the rows. It writes nothing, and names the cause, if they differ, or if an erasure or a retention has \
+removed what leaks.py needs. If leaks.py lacks a correction that a value depends on, it writes the directory, and exits with 1.";
 
 /// What leaks.py imports.
 const PACKAGES: &str = "blake3 cbor2 cryptography duckdb numpy pyarrow";
@@ -76,10 +79,17 @@ pub(crate) async fn run(
     let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| refusal(obstacle.to_string()))?;
     let views = views_with_rows(client, &project, views).await?;
     // What the evidence lacks is found before any rows are downloaded.
-    let tallies = views.iter().map(|view| evidence.tally(&view.name, view.version));
-    let tallies: Vec<RowTally> =
-        tallies.collect::<Result<_, _>>().map_err(|obstacle| refusal(obstacle.to_string()))?;
-    let corrected = corrected::columns(client, &project, &service).await?;
+    let (mut tallies, mut causes) = (Vec::new(), Vec::new());
+    for view in &views {
+        match evidence.tally(&view.name, view.version) {
+            Ok(tally) => tallies.push(tally),
+            Err(obstacle) => causes.push(with_cause(&obstacle, view)),
+        }
+    }
+    if !causes.is_empty() {
+        return Err(refusal(causes.join(". Also, ")));
+    }
+    let corrected = corrected::columns(client, &project, &service, &|_| true).await?;
     if !corrected.is_empty() {
         let path = part.path().join("corrected.txt");
         fs::write(&path, corrected.join("\n") + "\n").map_err(|source| unwritten(&path, source))?;
@@ -91,24 +101,59 @@ pub(crate) async fn run(
         &mut Formulas::default(),
     )
     .await?;
+    let mut reads_commit_times = false;
     for (view, mut tally) in views.iter().zip(tallies) {
         let file = part.path().join("views").join(format!("{}.parquet", title(view)));
-        write_rows(client, view, file, &mut tally).await?;
+        let lacks_created_times = write_rows(client, view, file, &mut tally).await?;
+        reads_commit_times |= match if mode.is_empty() { &view.default_mode } else { &mode }.as_str() {
+            // The commit time stands in for a missing created time in the order of versions, too.
+            "event" => lacks_created_times && view.created_time.is_some() && view.identity.is_some(),
+            "known" => lacks_created_times,
+            _ => true,
+        };
         if let Err(obstacle) = tally.finish() {
             let view = corrected::view(client, &project, &title(view)).await?;
             return Err(refusal(with_cause(&obstacle, &view)));
         }
     }
+    if let Some(difference) = first_difference(client, &dataset).await? {
+        return Err(refusal(difference));
+    }
     if client.show_dataset(&dataset).await?.files != files {
         return Err(refusal("an erasure has changed it meanwhile".to_owned()));
     }
+    let not_recomputed = match corrected.is_empty() {
+        true => Vec::new(),
+        false => {
+            let differs = |one: &corrected::Corrected<'_>| uncorrected::differs(one, part.path(), &evidence);
+            corrected::columns(client, &project, &service, &differs).await?
+        }
+    };
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
-    let reads_commit_times =
-        |view: &View| (if mode.is_empty() { &view.default_mode } else { &mode }) != "event";
-    let was_clock_ahead = snapshot_us != evidence.snapshot().0 && views.iter().any(reads_commit_times);
+    let was_clock_ahead = snapshot_us != evidence.snapshot().0 && reads_commit_times;
     let (views, elapsed) = (views.iter().map(title).collect(), started.elapsed());
-    output.report(&Certified { dataset, directory, rows, views, corrected, was_clock_ahead, elapsed })?;
-    Ok(Outcome::Done)
+    let report =
+        Certified { dataset, directory, rows, views, corrected, not_recomputed, was_clock_ahead, elapsed };
+    output.report(&report)?;
+    Ok(if report.passes() { Outcome::Done } else { Outcome::NotVerified })
+}
+
+/// Has the server do what the checker will do: hash the rows, and compute the values from them. Says what differs.
+async fn first_difference(client: &Client, dataset: &str) -> Result<Option<String>, Error> {
+    let mut bar = Bar::new();
+    let hashed = client.check_row_hashes(dataset, |progress| bar.show(&progress)).await?;
+    if let Some(problem) = hashed.and_then(|hashed| hashed.problems.into_iter().next()) {
+        return Ok(Some(problem));
+    }
+    match client.verify_dataset(dataset, |progress| bar.show(&progress)).await {
+        Ok(report) if report.verified => Ok(None),
+        Ok(_) => Ok(Some(format!(
+            "its files or a repeated join differ from its record; `lineate dataset verify {dataset}` says how"
+        ))),
+        // It was made from rows that are gone.
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(format!("{error}; create it again"))),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Describes views, and replaces each view of aggregates with the view of its events.
@@ -130,13 +175,21 @@ fn title(view: &View) -> String {
     format!("{}@v{}", view.name, view.version)
 }
 
-/// Writes all rows of a view to a file, and counts them.
-async fn write_rows(client: &Client, view: &View, path: PathBuf, tally: &mut RowTally) -> Result<(), Error> {
+/// Writes all rows of a view to a file, and counts them. Returns whether some of them have no created time.
+async fn write_rows(
+    client: &Client,
+    view: &View,
+    path: PathBuf,
+    tally: &mut RowTally,
+) -> Result<bool, Error> {
     let name = format!("{}/{}@v{}", view.project, view.name, tally.version());
     let mut rows = Receiving::new(client.pull_recorded_view(&name).await?).for_file();
     let mut file = RowFile::create(OutputFile::new(path, false), &rows.schema())?;
+    let mut lacks_created_times = false;
     while let Some(batch) = rows.next_batch().await {
         let batch = batch?;
+        let created = view.created_time.as_ref().and_then(|name| batch.column_by_name(name));
+        lacks_created_times |= created.is_none_or(|times| times.null_count() > 0);
         let lacking =
             || lineate_client::Error::Answer(format!("the rows of {name} lack their loads or times"));
         count(&batch, tally).ok_or_else(lacking)?;
@@ -145,7 +198,7 @@ async fn write_rows(client: &Client, view: &View, path: PathBuf, tally: &mut Row
     // Releases the terminal, because finishing a large file can take long.
     drop(rows);
     file.finish()?;
-    Ok(())
+    Ok(lacks_created_times)
 }
 
 /// Returns `None` if a column is missing.
@@ -160,7 +213,7 @@ fn count(batch: &RecordBatch, tally: &mut RowTally) -> Option<()> {
     Some(())
 }
 
-/// Says why a view lacks rows.
+/// Says why a view lacks rows or their hash, and what to do.
 fn with_cause(obstacle: &Obstacle, view: &View) -> String {
     match (obstacle, view.removed_before_us) {
         (Obstacle::RowsMissing { .. }, Some(time)) => {
@@ -168,6 +221,16 @@ fn with_cause(obstacle: &Obstacle, view: &View) -> String {
         }
         (Obstacle::RowsMissing { .. }, None) => {
             format!("{obstacle}; an erasure may be in progress, or else `lineate verify` finds the damage")
+        }
+        (Obstacle::Unhashed { .. }, removed_before) => {
+            let unless = removed_before.map(|time| {
+                format!(
+                    ", unless some of them were among those before {} that its retention has removed",
+                    number::time(time)
+                )
+            });
+            let (project, title, unless) = (&view.project, title(view), unless.unwrap_or_default());
+            format!("{obstacle}; an operator can record one with `lineate rehash {project}/{title}`{unless}")
         }
         _ => obstacle.to_string(),
     }
@@ -211,29 +274,36 @@ struct Certified {
     directory: PathBuf,
     rows: u64,
     views: Vec<String>,
+    /// The columns to which a correction of SQL applies, and those of them in which it can change a value.
     corrected: Vec<String>,
+    not_recomputed: Vec<String>,
     /// Whether commit times that it can depend on were corrected.
     was_clock_ahead: bool,
     elapsed: Duration,
+}
+
+impl Certified {
+    fn passes(&self) -> bool {
+        self.not_recomputed.is_empty() && !self.was_clock_ahead
+    }
 }
 
 impl Report for Certified {
     fn text(&self, page: &mut Page) {
         let views = number::counted(self.views.len() as u64, "view");
         let title = format!("{} and {views} in {}", self.dataset, self.directory.display());
-        match self.corrected.is_empty() && !self.was_clock_ahead {
-            true => page.verdict(true, &title, &number::elapsed(self.elapsed)),
-            false => {
-                page.title(&format!("{title}, which may not pass its check"), &number::elapsed(self.elapsed))
-            }
-        }
+        let title = if self.passes() { title } else { format!("{title}, which may not pass its check") };
+        page.verdict(self.passes(), &title, &number::elapsed(self.elapsed));
         page.note(&format!(
             "check it without the store: python {}",
             self.directory.join("leaks.py").display()
         ));
         page.note(&format!("it needs: pip install {PACKAGES}"));
-        if !self.corrected.is_empty() {
-            page.note(&format!("it lacks the store's corrections to SQL, and names these columns as not recomputed if one matters: {}", self.corrected.join(", ")));
+        if !self.not_recomputed.is_empty() {
+            let columns = self.not_recomputed.join(", ");
+            page.note(&format!(
+                "it lacks the store's corrections to SQL, so these columns are not recomputed: {columns}"
+            ));
         }
         if self.was_clock_ahead {
             page.note("it lacks the corrections of the store's clock, and reports values as wrong that depend on them");
@@ -241,8 +311,17 @@ impl Report for Certified {
     }
 
     fn json(&self) -> Value {
-        let Self { dataset, directory, rows, views, corrected, was_clock_ahead, .. } = self;
-        json!({"dataset": dataset, "directory": directory.display().to_string(), "rows": rows, "views": views, "corrected_columns": corrected, "corrected_clock": was_clock_ahead})
+        let Self { dataset, directory, rows, views, corrected, not_recomputed, was_clock_ahead, .. } = self;
+        json!({
+            "dataset": dataset,
+            "directory": directory.display().to_string(),
+            "rows": rows,
+            "views": views,
+            "certified": self.passes(),
+            "corrected_columns": corrected,
+            "not_recomputed_columns": not_recomputed,
+            "corrected_clock": was_clock_ahead,
+        })
     }
 }
 
@@ -252,7 +331,7 @@ mod tests {
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
-        let own = "bisect collections dataclasses decimal fractions math pathlib struct sys typing verify hashes windows";
+        let own = "bisect collections dataclasses datetime decimal fractions math pathlib struct sys typing verify hashes windows";
         let lines = LEAK_SCRIPTS.iter().chain([&WINDOWS_SCRIPT]).flat_map(|(_, script)| script.lines());
         let imports = lines.filter(|line| line.starts_with("import ") || line.starts_with("from "));
         let modules = imports.filter_map(|line| line.split([' ', '.']).nth(1));

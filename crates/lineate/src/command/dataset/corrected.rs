@@ -6,14 +6,41 @@ use lineate_client::{
     Client,
     v1::{View, definition::Definition, service::Feature},
 };
+use lineate_evidence::certificate::Obstacle;
 use lineate_types::{DataType, Name, Revision};
 
 use crate::error::Error;
 
-/// Returns these columns in the order of the service.
-pub(super) async fn columns(client: &Client, project: &str, service: &str) -> Result<Vec<String>, Error> {
+/// An expression to which a correction applies.
+pub(super) struct Corrected<'a> {
+    pub(super) text: &'a str,
+    /// The names of the columns that it can use.
+    pub(super) inputs: Vec<&'a str>,
+    pub(super) origin: Origin<'a>,
+}
+
+/// What an expression belongs to.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// The on-demand feature with this column.
+    OnDemand(&'a str),
+    /// Aggregates of this revision, over the rows of a view.
+    Aggregates { revision: u32, events: &'a View },
+}
+
+/// Whether the correction of an expression counts.
+pub(super) type Counts<'a> = &'a (dyn Fn(&Corrected<'_>) -> bool + Sync);
+
+/// Returns these columns in the order of the service, as far as their corrections count.
+pub(super) async fn columns(
+    client: &Client,
+    project: &str,
+    service: &str,
+    counts: Counts<'_>,
+) -> Result<Vec<String>, Error> {
     let described = client.describe(&format!("service:{project}/{service}")).await?.definition;
     let Some(Definition::Service(service)) = described else { return Ok(Vec::new()) };
+    check_known(&format!("service {}", service.name), service.revision)?;
     let stored = || service.features.iter().filter(|feature| feature.expression.is_empty());
     let views: BTreeMap<&str, &str> =
         stored().map(|feature| (feature.alias.as_str(), feature.view.as_str())).collect();
@@ -23,39 +50,53 @@ pub(super) async fn columns(client: &Client, project: &str, service: &str) -> Re
         let view = view(client, project, name).await?;
         if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
             let events = self::view(client, project, &view.events).await?;
-            aggregates
-                .extend(of_aggregates(&view, &events).iter().map(|feature| format!("{alias}.{feature}")));
+            aggregates.extend(
+                of_aggregates(&view, &events, counts).iter().map(|feature| format!("{alias}.{feature}")),
+            );
         }
     }
     let sent = service.request.iter().map(|column| (&column.name, column.r#type.as_str()));
     let inputs = typed(sent.chain(stored().map(|feature| (&feature.column, feature.r#type.as_str()))));
-    let is_affected = |feature: &&Feature| match feature.expression.as_str() {
+    let may_differ = |feature: &&Feature| match feature.expression.as_str() {
         "" => {
             aggregates.contains(&format!("{}.{}", feature.alias, feature.feature))
                 || feature.key_columns.iter().any(|key| aggregates.contains(key))
         }
-        expression => service.revision > Revision::FIRST.number() && is_corrected(expression, &inputs),
+        expression => {
+            service.revision > Revision::FIRST.number()
+                && is_affected(expression, &inputs, Origin::OnDemand(&feature.column), counts)
+        }
     };
-    Ok(service.features.iter().filter(is_affected).map(|feature| feature.column.clone()).collect())
+    Ok(service.features.iter().filter(may_differ).map(|feature| feature.column.clone()).collect())
 }
 
 /// Describes a view version.
 pub(super) async fn view(client: &Client, project: &str, name: &str) -> Result<View, Error> {
     match client.describe(&format!("view:{project}/{name}")).await?.definition {
-        Some(Definition::View(view)) => Ok(view),
+        Some(Definition::View(view)) => check_known(&format!("view {name}"), view.revision).map(|()| view),
         _ => Err(lineate_client::Error::Answer(format!("{name} is not described as a view")).into()),
     }
 }
 
-fn of_aggregates<'v>(view: &'v View, events: &View) -> Vec<&'v str> {
+/// Refuses a definition that the checker of this program would not know.
+fn check_known(title: &str, revision: u32) -> Result<(), Error> {
+    match revision <= Revision::LATEST.number() {
+        true => Ok(()),
+        false => Err(Error::Usage(Obstacle::TooNew(format!("the revision of {title}")).to_string())),
+    }
+}
+
+fn of_aggregates<'v>(view: &'v View, events: &View, counts: Counts<'_>) -> Vec<&'v str> {
     let times = [&events.event_time].into_iter().chain(&events.created_time).map(|time| (time, "timestamp"));
     let columns =
         events.keys.iter().chain(&events.features).map(|column| (&column.name, column.r#type.as_str()));
     let inputs = typed(columns.chain(times));
     let mut texts: BTreeSet<&str> =
         view.aggregates.iter().flat_map(|one| [one.value.as_str(), &one.filter]).collect();
-    texts
-        .retain(|text| !["", "*"].contains(text) && Name::new(*text).is_err() && is_corrected(text, &inputs));
+    let origin = Origin::Aggregates { revision: view.revision, events };
+    texts.retain(|text| {
+        !["", "*"].contains(text) && Name::new(*text).is_err() && is_affected(text, &inputs, origin, counts)
+    });
     // The values of each list order the events of all lists.
     let has_other_order =
         view.aggregates.iter().any(|one| one.k.is_some() && texts.contains(one.value.as_str()));
@@ -67,13 +108,19 @@ fn of_aggregates<'v>(view: &'v View, events: &View) -> Vec<&'v str> {
     affected.map(|(feature, _)| feature.name.as_str()).collect()
 }
 
+fn is_affected(text: &str, inputs: &[(String, DataType)], origin: Origin<'_>, counts: Counts<'_>) -> bool {
+    let names = inputs.iter().map(|(name, _)| name.as_str());
+    is_corrected(text, inputs) && counts(&Corrected { text, inputs: names.collect(), origin })
+}
+
 fn typed<'a>(columns: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<(String, DataType)> {
     columns.filter_map(|(name, data_type)| Some((name.clone(), data_type.parse().ok()?))).collect()
 }
 
 #[cfg(feature = "sql")]
 fn is_corrected(expression: &str, inputs: &[(String, DataType)]) -> bool {
-    lineate_node::expressions::review(Some(lineate_query::PLUGIN.compile), expression, inputs).is_corrected
+    let review = lineate_node::expressions::review(Some(lineate_query::PLUGIN.compile), expression, inputs);
+    review.is_corrected || review.is_corrected_since_second
 }
 
 /// A program without SQL cannot rule it out.

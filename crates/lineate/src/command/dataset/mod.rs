@@ -8,6 +8,7 @@ mod pull;
 mod rows_to_send;
 mod show;
 mod spine;
+mod uncorrected;
 mod verify;
 
 use clap::Subcommand;

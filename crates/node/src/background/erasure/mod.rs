@@ -2,5 +2,7 @@
 
 pub(super) mod referring_rows;
 pub(super) mod row_eraser;
+mod row_hasher;
+pub(super) mod row_hashes;
 mod rows_of_keys;
 pub(super) mod wanted_keys;

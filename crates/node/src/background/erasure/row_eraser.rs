@@ -2,7 +2,7 @@
 //!
 //! An erasure consists of steps, each a command. After the first one no command writes such rows, so each further step is done once:
 //! - one command replaces all segments of a history that have such rows. If some of them followed later, a tombstone could be gone while
-//!   an older row that it deletes is still there;
+//!   an older row that it deletes is still there. It also replaces the hashes of their loads and seals ([`RowHashes`]);
 //! - then the files of the training sets are replaced, which `lineate-training` writes;
 //! - after the last step, the log is truncated like after every erasure.
 //!
@@ -39,7 +39,10 @@ use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition, limits};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::rows_of_keys::{RowsOfKeys, WantedInView, count, title_of, views};
+use super::{
+    row_hashes::RowHashes,
+    rows_of_keys::{RowsOfKeys, WantedInView, count, title_of, views},
+};
 use crate::{
     Error, Result,
     api::{CountedRows, EntityKeys, OnProgress, Progress},
@@ -112,6 +115,22 @@ impl RowEraser {
     /// Waits until no other task erases rows. Hold the guard from [`Self::begin`] to [`Self::finish`].
     pub async fn turn(&self) -> OwnedMutexGuard<()> {
         self.turn.clone().lock_owned().await
+    }
+
+    /// Checks and records the hashes of the rows of loads and seals. Internal.
+    #[doc(hidden)]
+    pub fn row_hashes(&self) -> RowHashes {
+        RowHashes::new(self.replica.clone(), self.compactor.clone())
+    }
+
+    /// The erasures before this one that had one of its keys. Internal.
+    #[doc(hidden)]
+    pub fn earlier_of_keys(&self, erasure: u64) -> Vec<u64> {
+        let erasures = self.replica.rows().erasures().clone();
+        let Some(own) = erasures.get(erasure) else { return Vec::new() };
+        let earlier = (0..erasure).filter_map(|number| Some((number, erasures.get(number)?)));
+        let of_keys = earlier.filter(|(_, other)| own.keys.keys().any(|tag| other.keys.contains_key(tag)));
+        of_keys.map(|(number, _)| number).collect()
     }
 
     /// The erasures that are not finished, oldest first.
@@ -344,23 +363,26 @@ impl RowEraser {
         }
         self.replica.written.add_rewritten(&outputs);
         self.replica.commands.copy_replacements(&lease, &outputs).await?;
-        let mut commits: BTreeMap<TimestampUs, u64> = BTreeMap::new();
-        for (time, rows) in affected.iter().flat_map(|segment| &segment.found.commits) {
-            *commits.entry(*time).or_default() += rows;
-        }
+        let mut found = RowsOfKeys::default();
+        affected.iter().for_each(|segment| found.add(&segment.found));
+        let rows = found.rows().cast_signed();
         let (records, texts) = {
             let meta = self.replica.meta();
-            let records = meta.records_of_rows(history, &commits);
+            let records = meta.records_of_rows(history, &found.commits);
             let mut texts = BTreeSet::new();
             for record in records.keys() {
                 texts.extend(meta.hashes_of_rows(record)?);
             }
             (records, texts)
         };
+        let hashes = self.row_hashes();
+        let remaining = hashes.of_remaining(history, &records, found, progress, cancellation).await?;
+        let (remaining, new_texts) = hashes.sealed(&lease, remaining).await?.unzip();
         let files = |info: &SegmentInfo| [info.segment, info.key_index];
         let others = OtherBlobs {
-            named: outputs.iter().flat_map(files).collect(),
+            named: outputs.iter().flat_map(files).chain(new_texts.map(|texts| texts.blob)).collect(),
             dropped: affected.iter().flat_map(|segment| files(&segment.info)).collect(),
+            texts: new_texts,
         };
         let inputs = affected.iter().map(|Affected { number, info, .. }| ErasedSegment {
             number: *number,
@@ -374,13 +396,13 @@ impl RowEraser {
             outputs,
             records,
             rewritten: Vec::new(),
+            remaining,
         };
         let command = |rewritten, _| {
             Command::EraseRows(RowErasureStep::History(HistoryErasure { rewritten, ..step.clone() }))
         };
         let agent = self.replica.commands.agent(&system()).await?;
         erase_from_blobs(&self.replica, agent, None, &texts, None, &others, command).await?;
-        let rows = commits.values().sum::<u64>().cast_signed();
         tracing::info!(%history, rows, "rows erased");
         Ok(())
     }
@@ -429,7 +451,7 @@ impl RowEraser {
         let replaced: BTreeSet<Hash> = dataset.files().collect();
         let texts = self.replica.meta().hashes_of_rows(&dataset.record)?;
         let left: BTreeSet<Hash> = files.iter().map(|file| file.physical).chain([spine.physical]).collect();
-        let others = OtherBlobs { named: &left - &replaced, dropped: &replaced - &left };
+        let others = OtherBlobs { named: &left - &replaced, dropped: &replaced - &left, texts: None };
         let step = DatasetErasure {
             erasure,
             dataset: dataset.record,

@@ -55,6 +55,17 @@ impl RowsOfKeys {
         self.commits.values().sum()
     }
 
+    /// Adds the rows that were found in another segment.
+    pub(super) fn add(&mut self, other: &Self) {
+        self.keys.extend(other.keys.iter().map(|(key, erased)| (key.clone(), *erased)));
+        for (key, ranks) in &other.referring {
+            self.referring.entry(key.clone()).or_default().extend(ranks);
+        }
+        for (time, rows) in &other.commits {
+            *self.commits.entry(*time).or_default() += rows;
+        }
+    }
+
     /// Whether a row is one of them.
     pub(super) fn contains(&self, key: &[u8], rank: &Rank) -> bool {
         self.keys.get(key).is_some_and(|erased| erased.covers(rank.event_time, rank.commit_time))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lineate_ledger::{
     Commitment, Record,
     graph::{At, Direction},
-    record::{Erasure, Kind, Model, Run, RunEvent},
+    record::{Assertion, Erasure, Kind, Model, Run, RunEvent},
 };
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, Name, NodeRef, VersionedName};
@@ -73,7 +73,7 @@ impl Meta {
         for version in self.versions_of(&record, *node) {
             for (entry, assertion) in self.ledger.assertions_about(&version)? {
                 texts.extend(assertion.value.map(|commitment| Text {
-                    what: assertion.predicate.to_string(),
+                    what: kind_of_value(&assertion).to_owned(),
                     of: None,
                     commitment,
                     record: entry.record,
@@ -233,6 +233,11 @@ impl Meta {
     }
 }
 
+/// The kind of text that the value of an assertion is.
+fn kind_of_value(assertion: &Assertion) -> &str {
+    if assertion.is_hash_of_rows() { HASHES } else { assertion.predicate.as_str() }
+}
+
 /// Adds the texts to which a record commits, except its principal.
 fn add_texts_of_record(record: &Record, id: Hash, texts: &mut Vec<Text>) {
     let mut add = |what: &str, of: Option<&String>, commitment: Commitment| {
@@ -256,7 +261,7 @@ fn add_texts_of_record(record: &Record, id: Hash, texts: &mut Vec<Text>) {
             parameters.iter().for_each(|(name, value)| add("parameter", Some(name), *value));
         }
         Record::Assertion(assertion) => {
-            assertion.value.iter().for_each(|value| add(assertion.predicate.as_str(), None, *value));
+            assertion.value.iter().for_each(|value| add(kind_of_value(assertion), None, *value));
         }
         _ => {}
     }

@@ -13,7 +13,7 @@ use crate::{
     Error, Position, Refusal, Result, codec,
     command::{DatasetErasure, RewrittenBlob},
     level::Level,
-    meta::{Meta, layout, ledger::ledger_state::erasable},
+    meta::{Meta, RowsHash, layout, ledger::ledger_state::erasable},
     rows::RowErasure,
 };
 
@@ -30,6 +30,9 @@ impl Meta {
             left.extend(
                 hashes.filter(|hashes| !self.ledger.erased().contains(hashes)).map(|hashes| hashes.0),
             );
+        }
+        if let RowsHash::Sealed(hash) = self.hash_of_rows(id)? {
+            left.insert(hash.0);
         }
         Ok(left)
     }
@@ -88,7 +91,7 @@ impl Meta {
     ///
     /// # Errors
     /// The blobs with the hashes have changed since they were read. Then nothing is changed.
-    pub(crate) fn record_erased_rows(
+    pub(super) fn record_erased_rows(
         &mut self,
         at: Position,
         erasure: &RowErasure,

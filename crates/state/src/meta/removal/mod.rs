@@ -2,6 +2,7 @@
 
 pub(super) mod erase;
 mod erased_rows;
+pub(super) mod remaining_rows;
 mod remove;
 mod retention;
 mod retire;
