@@ -92,6 +92,8 @@ pub struct Push {
     command: Bytes,
     write: PreparedWrite,
     notices: Vec<Notice>,
+    /// Counts the command and its rows until they are queued. `None` if they are small.
+    memory: Option<RequestMemory>,
 }
 
 impl Push {
@@ -197,6 +199,7 @@ impl Pusher {
                 )));
             }
             Ok(Push {
+                memory: (!is_small).then(|| RequestMemory::in_use(2 * command.len())),
                 command: command.into(),
                 write: PreparedWrite { agent, position, erasures, parts },
                 notices,
@@ -237,7 +240,7 @@ impl Pusher {
     /// Returns an error if the disk is nearly full, or if rows arrive faster than they can be sealed. Then nothing was
     /// queued. The future returns an error if the rows are rejected, or if it is unknown whether they are committed.
     pub async fn write(&self, push: Push) -> Result<impl Future<Output = Result<Written>> + Send + use<>> {
-        let Push { command, write, notices } = push;
+        let Push { command, write, notices, memory: _memory } = push;
         let answered = if FairQueue::is_needed(command.len()) {
             // Spawned so that a stalled client cannot hold the permit.
             let queuing = tokio::spawn(self.clone().queue_with_permit(command, write).in_current_span());
