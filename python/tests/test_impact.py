@@ -268,10 +268,8 @@ def test_all_commands_agree_on_what_rows_have_reached(every_edge, view):
     down = p.traced(load, down=True)
     assert names(of_kinds(down, "model")) == READERS[view]
     assert names(of_kinds(p.traced(f"view:{view}", down=True), "model")) == READERS[view]
-    assert (
-        p.users(view, "home" if view == "cards" else "amount") | (p.users(view, "tip") if view == "pay" else set())
-        == READERS[view]
-    )
+    features = {"cards": ["home"], "pay": ["amount", "tip"]}.get(view, ["amount"])
+    assert set().union(*(p.users(view, feature) for feature in features)) == READERS[view]
 
     if view != "ruled_held":
         plan = p.store.withdraw(load, plan=True)
@@ -283,8 +281,7 @@ def test_all_commands_agree_on_what_rows_have_reached(every_edge, view):
         assert all("not the rows that it read" in reason for reason in doubts.values())
 
     # Each edge leads both ways, and a comparison finds what only one trace has.
-    made = of_kinds(p.traced("view:other", down=True), "model", "service", "dataset")
-    made |= {title for other in loads.values() for title in of_kinds(p.traced(other, down=True), "model", "service")}
+    made = of_kinds(set().union(*(p.traced(one, down=True) for one in loads.values())), "model", "service", "dataset")
     for title in sorted(made):
         assert (load in p.traced(title, down=False)) == (title in down), title
     for model in READERS[view] - {"apart"}:
@@ -294,8 +291,8 @@ def test_all_commands_agree_on_what_rows_have_reached(every_edge, view):
 def test_recall_and_erase_name_the_models_of_a_trace(every_edge):
     p, _ = every_edge
     assert p.erasure("card=1") == set().union(*READERS.values())
-    sure, possible = p.recall("view:pay")
-    assert sure | possible <= READERS["pay"]
+    sure, possible = p.recall(p.load("pay", paid(1, 5, 90, m=7, tip=500)))
+    assert sure | possible == READERS["pay"]
 
 
 def test_a_column_is_traced_along_each_kind_of_edge(every_edge):

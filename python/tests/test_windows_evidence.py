@@ -101,7 +101,8 @@ def test_a_model_is_traced_to_the_files_of_events_and_their_columns(bank):
     assert files == ["labels", "payments-0.parquet", "payments-1.parquet"]
     assert [node.rows for node in nodes if node.kind == "seal"] == [50]
     assert "model:bank/traced@v1" in bank.program.run("trace", "--file", "payments-0.parquet").stdout
-    (link,) = (edge["link"] for edge in bank.program.json("trace", "view:card_stats")["edges"] if "link" in edge)
+    edges = bank.program.json("trace", "view:card_stats")["edges"]
+    (link,) = (edge["link"] for edge in edges if edge.get("link") not in (None, edge["from"]))
     columns = bank.program.json("show", link)["fields"]["columns"]
     assert [one["source"] for one in columns if one["column"] == "spent_3h"] == ["amount", "paid_at"]
     assert [one["source"] for one in columns if one["column"] == "paid_web_1d"] == ["channel", "paid_at"]
