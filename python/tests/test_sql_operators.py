@@ -21,6 +21,8 @@ COLUMNS = {
     "odd": ("float64", [math.nan, -math.nan, math.inf, -math.inf, 0.0, -0.0, 1.0, -2.0, 9.0, 9.0, None]),
     "price": ("decimal(12, 2)", [Decimal("0.01"), Decimal("0.02"), Decimal("19.25"), None, None]),
     "d": ("date", [date(2024, 1, day) for day in (1, 2, 3, 5, 31)]),
+    "wei": ("decimal(38, 0)", [Decimal(10**21), Decimal(7 * 10**24 + 1), Decimal(10**29), None]),
+    "sent": ("uint64", [0, 1, 5, 2**40, None]),
 }
 TABLES = """WITH a(k, of_a) AS (VALUES (1, 10), (2, 20), (4, 40), (NULL, 0)),
     b(k, of_b) AS (VALUES (1, 11), (1, 12), (3, 31), (NULL, 1)), c(k, of_c) AS (VALUES (3, 32), (4, 42), (5, 52)) """
@@ -42,6 +44,8 @@ def check(shared):
     """Compares a statement over `TABLES` and the view `t`."""
     chosen = random.Random(1)
     values = {name: chosen.choices(among, k=60) for name, (_, among) in COLUMNS.items()}
+    values["sent"] = pa.array(values["sent"], pa.uint64())
+    values["wei"] = pa.array(values["wei"], pa.decimal128(38, 0))
     table = pa.table({"i": range(60), "event_timestamp": [START] * 60} | values)
     shared.apply(lineate.View("t", ITEM, {name: kind for name, (kind, _) in COLUMNS.items()}), quiet=True)
     shared.push("t", table)
@@ -106,6 +110,10 @@ def test_set_operations_count_rows(check, operation):
             f"{name}(x, i * i)"
             for name in ("covar_pop", "covar_samp", "regr_avgx", "regr_avgy", "regr_sxx", "regr_syy")
         ),
+        "avg(wei)",
+        "avg(wei / 3)",
+        "sum(coalesce(sent, 0))",
+        "max(ifnull(price, x))",
         "max(CAST(odd AS REAL))",
         "sum(DISTINCT n)",
         "count(DISTINCT odd)",
@@ -134,6 +142,10 @@ def test_regressions_over_large_numbers(check, name):
     [
         "SELECT i FROM t ORDER BY odd, i LIMIT 22",
         "SELECT n, (i + g) % n FROM t WHERE n <> 0",
+        "SELECT i, wei / 3, wei / price, wei + price / 3, wei > price / 3 FROM t",
+        "SELECT i, greatest(wei, price / 3) FROM t WHERE wei > 0",
+        "SELECT g, sum(wei) / count(*), avg(wei) - avg(price) FROM t GROUP BY g HAVING avg(wei) > 0.5",
+        "SELECT t.i, t.sent - u.sent FROM t JOIN t AS u ON u.i = t.i + 1 AND t.sent >= u.sent",
         "SELECT odd, count(*) FROM t GROUP BY odd",
         "SELECT odd, -x, count(*) FROM t GROUP BY ROLLUP (odd, -x)",
         "SELECT DISTINCT odd FROM t ORDER BY odd",
@@ -247,35 +259,23 @@ def test_only_the_result_has_to_fit(shared, statement, value):
 
 
 @pytest.mark.parametrize(
-    ("name", "condition", "warning"),
+    ("name", "condition"),
     [
-        ("confused", "g IN (SELECT a.g FROM t AS a, t AS b WHERE b.g = t.n)", "several columns named `g`"),
-        ("unmatched", "EXISTS (SELECT * FROM t a LEFT JOIN t b ON a.g = b.g WHERE b.g = t.n)", "several columns"),
-        ("merged", "g = (SELECT count(*) FROM t AS a WHERE a.g + 1 = t.g AND a.g - 1 = t.n)", "only one of them"),
+        ("confused", "g IN (SELECT a.g FROM t AS a, t AS b WHERE b.g = t.n)"),
+        ("unmatched", "EXISTS (SELECT * FROM t a LEFT JOIN t b ON a.g = b.g + 1 WHERE b.g = t.g)"),
+        ("merged", "0 < (SELECT count(*) FROM t AS a WHERE a.g + 1 = t.g AND a.g - 1 = t.n)"),
+        ("joined", "EXISTS (SELECT * FROM t a JOIN t b ON a.i = b.i WHERE b.i = t.g)"),
+        ("by_name", "EXISTS (SELECT * FROM t a JOIN t b USING (i) WHERE b.i = t.g)"),
+        ("listed", "EXISTS (SELECT * FROM t a, t c, t b WHERE a.i = c.i AND c.i = b.i AND b.i = t.g)"),
     ],
 )
-@pytest.mark.usefixtures("check")
-def test_a_derived_view_refuses_subqueries_that_it_would_get_wrong(shared, name, condition, warning):
-    view = f"{{name: {name}, entity: item, sql: 'SELECT i, n FROM t WHERE {condition}'}}"
-    with pytest.raises(lineate.InvalidError, match=warning):
-        shared.apply(f"project: main\nviews: [{view}]", quiet=True)
-
-
-@pytest.mark.parametrize(
-    ("name", "tables"),
-    [
-        ("joined", "t a JOIN t b ON a.i = b.i WHERE"),
-        ("by_name", "t a JOIN t b USING (i) WHERE"),
-        ("listed", "t a, t c, t b WHERE a.i = c.i AND c.i = b.i AND"),
-    ],
-)
-@pytest.mark.usefixtures("check")
-def test_a_derived_view_takes_subqueries_whose_columns_of_one_name_are_equal(shared, name, tables):
-    query = f"SELECT i, n FROM t WHERE EXISTS (SELECT * FROM {tables} b.i = t.g)"
-    shared.apply(f"project: main\nviews: [{{name: {name}, entity: item, sql: '{query}'}}]", quiet=True)
+def test_a_derived_view_has_the_rows_of_its_subquery(shared, check, name, condition):
+    query = f"SELECT i, n FROM t WHERE {condition}"
+    plan = shared.apply(f"project: main\nviews: [{{name: {name}, entity: item, sql: '{query}'}}]", quiet=True)
     shared.refresh(name)
-    expected = shared.sql("SELECT i FROM t WHERE g IN (SELECT i FROM t) ORDER BY i").to_arrow().to_pylist()
-    assert shared.sql(f"SELECT i FROM {name} ORDER BY i").to_arrow().to_pylist() == expected != []
+    check(query)
+    stored = rows(shared.sql(f"SELECT i, n FROM {name}").to_arrow())
+    assert stored == rows(shared.sql(query).to_arrow()) != [] and not plan.warnings
 
 
 def test_the_time_of_a_lookup_after_a_crash_is_not_in_the_future(tmp_path):

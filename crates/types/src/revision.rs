@@ -14,8 +14,10 @@ pub struct Revision(u32);
 impl Revision {
     /// The revision of definitions that were made below level 7. It is encoded as an absent field.
     pub const FIRST: Self = Self(1);
-    /// The revision of new names, ad hoc queries, checks and rules.
-    pub const LATEST: Self = Self(2);
+    /// The revision of new names and of rules at level 7.
+    pub const SECOND: Self = Self(2);
+    /// The revision of ad hoc queries and checks, and from level 8 on of new names and of rules.
+    pub const LATEST: Self = Self(3);
 
     /// The revision with this number. `None` if this release does not know it.
     pub fn new(number: u32) -> Option<Self> {

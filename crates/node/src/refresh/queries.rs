@@ -51,13 +51,16 @@ pub async fn plan_queries_revising(
             let derivation = Derivation::revised(views, node.time().now(), revision);
             let planned =
                 runtime.block_on(engine.plan(Query::of_derived_view(project, sql, derivation.clone())));
-            warnings.insert(name.clone(), derivation.warnings());
+            let mut doubts = derivation.warnings();
+            // From the third revision on, these forms are right.
+            doubts.retain(|doubt| revision <= Revision::SECOND || !doubt.starts_with(WRONG_VALUES));
+            warnings.insert(name.clone(), doubts.clone());
             let found = derivation.found();
             let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
             let has_query = |view: &ViewDefinition| {
                 view.name == *name && view.derived().is_some_and(|derived| derived.sql.trim() == sql.trim())
             };
-            let plan = match derivation.warnings().into_iter().find(|it| it.starts_with(WRONG_VALUES)) {
+            let plan = match doubts.into_iter().find(|it| it.starts_with(WRONG_VALUES)) {
                 Some(why) if !derivation.views.iter().any(has_query) => Err(StateError::Invalid(why)),
                 _ => plan.map_err(state_error),
             };

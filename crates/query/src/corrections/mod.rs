@@ -6,7 +6,8 @@
 //! Invariants:
 //! - a plan and a single expression go through the same steps in the same order;
 //! - a correction never changes the name of a column;
-//! - the values of a released revision never change. [`first_revision`] has the rules that only it uses.
+//! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
+//!   lacks three steps of the third: the types of results, [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -37,31 +38,12 @@ use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, type_limits::TypeLimits};
 
-/// Which corrections a statement gets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Rules {
-    /// Those of the revision of a derived view.
-    Stored(Revision),
-    /// Those of the latest revision, and those that would change its values and so wait for the next one.
-    AdHoc,
-}
-
-impl Rules {
-    fn revision(self) -> Revision {
-        match self {
-            Self::Stored(revision) => revision,
-            Self::AdHoc => Revision::LATEST,
-        }
-    }
-}
-
 /// An engine for statements, with these settings and functions.
 pub(crate) fn for_statements(
-    rules: Rules,
+    revision: Revision,
     config: SessionConfig,
     functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
-    let revision = rules.revision();
     let engine = for_expressions(revision, config, functions)
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions());
@@ -69,7 +51,7 @@ pub(crate) fn for_statements(
         return first_revision::for_statements(engine);
     }
     let engine = engine
-        .with_aggregate_functions(relational::aggregate_functions())
+        .with_aggregate_functions(relational::aggregate_functions(revision))
         .with_physical_optimizer_rules(relational::physical_rules());
     let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),
@@ -77,17 +59,17 @@ pub(crate) fn for_statements(
         Arc::new(SeparateLists),
         Arc::new(scalar::LateLists),
     ];
-    let after_corrections = if rules == Rules::AdHoc {
+    let after_corrections = if revision > Revision::SECOND {
         own.insert(0, Arc::new(relational::SameNames));
-        relational::AFTER_CORRECTIONS_AD_HOC
-    } else {
         relational::AFTER_CORRECTIONS
+    } else {
+        relational::AFTER_CORRECTIONS_MERGING_KEYS
     };
     let optimizer = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
     engine.with_optimizer_rules(optimizer).with_analyzer_rules(vec![
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(relational::BEFORE_COERCION),
-        Arc::new(scalar::ChooseTypes),
+        Arc::new(scalar::ChooseTypes(revision)),
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues),
@@ -106,7 +88,7 @@ pub(crate) fn for_expressions(
     if !revision.is_first() {
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
         config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
-        planners.insert(0, Arc::new(scalar::ChooseTypes));
+        planners.insert(0, Arc::new(scalar::ChooseTypes(revision)));
         functions = functions.into_iter().map(|stock| scalar::overloaded(stock, config.options())).collect();
     }
     SessionStateBuilder::new()
@@ -133,7 +115,7 @@ pub(crate) fn simplified(
     if revision.is_first() {
         return first_revision::simplified(&simplifier, planned, schema);
     }
-    let typed = scalar::choose_types(planned, schema)?.data;
+    let typed = scalar::choose_types(revision, planned, schema)?.data;
     let corrected = scalar::correct_values(typed, schema)?.data;
     let separated =
         complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;

@@ -20,7 +20,7 @@ use super::{
 const DIVISION: &str =
     "`/` of two integers drops the fraction, so 3 / 12 is 0; write `CAST(a AS DOUBLE) / b` for 0.25";
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
-const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, a derived view computes only one of them; write `b + a` for the first";
+const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, this revision computes only one of them; run `lineate apply --upgrade`, or write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 
 /// The warnings about an expression whose types are coerced.
@@ -50,7 +50,7 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for name in confused_names(plan)? {
         found.insert(format!(
-            "{WRONG_VALUES}: a subquery compares one of several columns named `{name}` with the outer query, and a derived view can take the wrong one; after `EXISTS`, write `SELECT 1`, or else rename it first, as in `JOIN (SELECT {name} AS other FROM …)`"
+            "{WRONG_VALUES}: a subquery compares one of several columns named `{name}` with the outer query, and this revision can take the wrong one; run `lineate apply --upgrade`, or rename it first, as in `JOIN (SELECT {name} AS other FROM …)`"
         ));
     }
     plan.apply_with_subqueries(|operator| {

@@ -12,13 +12,10 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use lineate_node::sql::{CATALOG, SYSTEM};
+use lineate_types::Revision;
 
 use super::{Setup, asof, host::Host, memory::SharedPool};
-use crate::{
-    Error, Result,
-    corrections::{self, Rules},
-    statement,
-};
+use crate::{Error, Result, corrections, statement};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -32,9 +29,8 @@ const MERGED_FILE_BYTES: usize = 4 * 1024 * 1024;
 pub(super) struct Settings {
     config: SessionConfig,
     pub(super) runtime: Arc<RuntimeEnv>,
-    first: OnceCell<SessionState>,
-    latest: OnceCell<SessionState>,
-    ad_hoc: OnceCell<SessionState>,
+    /// One for each revision.
+    states: [OnceCell<SessionState>; Revision::LATEST.number() as usize],
 }
 
 /// Returns the settings of this process.
@@ -67,32 +63,21 @@ pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
     let shown = NonZeroUsize::MIN.saturating_add(2);
     let memory = TrackConsumersPool::new(SharedPool::new(host.clone(), memory_bytes), shown);
     let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(disk).with_memory_pool(Arc::new(memory));
-    Ok(Settings {
-        config,
-        runtime: runtime.build_arc()?,
-        first: OnceCell::new(),
-        latest: OnceCell::new(),
-        ad_hoc: OnceCell::new(),
-    })
+    Ok(Settings { config, runtime: runtime.build_arc()?, states: Default::default() })
 }
 
 impl Settings {
     /// Returns a state without tables. File formats are left out, so that no statement can name a file.
-    pub(super) fn state(&self, rules: Rules) -> SessionState {
+    pub(super) fn state(&self, revision: Revision) -> SessionState {
         let build = || {
             let mut functions = SessionStateDefaults::default_scalar_functions();
             functions.retain(|function| !LEFT_OUT.contains(&function.name()));
-            corrections::for_statements(rules, self.config.clone(), functions)
+            corrections::for_statements(revision, self.config.clone(), functions)
                 .with_runtime_env(self.runtime.clone())
                 .with_query_planner(Arc::new(asof::Planner))
                 .with_table_function_list(SessionStateDefaults::default_table_functions())
                 .build()
         };
-        let state = match rules {
-            Rules::Stored(revision) if revision.is_first() => &self.first,
-            Rules::Stored(_) => &self.latest,
-            Rules::AdHoc => &self.ad_hoc,
-        };
-        state.get_or_init(build).clone()
+        self.states[revision.number() as usize - 1].get_or_init(build).clone()
     }
 }

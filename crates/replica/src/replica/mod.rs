@@ -25,8 +25,8 @@ mod propose;
 use std::sync::Arc;
 
 use lineate_consensus::GroupStatus;
-use lineate_state::{level::Level, meta::Meta, rows::Rows};
-use lineate_types::{Hash, Principal, Revision, RunRef, ViewDefinition};
+use lineate_state::{catalog::Revising, meta::Meta, rows::Rows};
+use lineate_types::{Hash, Principal, RunRef, ViewDefinition};
 
 pub use apply::access::CurrentCallers;
 pub(crate) use apply::hashed_state::HashedState;
@@ -128,7 +128,7 @@ impl Replica {
             let Some(watch) = catalog.view_watch(view).filter(|watch| !watch.rules.is_empty()) else {
                 return Ok(None);
             };
-            let revision = if meta.level() >= Level::REVISIONS { Revision::LATEST } else { Revision::FIRST };
+            let revision = Revising::latest_at(meta.level());
             if let Some(rules) = self.rule_cache.get(catalog.version(), view.id, revision) {
                 return Ok(Some(rules));
             }

@@ -11,6 +11,7 @@ mod on_demand;
 mod plan;
 mod retention;
 mod retired;
+mod revised_queries;
 mod revisions;
 mod service_change;
 pub mod watches;

@@ -7,7 +7,8 @@ use lineate_types::{
     ServiceDefinition, ViewDefinition,
 };
 
-use super::{Catalog, CheckExpression, CheckedExpression, on_demand};
+use super::{Catalog, CheckExpression, CheckedExpression, on_demand, revised_queries};
+use crate::level::Level;
 
 /// The most features or views that one warning names.
 const NAMED: usize = 5;
@@ -33,10 +34,10 @@ pub trait ExpressionEngine {
         columns: &[(String, DataType)],
     ) -> Result<CheckedExpression, String>;
 
-    /// Whether the latest revision could compute other values than the first.
-    fn is_corrected(&self, text: &str, columns: &[(String, DataType)]) -> bool;
+    /// Whether the latest revision could compute other values than an earlier one.
+    fn is_corrected(&self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool;
 
-    /// If these values only differ in rare cases, returns the cases: "for an overflow".
+    /// If these values only differ from those of the first revision in rare cases, returns the cases: "for an overflow".
     fn differs_only(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
         None
     }
@@ -58,7 +59,7 @@ impl ExpressionEngine for OnlyCheck<'_> {
         (self.0)(text, columns)
     }
 
-    fn is_corrected(&self, _: &str, _: &[(String, DataType)]) -> bool {
+    fn is_corrected(&self, _: Revision, _: &str, _: &[(String, DataType)]) -> bool {
         true
     }
 
@@ -70,6 +71,15 @@ impl ExpressionEngine for OnlyCheck<'_> {
 impl Revising {
     /// For a store whose level is unknown.
     pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false };
+
+    /// The latest revision that a store of some level accepts.
+    pub fn latest_at(level: Level) -> Revision {
+        match level {
+            _ if level >= Level::REMAINING_ROWS => Revision::LATEST,
+            _ if level >= Level::REVISIONS => Revision::SECOND,
+            _ => Revision::FIRST,
+        }
+    }
 
     /// The revision of a new version, given that of the one before it.
     pub(super) fn after(self, predecessor: Option<Revision>) -> Revision {
@@ -98,9 +108,10 @@ impl Reviewer<'_> {
                     view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
                 );
             }
+            (Some(_), _) if !view.revision.is_first() => has_other_type(&corrected),
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
-                expressions.retain(|text, columns| self.engine.is_corrected(text, columns));
+                expressions.retain(|text, columns| self.engine.is_corrected(view.revision, text, columns));
                 computes_wrongly(&corrected, |name| {
                     let aggregate = view.aggregate(name.as_str())?;
                     let mut cases = expressions_of(aggregate).filter_map(|expression| {
@@ -112,6 +123,10 @@ impl Reviewer<'_> {
                     first.filter(|_| !is_ordered && cases.all(|other| other == first))
                 })
             }
+            (_, Some(_)) if !view.revision.is_first() => {
+                "in which its query could fail for large decimals, return other types or get a subquery wrong"
+                    .to_owned()
+            }
             (_, Some(_)) => "in which some queries have wrong results".to_owned(),
             _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
         };
@@ -122,6 +137,9 @@ impl Reviewer<'_> {
     pub fn outdated_service(self, service: &ServiceDefinition) -> Option<String> {
         match self.corrected_in_service(service) {
             corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
+            corrected if !service.revision.is_first() => {
+                Some(outdated(service.revision, &has_other_type(&corrected)))
+            }
             corrected => {
                 let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
                 let why = computes_wrongly(&corrected, |name| {
@@ -136,18 +154,32 @@ impl Reviewer<'_> {
 
     /// The features of a view that could have other values in the latest revision.
     pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
-        if !view.revision.is_first() {
+        if view.revision == Revision::LATEST {
             return BTreeSet::new();
         }
         let names = view.features.iter().map(|feature| &feature.name);
         let Some(aggregates) = view.aggregates() else {
-            let is_corrected = view.derived().is_some() || has_timed_events(view);
+            let is_corrected = match view.derived() {
+                Some(derived) => {
+                    view.revision.is_first() || revised_queries::could_differ(self.catalog, derived)
+                }
+                None => view.revision.is_first() && has_timed_events(view),
+            };
             return names.filter(|_| is_corrected).collect();
         };
         let mut corrected = self.event_expressions(view);
-        corrected.retain(|text, columns| self.engine.is_corrected(text, columns));
+        corrected.retain(|text, columns| self.engine.is_corrected(view.revision, text, columns));
+        // The values of each list order the events of all lists.
+        let has_other_order = view.revision.is_first()
+            || aggregates.features.iter().any(|aggregate| {
+                matches!(aggregate.function, AggregateFunction::LastK { .. })
+                    && aggregate
+                        .value
+                        .as_ref()
+                        .is_some_and(|value| corrected.contains_key(value.text.as_str()))
+            });
         let is_corrected = |aggregate: &Aggregate| {
-            matches!(aggregate.function, AggregateFunction::LastK { .. })
+            (has_other_order && matches!(aggregate.function, AggregateFunction::LastK { .. }))
                 || expressions_of(aggregate)
                     .any(|expression| corrected.contains_key(expression.text.as_str()))
         };
@@ -160,13 +192,13 @@ impl Reviewer<'_> {
 
     /// The on-demand features of a service that could have other values in the latest revision.
     pub fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
-        if !service.revision.is_first() || service.on_demand.is_none() {
+        if service.revision == Revision::LATEST || service.on_demand.is_none() {
             return BTreeSet::new();
         }
         let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
         let features = service.on_demand_features().iter();
         features
-            .filter(|feature| self.engine.is_corrected(&feature.expression, &columns))
+            .filter(|feature| self.engine.is_corrected(service.revision, &feature.expression, &columns))
             .map(|feature| &feature.name)
             .collect()
     }
@@ -214,22 +246,26 @@ impl Reviewer<'_> {
 
     fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {
         let mut unvisited: Vec<&ViewDefinition> = inputs.collect();
-        let (mut seen, mut outdated) = (BTreeSet::new(), BTreeSet::new());
+        let (mut seen, mut outdated) = (BTreeSet::new(), BTreeMap::<Revision, BTreeSet<String>>::new());
         while let Some(view) = unvisited.pop() {
             if !seen.insert(view.id) {
                 continue;
             }
             if !self.corrected_in_view(view).is_empty() {
-                outdated.insert(view.to_string());
+                outdated.entry(view.revision).or_default().insert(view.to_string());
             }
             // Aggregates do not depend on the revision of their events.
             let queried = view.derived().into_iter().flat_map(|derived| &derived.inputs);
             unvisited.extend(queried.filter_map(|input| self.catalog.view_by_id(input.view)));
         }
+        let outdated: Vec<String> = outdated
+            .iter()
+            .map(|(revision, views)| format!("{} of revision {revision}", listed(views)))
+            .collect();
         (!outdated.is_empty()).then(|| {
             format!(
-                "it reads {} of revision 1, whose values can be wrong; `lineate apply --upgrade` makes corrected versions",
-                listed(&outdated)
+                "it reads {}, whose values can be wrong; `lineate apply --upgrade` makes corrected versions",
+                outdated.join(" and ")
             )
         })
     }
@@ -282,6 +318,11 @@ fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&
         }
     });
     format!("which can compute {} wrongly", listed(&described.collect::<BTreeSet<String>>()))
+}
+
+/// Names the features that the third revision changes.
+fn has_other_type(features: &BTreeSet<&Name>) -> String {
+    format!("in which {} can fail for large values, lose digits or have an unexpected type", listed(features))
 }
 
 fn outdated(revision: Revision, why: &str) -> String {

@@ -2,10 +2,11 @@
 
 use expect_test::{Expect, expect};
 use lineate_state::{
-    catalog::{Catalog, CheckedExpression, authored::Definitions},
+    catalog::{Catalog, CheckedExpression, Revising, authored::Definitions},
     command::{Command, Define, Reply},
+    level::{Level, RaiseLevel},
 };
-use lineate_types::DataType;
+use lineate_types::{DataType, Revision};
 use serde_json::{Value, json};
 
 use crate::host::Host;
@@ -142,4 +143,22 @@ fn without_an_engine_they_are_refused() {
         refusal,
         "service `risk`: on-demand feature `half`: this program cannot compute on-demand features"
     );
+}
+
+#[test]
+fn a_revision_is_only_stored_from_its_level_on() {
+    let mut host = Host::default();
+    let mut define = |level: Level, revision: Revision| {
+        let raise = RaiseLevel { level, release: "test".into(), nodes: [(1, level)].into() };
+        host.apply(Command::RaiseLevel(raise));
+        let mut plan = host.store.meta.catalog().plan(&with(json!([]), json!([]))).expect("plans");
+        plan.resolved.services[0].revision = revision;
+        let define =
+            Define { catalog_version: plan.catalog_version, resolved: plan.resolved, assertions: vec![] };
+        host.apply(Command::Define(define)) == Reply::Done
+    };
+    assert!(!define(Level::REVISIONS, Revision::LATEST));
+    assert!(define(Level::REMAINING_ROWS, Revision::LATEST));
+    let latest = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS].map(Revising::latest_at);
+    assert_eq!(latest.map(Revision::number), [1, 2, 3]);
 }

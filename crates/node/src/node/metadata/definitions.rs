@@ -7,7 +7,7 @@ use lineate_state::{
     catalog::{ExpressionEngine, Revising, authored},
     level::Level,
 };
-use lineate_types::{Name, NodeKind, NodeRef, Requester, Revision, VersionedName};
+use lineate_types::{Name, NodeKind, NodeRef, Requester, VersionedName};
 
 use crate::{
     Error, Result,
@@ -82,15 +82,16 @@ impl DefinitionsHandle<'_> {
         self.apply_as(requester.into(), file.clone(), intent, Arc::new(|_| ())).await
     }
 
-    /// Returns how a request chooses revisions. While a node of the cluster cannot read the latest one, new names get the first, and an
-    /// upgrade is refused. Internal.
+    /// Returns how a request chooses revisions. While a node of the cluster cannot read the latest one, new names get an earlier one,
+    /// and an upgrade is refused. Internal.
     #[doc(hidden)]
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
-        let latest = match self.node.inner.replica.require_level(Level::REVISIONS).await {
-            Ok(()) => Revision::LATEST,
-            Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => Revision::FIRST,
-            Err(error) => return Err(error),
-        };
+        let replica = &self.node.inner.replica;
+        match replica.require_level(Level::REMAINING_ROWS).await {
+            Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => {}
+            required => required?,
+        }
+        let latest = Revising::latest_at(replica.meta().level());
         Ok(Revising { latest, upgrade })
     }
 

@@ -30,15 +30,15 @@ const MERGED: &str = "#merged";
 
 /// Must come after all rules that add casts or functions to a condition.
 pub(super) fn correct(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
-    below_aggregate(plan, Expr::to_string)
-}
-
-/// Like [`correct`], but tells `a + b` from `a - b`, which have the same text once they are checked.
-pub(super) fn correct_ad_hoc(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     below_aggregate(plan, |key| format!("{key} {}", key.schema_name()))
 }
 
-/// Whether [`correct`] has made one column of two keys in an operator.
+/// [`correct`] in the second revision. It takes `a + b` for `a - b`, which have the same text once they are checked.
+pub(super) fn correct_merging_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    below_aggregate(plan, Expr::to_string)
+}
+
+/// Whether [`correct_merging_keys`] has made one column of two keys in an operator.
 pub(in crate::corrections) fn has_merged_keys(operator: &LogicalPlan) -> bool {
     operator.schema().has_column_with_unqualified_name(MERGED)
 }

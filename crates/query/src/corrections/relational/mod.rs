@@ -19,7 +19,7 @@ mod using;
 
 use std::sync::Arc;
 
-pub(super) use aggregates::aggregate_functions;
+pub(super) use aggregates::{aggregate_functions, average_with_places};
 pub(super) use computed_keys::has_merged_keys;
 pub(super) use correlated::correlated_columns;
 use datafusion::{
@@ -55,9 +55,9 @@ pub(super) const AFTER_COERCION: Rewrites = Rewrites {
 pub(super) const AFTER_CORRECTIONS: Rewrites =
     Rewrites { name: "operators_after_corrections", rewrites: &[computed_keys::correct] };
 
-/// Takes the place of [`AFTER_CORRECTIONS`] in ad hoc queries.
-pub(super) const AFTER_CORRECTIONS_AD_HOC: Rewrites =
-    Rewrites { rewrites: &[computed_keys::correct_ad_hoc], ..AFTER_CORRECTIONS };
+/// Takes the place of [`AFTER_CORRECTIONS`] in the second revision.
+pub(super) const AFTER_CORRECTIONS_MERGING_KEYS: Rewrites =
+    Rewrites { rewrites: &[computed_keys::correct_merging_keys], ..AFTER_CORRECTIONS };
 
 /// The last rule of the analyzer.
 pub(super) const PASS_KEYS: Rewrites = Rewrites { name: "pass_keys", rewrites: &[computed_keys::pass_keys] };

@@ -3,7 +3,7 @@
 //! The engine makes a join of the subquery, and finds its columns by name without their tables. So it compares `a.id` instead. Here each
 //! such column gets a name of its own.
 //!
-//! Derived views keep the values of their revision, so `apply` refuses new ones with this form, and warns about stored ones.
+//! Revisions before the third lack this. In them, `apply` refuses a new query with this form, and warns about a stored one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -10,11 +10,7 @@ use datafusion::{
 use lineate_types::Revision;
 
 use super::prepare;
-use crate::{
-    Result,
-    corrections::{Rules, for_statements},
-    statement,
-};
+use crate::{Result, corrections::for_statements, statement};
 
 const TABLES: &str = "WITH t(k) AS (VALUES (1), (2)), u(k) AS (VALUES (1), (3))";
 
@@ -41,18 +37,18 @@ async fn run(state: &SessionState, statement: Statement) -> Result<String> {
     Ok(format!("[{}]", values.join(", ")))
 }
 
-/// Like [`run`], with the engine that an executor has for these rules.
-async fn run_in(rules: Rules, mut statement: Statement) -> Result<String> {
-    let engine = for_statements(rules, config(), SessionStateDefaults::default_scalar_functions());
+/// Like [`run`], with the engine that an executor has for a revision.
+async fn run_in(revision: Revision, mut statement: Statement) -> Result<String> {
+    let engine = for_statements(revision, config(), SessionStateDefaults::default_scalar_functions());
     let mut state = engine.with_table_function_list(SessionStateDefaults::default_table_functions()).build();
-    prepare(rules.revision(), &mut state, &mut statement)?;
+    prepare(revision, &mut state, &mut statement)?;
     run(&state, statement).await
 }
 
 #[tokio::test]
 async fn derived_views_of_the_first_revision_keep_their_values() {
     for (module, statement, _, first) in cases() {
-        match run_in(Rules::Stored(Revision::FIRST), statement.clone()).await {
+        match run_in(Revision::FIRST, statement.clone()).await {
             // Whether it fails depends on the number of threads.
             Err(error) if module == "filters_first" => assert!(error.to_string().contains("Divide by zero")),
             result => assert_eq!(result.expect(module), first, "{statement}"),
@@ -61,9 +57,9 @@ async fn derived_views_of_the_first_revision_keep_their_values() {
 }
 
 #[tokio::test]
-async fn derived_views_of_the_latest_revision_keep_their_values() {
+async fn derived_views_of_the_second_revision_keep_their_values() {
     for (module, statement, right, first) in cases().filter(|case| !case.2.contains(" instead of ")) {
-        let values = run_in(Rules::Stored(Revision::LATEST), statement.clone()).await.expect(module);
+        let values = run_in(Revision::SECOND, statement.clone()).await.expect(module);
         assert_eq!(values, if module == "same_names" { first } else { right }, "{statement}");
     }
 }
@@ -89,7 +85,7 @@ async fn each_correction_is_still_needed() {
 async fn corrected_statements_are_right_or_refused() {
     let mut wrong = Vec::new();
     for (module, statement, right, _) in cases() {
-        match (run_in(Rules::AdHoc, statement.clone()).await, right.split_once(" instead of ")) {
+        match (run_in(Revision::LATEST, statement.clone()).await, right.split_once(" instead of ")) {
             (Ok(values), None) if values == right => {}
             (Err(error), Some((why, _))) if error.to_string().contains(why) => {}
             (other, _) => wrong.push(format!("{module}: {statement}: {other:?}")),

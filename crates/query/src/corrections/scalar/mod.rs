@@ -8,10 +8,12 @@ mod bits;
 pub(super) mod decimals;
 mod float_literals;
 mod kernel;
+pub(super) mod magnitudes;
 mod names;
 mod ordering;
 mod overloads;
 mod patterns;
+mod result_types;
 mod simplifier;
 #[cfg(test)]
 mod tests;
@@ -35,10 +37,12 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
     sql::sqlparser::ast::BinaryOperator,
 };
+use lineate_types::Revision;
 pub(crate) use names::with_written_names;
 pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
+use result_types::Stage;
 pub(super) use simplifier::{LateLists, late_lists};
 pub(super) use times::UTC;
 
@@ -46,7 +50,7 @@ type Rewritten = EngineResult<Transformed<Expr>>;
 
 /// Applies [`choose_types`] to a plan.
 #[derive(Debug)]
-pub(super) struct ChooseTypes;
+pub(super) struct ChooseTypes(pub(super) Revision);
 
 /// Applies [`correct_values`] to a plan whose types are coerced.
 #[derive(Debug)]
@@ -79,11 +83,20 @@ impl ExprPlanner for ChooseTypes {
                 &DataType::Int64,
             )));
         }
-        if decimals::is_rounded(&written.left, operator, &written.right, schema) {
-            return decimals::rounded(written.left, operator, written.right, schema)
-                .map(PlannerResult::Planned);
+        let (mut left, mut right) = (written.left, written.right);
+        if self.0 > Revision::SECOND {
+            match result_types::arithmetic(left, operator, right, Stage::Planning, schema)? {
+                (Expr::BinaryExpr(both), None) => (left, right) = (*both.left, *both.right),
+                (part, narrow) => {
+                    let part = arithmetic::choose_types(part, schema)?;
+                    return Ok(PlannerResult::Planned(result_types::narrowed(part, narrow, schema)?));
+                }
+            }
         }
-        let (left, right) = arithmetic::widened(written.left, operator, written.right, schema);
+        if decimals::is_rounded(&left, operator, &right, schema) {
+            return decimals::rounded(left, operator, right, schema).map(PlannerResult::Planned);
+        }
+        let (left, right) = arithmetic::widened(left, operator, right, schema);
         Ok(PlannerResult::Original(RawBinaryExpr { op: written.op, left, right }))
     }
 }
@@ -98,7 +111,7 @@ impl AnalyzerRule for ChooseTypes {
         let mut has_new_types = false;
         let typed = plan.transform_up_with_subqueries(|operator| {
             let schema = merge_schema(&operator.inputs());
-            let typed = map_computed(operator, |expression| choose_types(expression, &schema))?;
+            let typed = map_computed(operator, |expression| choose_types(self.0, expression, &schema))?;
             has_new_types |= match typed.data {
                 LogicalPlan::Union(_) => true,
                 LogicalPlan::Filter(_) => false,
@@ -136,16 +149,19 @@ impl AnalyzerRule for CorrectValues {
 }
 
 /// Converts operands to types in which the result is right, and coerces the rest as the engine does.
-pub(super) fn choose_types(expression: Expr, schema: &DFSchema) -> Rewritten {
+pub(super) fn choose_types(revision: Revision, expression: Expr, schema: &DFSchema) -> Rewritten {
+    let narrows = revision > Revision::SECOND;
     let mut coercion = TypeCoercionRewriter::new(schema);
     expression.transform_down_up(
         |part| float_literals::narrow(part, schema),
         |part| {
+            let (part, narrow) = if narrows { result_types::widen(part, schema)? } else { (part, None) };
             let part = arithmetic::choose_types(part, schema)?;
             let part = decimals::compare_as_doubles(part, schema);
             let part = times::compare_clocks(part, schema)?;
             let part = overloads::resolve(part, schema)?;
-            Ok(Transformed::yes(coercion.f_up(part)?.data))
+            let part = coercion.f_up(part)?.data;
+            Ok(Transformed::yes(if narrows { result_types::finish(part, narrow, schema)? } else { part }))
         },
     )
 }

@@ -34,7 +34,8 @@ pub(super) fn register(state: &mut SessionState, session: &Arc<Session>) -> Resu
     state.register_relation_planner(Arc::new(snapshots::Snapshots(session.clone())))?;
     state.register_relation_planner(Arc::new(AsofJoins))?;
     state.register_relation_planner(Arc::new(statistics::StatisticsFunctions(session.clone())))?;
-    Ok(state.register_relation_planner(Arc::new(training_set::TrainingSets(session.clone())))?)
+    let training_sets = training_set::TrainingSets::new(session.clone(), state);
+    Ok(state.register_relation_planner(Arc::new(training_sets))?)
 }
 
 #[cfg(test)]

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use datafusion::{
     catalog::default_table_source::provider_as_source,
     common::{DFSchema, TableReference},
+    config::ConfigOptions,
     error::Result as EngineResult,
+    execution::SessionState,
     logical_expr::{
-        Expr, LogicalPlan, LogicalPlanBuilder,
+        Expr, LogicalPlan, LogicalPlanBuilder, Projection, cast,
         planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
     },
+    optimizer::Analyzer,
     sql::sqlparser::ast::{self, FunctionArg, FunctionArgExpr, TableFactor},
 };
 
@@ -28,7 +31,11 @@ const TIME_COLUMN: &str = "event_timestamp";
 
 /// Plans calls of the function. The query engine has no functions that take tables.
 #[derive(Debug)]
-pub(super) struct TrainingSets(pub(super) Arc<Session>);
+pub(super) struct TrainingSets {
+    session: Arc<Session>,
+    analyzer: Analyzer,
+    options: Arc<ConfigOptions>,
+}
 
 impl RelationPlanner for TrainingSets {
     fn plan_relation(
@@ -66,16 +73,40 @@ impl RelationPlanner for TrainingSets {
 }
 
 impl TrainingSets {
+    pub(super) fn new(session: Arc<Session>, state: &SessionState) -> Self {
+        Self { session, analyzer: state.analyzer().clone(), options: state.config().options().clone() }
+    }
+
     fn join(&self, labels: LogicalPlan, service: &str, time_column: &str) -> Result<Table> {
-        let Self(session) = self;
+        let session = &self.session;
         // The labels are planned on their own, so values for the statement do not reach them.
         let labels = match session.parameters.as_slice() {
             [] => labels,
             values => labels.with_param_values(values.to_vec())?,
         };
         plan_checks::check(&labels)?;
+        let labels = self.with_final_types(labels)?;
         let service = session.qualified(&TableReference::parse_str(service));
         Table::joined(session, TableRef::Joined { service, time_column: time_column.to_owned() }, labels)
+    }
+
+    /// Makes labels declare the types that they will have. While it is planned, a `CASE` or a `UNION` has the type of its first branch,
+    /// and the values of the others would be cut to it.
+    fn with_final_types(&self, labels: LogicalPlan) -> EngineResult<LogicalPlan> {
+        // Parameters may lack their values yet. Any other error comes again when the labels are computed.
+        let Ok(analyzed) = self.analyzer.execute_and_check(labels.clone(), &self.options, |_, _| {}) else {
+            return Ok(labels);
+        };
+        let pairs = || labels.schema().iter().zip(analyzed.schema().fields());
+        if pairs().all(|((_, planned), last)| planned.data_type() == last.data_type()) {
+            return Ok(labels);
+        }
+        let columns = pairs().map(|((table, planned), last)| {
+            let value = cast(Expr::from((table, planned)), last.data_type().clone());
+            value.alias_qualified(table.cloned(), planned.name())
+        });
+        let columns = columns.collect();
+        Projection::try_new(columns, Arc::new(labels)).map(LogicalPlan::Projection)
     }
 }
 

@@ -147,7 +147,7 @@ impl Planner<'_> {
                 })
         };
         (&was.sql, &old.entity, &old.keys, &old.features) == (&is.sql, &new.entity, &new.keys, &new.features)
-            && old.revision == new.revision
+            && (old.revision == new.revision || self.reviewer().corrected_in_view(old).is_empty())
             && was.inputs.len() == is.inputs.len()
             && was.inputs.iter().zip(&is.inputs).all(reads_the_same)
     }

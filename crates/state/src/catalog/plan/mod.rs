@@ -75,8 +75,10 @@ impl Resolved {
     /// The level of the store that these definitions need.
     pub fn level(&self) -> Level {
         let of_views = self.views.iter().map(|view| view.revision);
-        if !of_views.chain(self.services.iter().map(|service| service.revision)).all(Revision::is_first) {
-            return Level::REVISIONS;
+        match of_views.chain(self.services.iter().map(|service| service.revision)).max() {
+            None | Some(Revision::FIRST) => {}
+            Some(Revision::SECOND) => return Level::REVISIONS,
+            Some(_) => return Level::REMAINING_ROWS,
         }
         if self.watches.is_some() {
             return Level::WATCHES;
