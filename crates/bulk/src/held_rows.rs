@@ -1,11 +1,21 @@
 //! Which held rows are due for their view (`docs/design/checks.md#held-rows`).
 //!
-//! Invariant: a held row keeps its place in the order of writes. A release never lets it overtake a row that was written after it.
-//! That is decided anew from the rows that count now, so a withdrawal needs to know nothing about it.
+//! The rule: a held row keeps its place in the order of writes. A release gives it a new commit time, so it is only released if no row that
+//! was written after it would lose by that. This is decided anew from the rows that count now, so a withdrawal needs to know nothing about it.
+//!
+//! [`HeldRows::decide`] asks two questions about each [`row`], and [`Decision::of`] combines the answers:
+//!
+//! - [`tombstones`]: has a release or a user already ended it?
+//! - [`rivals`]: was a row that ties with it written later?
+//!
+//! [`copies`] and [`write_order`] tell the place of a row if its commit time does not. All that only earlier releases need is in [`legacy`].
 
 mod columns;
-mod discards;
-mod fates;
+mod copies;
+mod legacy;
+mod rivals;
+mod row;
+mod tombstones;
 mod write_order;
 
 use std::{
@@ -19,26 +29,24 @@ use arrow::{
     array::{Array, ArrayRef, AsArray, RecordBatch},
     compute::filter_record_batch,
 };
-use lineate_intake::Notice;
 use lineate_replica::{Replica, Result, read::ViewRows};
 use lineate_segment::{Rank, matcher::Spine, run::KeyRef, versions::RowOrder};
-use lineate_state::{
-    catalog::{Catalog, watches::BROKEN_RULES},
-    level::Level,
-    meta::Meta,
-};
+use lineate_state::catalog::{Catalog, watches::BROKEN_RULES};
 use lineate_types::{
-    BucketRange, ClockCorrections, EntityKey, EventIdentity, Feature, HistoryId, Name, Revision, TimestampUs,
-    ViewDefinition, limits,
+    ClockCorrections, EntityKey, EventIdentity, Feature, Name, Revision, TimestampUs, ViewDefinition, limits,
 };
 
 pub(crate) use self::write_order::{MARKER, WriteOrder};
 use self::{
     columns::{Event, History, fingerprints, id_positions},
-    fates::{Created, Kind, Origin, Rivals, Row},
+    copies::{Copied, Copies, Origin},
+    legacy::Legacy,
+    rivals::{Rivals, Written},
+    row::{Created, Kind, Row},
+    tombstones::Past,
     write_order::ORDERED_ROWS,
 };
-use crate::{CreatedTimes, copied::overwritten, same_feature};
+use crate::{CreatedTimes, same_feature};
 
 /// About how much memory the rows take that are decided at a time, unless one bucket has more.
 const STEP_BYTES: u64 = 64 * 1024 * 1024;
@@ -63,10 +71,7 @@ pub struct HeldRows {
     /// The histories of the view. There are none if no row replaces another.
     of_view: Vec<History>,
     copies: Copies,
-    /// From which commit time on writes have markers.
-    ordered_since: Option<TimestampUs>,
-    /// Whether some version reads the released rows with a missing created time as the lowest.
-    has_stored_order: bool,
+    legacy: Legacy,
     /// For held rows and their copies. A write to an earlier version is held with the delay of that version.
     created_times: CreatedTimes,
     corrections: ClockCorrections,
@@ -95,16 +100,6 @@ pub enum Doubt {
     Revision,
 }
 
-/// The loads that have copied rows within a view and its held rows, by their history and commit time.
-struct Copies(BTreeMap<(HistoryId, TimestampUs), Copied>);
-
-#[derive(Clone, Copy)]
-struct Copied {
-    from: HistoryId,
-    up_to: TimestampUs,
-    origin: Origin,
-}
-
 /// What becomes of a row of the view with held rows. A greater one wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
@@ -120,17 +115,20 @@ pub enum Fate {
     Tombstone,
 }
 
-/// The feature of the held rows that has the values of a feature of any version of their view. Both can have been renamed since.
-fn held_feature<'h>(
-    catalog: &Catalog,
-    held: &'h ViewDefinition,
-    view: &ViewDefinition,
-    feature: &Feature,
-) -> Option<&'h Feature> {
-    let (newest, newest_held) =
-        (catalog.view_versions(&view.project, &view.name).pop()?, catalog.held_versions(view).pop()?);
-    let (_, today) = newest_held.feature(same_feature(newest, view, feature)?.name.as_str())?;
-    same_feature(held, newest_held, today)
+impl Decision {
+    /// The fate of a held row, by what tombstones say about it, and by when its last rival was written.
+    fn of(row: &Row, past: Past, last_rival: Written) -> Self {
+        let (fate, doubt) = match (past, last_rival) {
+            (Past::Released(_) | Past::Discarded, _) => (Fate::Gone, None),
+            (Past::Dropped, Written::Later | Written::Unknown) => (Fate::Gone, None),
+            (_, Written::Unknown) => (Fate::Undecided, Some(Doubt::Order)),
+            // Its created time decides which rows are its rivals.
+            _ if row.fits_other_delay => (Fate::Undecided, Some(Doubt::Delay)),
+            (_, Written::Later) => (Fate::Replaced, None),
+            (_, Written::Earlier) => (Fate::Due, None),
+        };
+        Self { fate, created_time: row.released_created, doubt }
+    }
 }
 
 impl HeldRows {
@@ -155,7 +153,6 @@ impl HeldRows {
         };
         let versions = catalog.view_versions(&to.project, &to.name);
         let created_times = CreatedTimes::of_any_version(&meta, to);
-        let has_stored_order = is_read_in_stored_order(&meta, to.history);
         let others = newest_of_histories(catalog.held_versions(to)).filter(|it| it.history != from.history);
         let of_held: Vec<_> = [from].into_iter().chain(others).map(with_sources).collect();
         let can_replace =
@@ -163,7 +160,7 @@ impl HeldRows {
         let of_view: Vec<_> = newest_of_histories(versions).filter(can_replace).map(with_sources).collect();
         let copies =
             Copies::of(&meta, &of_held.iter().chain(&of_view).map(|(view, _)| view).collect::<Vec<_>>());
-        let ordered_since = meta.revisions_since();
+        let legacy = Legacy::of(&meta, to.history);
         drop(meta);
         let open = |views: Vec<_>| -> Result<Vec<History>> {
             let open = |(view, sources)| History::open(replica, view, to, sources, up_to);
@@ -178,23 +175,10 @@ impl HeldRows {
             of_held,
             of_view,
             copies,
-            ordered_since,
-            has_stored_order,
+            legacy,
             created_times,
             corrections: replica.commands.clock_corrections(),
         })
-    }
-
-    /// The fate of each row of a range. Rows with the same keys and times come in the order in which they were written.
-    ///
-    /// # Errors
-    /// A segment is damaged.
-    pub fn fates(&self, range: BucketRange) -> Result<Vec<Fate>> {
-        let mut fates = Vec::new();
-        for buckets in self.steps(range.buckets())? {
-            fates.extend(self.decide(buckets)?.iter().map(|decision| decision.fate));
-        }
-        Ok(fates)
     }
 
     /// Splits some buckets into ranges for which [`Self::decide`] needs little memory.
@@ -216,54 +200,34 @@ impl HeldRows {
         Ok(buckets.clone().step_by(width.into()).map(|start| start..buckets.end.min(start + width)).collect())
     }
 
-    /// Decides about each of [`Self::rows`] in some buckets.
+    /// Decides about each of [`Self::rows`] in some buckets. Rows with the same keys and times come in the order in which they were written.
     ///
     /// # Errors
     /// A segment is damaged.
     #[doc(hidden)]
     pub fn decide(&self, buckets: Range<u16>) -> Result<Vec<Decision>> {
-        let (mut rows, mut own_rows, wanted) = (Vec::new(), None, RefCell::new(EventTimes::new()));
-        let note = |key: KeyRef<'_>, rank: &Rank| {
-            wanted.borrow_mut().entry(key.bytes.to_vec()).or_default().insert(rank.event_time);
-            true
-        };
-        for history in &self.of_held {
-            history.read(
-                buckets.clone(),
-                None,
-                |_| true,
-                note,
-                |batch, ranks| self.add_rows(history, batch, ranks, &mut rows),
-            )?;
-            if *own_rows.get_or_insert(rows.len()) == 0 {
-                return Ok(Vec::new());
-            }
+        let (own, others) = self.of_held.split_first().expect("invariant: `open` adds its history first");
+        let (mut rows, mut wanted) = (Vec::new(), EventTimes::new());
+        self.read_held(own, &buckets, &mut rows, &mut wanted)?;
+        let own_rows = rows.len();
+        if own_rows == 0 {
+            return Ok(Vec::new());
         }
-        let mut rivals = self.rivals(buckets, &wanted.into_inner())?;
+        // The other histories can have tombstones for these rows, and originals of released ones.
+        others.iter().try_for_each(|history| self.read_held(history, &buckets, &mut rows, &mut wanted))?;
+        let mut rivals = self.read_rivals(buckets, &wanted)?;
 
         let mut written: Vec<(usize, &Row)> = rows.iter().enumerate().collect();
         written.sort_unstable_by_key(|(_, row)| {
             (row.event.key_and_time, row.rank.commit_time, row.rank.ordinal)
         });
         let mut decisions =
-            vec![Decision { fate: Fate::Gone, created_time: None, doubt: None }; own_rows.unwrap_or(0)];
+            vec![Decision { fate: Fate::Tombstone, created_time: None, doubt: None }; own_rows];
         for group in written.chunk_by(|(_, a), (_, b)| a.event.key_and_time == b.event.key_and_time) {
-            let rows: Vec<&Row> = group.iter().map(|(_, row)| *row).collect();
-            let fates = rivals.fates(&rows);
-            let decided: Vec<Decision> =
-                rows.iter().zip(fates).map(|(row, fate)| self.decision(row, fate, &rivals)).collect();
-            // A version is not released without its undated correction.
-            let undated = rows.iter().zip(&decided).filter(|(_, it)| it.doubt == Some(Doubt::Revision));
-            let corrected_at: HashMap<Event, _> =
-                undated.map(|(row, _)| (row.event, row.implied_created)).collect();
-            for ((position, row), mut own) in group.iter().zip(decided) {
-                if own.fate == Fate::Due
-                    && corrected_at.get(&row.event).is_some_and(|at| own.created_time < *at)
-                {
-                    (own.fate, own.doubt) = (Fate::Undecided, Some(Doubt::Revision));
-                }
-                if let Some(decision) = decisions.get_mut(*position) {
-                    *decision = own;
+            let (positions, rows): (Vec<usize>, Vec<&Row>) = group.iter().copied().unzip();
+            for (position, decision) in positions.into_iter().zip(self.decide_together(&rows, &mut rivals)) {
+                if let Some(of_own_row) = decisions.get_mut(position) {
+                    *of_own_row = decision;
                 }
             }
         }
@@ -290,36 +254,45 @@ impl HeldRows {
         Ok(())
     }
 
-    /// Says if released rows may hide some that were written between the snapshot and the commit. Only a store below level 7 commits such
-    /// a release. Blocks.
-    pub fn overwritten(
-        &self,
-        replica: &Replica,
-        up_to: TimestampUs,
-        committed: TimestampUs,
-    ) -> Option<Notice> {
-        overwritten(replica, &self.to, up_to, committed)
+    /// Decides about all rows with one key and event time, which are in the order of writing.
+    fn decide_together(&self, rows: &[&Row], rivals: &mut Rivals) -> Vec<Decision> {
+        let pasts = tombstones::pasts(rows, rivals);
+        for (row, past) in rows.iter().zip(&pasts) {
+            match (row.kind, past) {
+                (Kind::Marker, _) => rivals.add_marker(row),
+                (_, Past::Released(at)) => rivals.add_released(row, *at),
+                _ => {}
+            }
+        }
+        let decide = |(row, past): (&&Row, Past)| match row.kind {
+            Kind::Held => Decision::of(row, past, rivals.last_of(row)),
+            _ => Decision { fate: Fate::Tombstone, created_time: None, doubt: None },
+        };
+        let mut decisions: Vec<Decision> = rows.iter().zip(pasts).map(decide).collect();
+        self.legacy.keep_undated(rows, rivals, &mut decisions);
+        decisions
     }
 
-    /// Completes the fate that a row has by its place.
-    fn decision(&self, row: &Row, fate: Fate, rivals: &Rivals) -> Decision {
-        let hides_undated =
-            self.has_stored_order && row.created == Created::Null && !rivals.has_created_time(&row.event);
-        let doubt = match fate {
-            Fate::Undecided => Some(Doubt::Order),
-            Fate::Due | Fate::Replaced if row.fits_other_delay => Some(Doubt::Delay),
-            // An event of its own has no corrections.
-            Fate::Due if hides_undated && row.implied_created.is_some() && row.event.id.is_some() => {
-                Some(Doubt::Revision)
-            }
-            _ => None,
+    /// Appends the rows of a history of held rows, and notes their keys and event times.
+    fn read_held(
+        &self,
+        history: &History,
+        buckets: &Range<u16>,
+        rows: &mut Vec<Row>,
+        wanted: &mut EventTimes,
+    ) -> Result<()> {
+        let wanted = RefCell::new(wanted);
+        let note = |key: KeyRef<'_>, rank: &Rank| {
+            wanted.borrow_mut().entry(key.bytes.to_vec()).or_default().insert(rank.event_time);
+            true
         };
-        let created_time = self.created_times.of_row(row.rank.event_time, row.rank.created_time);
-        Decision {
-            fate: if doubt.is_some() { Fate::Undecided } else { fate },
-            created_time: created_time.or(row.implied_created.filter(|_| !hides_undated)),
-            doubt,
-        }
+        history.read(
+            buckets.clone(),
+            None,
+            |_| true,
+            note,
+            |batch, ranks| self.add_rows(history, batch, ranks, rows),
+        )
     }
 
     /// Appends a batch of a history of held rows.
@@ -348,16 +321,20 @@ impl HeldRows {
                 _ => Kind::Discard,
             };
             let created = self.created(history, &self.created_times, &rank);
+            let implied_created = self.implied_created(created, rank);
             rows.push(Row {
                 kind,
                 event,
                 rank,
                 created,
-                implied_created: self.implied_created(created, rank),
+                implied_created,
+                released_created: self
+                    .created_times
+                    .of_row(rank.event_time, rank.created_time)
+                    .or(implied_created),
                 copied_up_to: into_view.filter(|it| matches!(it.origin, Origin::Copied)).map(|it| it.up_to),
                 fits_other_delay: created != self.created(history, &history.created_times, &rank),
-                is_ordered: self.ordered_since.is_some_and(|since| since < rank.commit_time)
-                    && rank.ordinal < ORDERED_ROWS,
+                is_ordered: rank.ordinal < ORDERED_ROWS && self.legacy.writes_markers_at(rank.commit_time),
                 values,
                 features: features.clone(),
                 index,
@@ -366,7 +343,8 @@ impl HeldRows {
         Ok(())
     }
 
-    fn rivals(&self, buckets: Range<u16>, wanted: &EventTimes) -> Result<Rivals> {
+    /// Reads the rows of the view that have some keys and event times.
+    fn read_rivals(&self, buckets: Range<u16>, wanted: &EventTimes) -> Result<Rivals> {
         let listed = || {
             let keys: Vec<_> = wanted.keys().map(|key| EntityKey::from_bytes(key.clone()).ok()).collect();
             Spine::new(&keys, &vec![TimestampUs::MAX; keys.len()])
@@ -419,49 +397,17 @@ impl HeldRows {
     }
 }
 
-impl Copies {
-    /// `views` has a version for each history that is read.
-    fn of(meta: &Meta, views: &[&ViewDefinition]) -> Self {
-        let is_read = |history| views.iter().any(|view| view.history == history);
-        let copies = meta.loads().filter(|(_, load)| is_read(load.history)).filter_map(|(_, load)| {
-            let filled = load.filled_from?;
-            let from = meta.catalog().view_by_id(filled.view)?;
-            let origin = match is_read(from.history) && !load.fills_values() {
-                true => Origin::Copied,
-                false => Origin::Unknown(filled.up_to),
-            };
-            let copied = Copied { from: from.history, up_to: filled.up_to, origin };
-            // The rows of another view are new to this one.
-            views
-                .iter()
-                .any(|view| view.name == from.name)
-                .then_some(((load.history, load.commit_time), copied))
-        });
-        Self(copies.collect())
-    }
-
-    fn get(&self, history: &History, rank: &Rank) -> Option<Copied> {
-        self.0.get(&(history.view.history, rank.commit_time)).copied()
-    }
-}
-
-/// Whether a service, a derived view in use or a node of an earlier release ranks the rows of a history with a missing created time as the lowest.
-fn is_read_in_stored_order(meta: &Meta, history: HistoryId) -> bool {
-    let catalog = meta.catalog();
-    let features = catalog.live_services().flat_map(|service| &service.features);
-    let served: BTreeSet<_> = features.map(|feature| feature.view).collect();
-    let is_in_use = |view: &&ViewDefinition| {
-        served.contains(&view.id)
-            || catalog
-                .view_versions(&view.project, &view.name)
-                .pop()
-                .is_some_and(|newest| newest.id == view.id)
-    };
-    let in_use = catalog.views().filter(is_in_use).flat_map(|view| catalog.with_inputs(view));
-    let queried = in_use.filter(|view| view.derived().is_some()).flat_map(|view| view.inputs());
-    let mut read = served.iter().copied().chain(queried).filter_map(|id| catalog.view_by_id(id));
-    meta.level() < Level::REVISIONS
-        || read.any(|view| view.history == history && RowOrder::of(view) == RowOrder::Stored)
+/// The feature of the held rows that has the values of a feature of any version of their view. Both can have been renamed since.
+fn held_feature<'h>(
+    catalog: &Catalog,
+    held: &'h ViewDefinition,
+    view: &ViewDefinition,
+    feature: &Feature,
+) -> Option<&'h Feature> {
+    let (newest, newest_held) =
+        (catalog.view_versions(&view.project, &view.name).pop()?, catalog.held_versions(view).pop()?);
+    let (_, today) = newest_held.feature(same_feature(newest, view, feature)?.name.as_str())?;
+    same_feature(held, newest_held, today)
 }
 
 /// `versions` are in ascending order.
