@@ -1,9 +1,14 @@
 """A small request that would expand to gigabytes is refused first, by a server whose memory is capped."""
 
+import contextlib
+import http.client
+import itertools
 import json
+import queue
 import re
 import resource
 import secrets
+import socket
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -198,6 +203,76 @@ def test_pushes_that_wait_for_memory_count_their_rows(limited):
         refusals = [call.details() for call in calls]
     assert [text for text in refusals if not re.search("`id`|retry later", text)] == []
     assert peak_mib(limited) < 2048
+
+
+LARGE = 15 << 20
+PUSH, LOOKUP = "/lineate.v1.Store/Push", "/lineate.v1.Online/GetFeatures"
+FLIGHT = "/arrow.flight.protocol.FlightService/"
+
+
+def large_push():
+    """The messages of a push of one row. A field that the server does not know makes the second one large."""
+    batch = _wire.PushBatch(sequence=1, ndjson=json.dumps(ROW).encode())
+    opening = _wire.PushRequest(open=_wire.PushOpen(view="v")).SerializeToString()
+    return [opening, _wire.PushRequest(batch=batch).SerializeToString() + field(15, bytes(LARGE))]
+
+
+def stalled(server, path, sent):
+    """A connection that has sent a part of a large message. No client of gRPC can do that, and HTTP/1.1 is simpler."""
+    host, port = server.address.split(":")
+    connection = socket.create_connection((host, int(port)), DEADLINE_S)
+    head = (
+        f"POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/grpc\r\ncontent-length: {5 + LARGE}\r\n\r\n"
+    )
+    connection.sendall(head.encode() + b"\0" + LARGE.to_bytes(4, "big"))
+    connection.sendall(sent)
+    return connection
+
+
+def test_messages_that_arrive_share_the_memory_and_leave_room_for_others(capped):
+    """Together they have more than the cap."""
+    methods = [PUSH, LOOKUP, "/lineate.v1.Store/Upload", *(FLIGHT + it for it in ("DoPut", "DoExchange", "DoGet"))]
+    nearly_all = bytes(LARGE - 1)
+    with contextlib.ExitStack() as connections:
+        for path in itertools.islice(itertools.cycle(methods), 240):
+            connections.enter_context(stalled(capped, path, nearly_all))
+        with lineate.connect(capped.address) as store:
+            store.push("v", [ROW | {"x": 7}])
+            assert store.get("s", {"id": 1})[0]["v__x"] == 7
+        rows = "".join(f"{number},{ROW['t']},{number}\n" for number in range(2, 100_000))
+        capped.client.json("ingest", "v", capped.client.write("chunks.csv", "id,t,x\n" + rows))
+
+
+def test_a_stream_does_not_keep_the_memory_of_its_last_message(capped):
+    messages, requests = large_push(), queue.SimpleQueue()
+    with grpc.insecure_channel(capped.address) as channel:
+        push, calls = channel.stream_stream(PUSH), []
+        for _ in range(64):
+            calls.append(push(itertools.chain(messages, iter(requests.get, None)), timeout=DEADLINE_S))
+            assert _wire.PushAck.FromString(next(calls[-1])).rows == 1
+        for _ in calls:
+            requests.put(None)
+        assert [list(call) for call in calls] == [[]] * 64
+
+
+def test_large_messages_on_one_connection_are_written_or_refused(capped):
+    messages = large_push()
+    with grpc.insecure_channel(capped.address) as channel:
+        calls = [channel.stream_stream(PUSH)(iter(messages), timeout=DEADLINE_S) for _ in range(48)]
+        for call in calls:
+            with contextlib.suppress(grpc.RpcError):
+                list(call)
+        refusals = [(call.code(), call.details()) for call in calls if call.code() != grpc.StatusCode.OK]
+    assert len(refusals) < 48
+    assert [it for it in refusals if it[0] != grpc.StatusCode.UNAVAILABLE or "retry later" not in it[1]] == []
+
+
+def test_a_stalled_message_is_given_up(tmp_path):
+    (tmp_path / "server.yaml").write_text("bounds: {send_timeout: 1s}")
+    with serving(tmp_path, LINEATE_CONFIG="server.yaml") as server, stalled(server, LOOKUP, bytes(100_000)) as sender:
+        answer = http.client.HTTPResponse(sender)
+        answer.begin()
+        assert answer.getheader("grpc-status") == "14" and "again" in answer.getheader("grpc-message")
 
 
 def test_a_push_of_feast_can_have_millions_of_values(capped):

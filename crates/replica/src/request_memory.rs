@@ -2,13 +2,17 @@
 //!
 //! A request reserves memory before it allocates it. One request at a time is exempt from the budget, and bound only by the limits of a
 //! single request. It never waits, so requests that wait while they hold memory cannot deadlock, and a request that is alone always fits.
+//! A message that is arriving neither waits nor becomes exempt, because its sender decides how long it takes.
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
-use lineate_types::ErrorKind;
+use lineate_types::{ErrorKind, limits};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -19,6 +23,10 @@ const SHARE: u64 = 6;
 const LEAST_BUDGET_BYTES: usize = 256 * 1024 * 1024;
 /// The memory of a process on a system that does not report it.
 const ASSUMED_BYTES: u64 = 8 * 1024 * 1024 * 1024;
+/// Messages above this size leave a part of the budget to smaller ones, such as the chunks of uploads.
+const LARGE_MESSAGE_BYTES: usize = 2 * limits::CHUNK_BYTES;
+/// That part is the budget divided by this.
+const SHARE_OF_SMALLER: usize = 8;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const WAIT_POLL: Duration = Duration::from_millis(10);
 
@@ -33,7 +41,11 @@ tokio::task_local! {
 pub struct RequestMemory(Arc<Reservation>);
 
 #[derive(Default)]
-struct Reservation(Mutex<Reserved>);
+struct Reservation {
+    reserved: Mutex<Reserved>,
+    /// For a message that is arriving, or its rows on their way to the log. All of them count, because thousands of streams can be open.
+    message_bytes: AtomicUsize,
+}
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Reserved {
@@ -54,6 +66,12 @@ impl RequestMemory {
     /// The reservation of the enclosing [`Self::scope`], or else a new one.
     pub fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    /// Counts rows that are in memory already, even beyond the budget. Then further messages are refused until they are written.
+    pub fn in_use(bytes: usize) -> Self {
+        BUDGET.lock().used_bytes += bytes;
+        Self(Arc::new(Reservation { reserved: Mutex::default(), message_bytes: bytes.into() }))
     }
 
     /// Makes all steps of some work share this reservation.
@@ -88,11 +106,41 @@ impl RequestMemory {
     pub fn shrink_to(&self, bytes: usize) {
         self.0.resize(|before| before.min(bytes), true);
     }
+
+    /// Reserves so many bytes in all for a message of gRPC that is arriving, and announces `length` bytes.
+    ///
+    /// # Errors
+    /// Other requests have the memory. The caller may retry.
+    pub fn grow_message(&self, bytes: usize, length: usize) -> Result<()> {
+        let mut budget = BUDGET.lock();
+        let more = bytes.saturating_sub(self.0.message_bytes.load(Ordering::Relaxed));
+        if more > 0 && !budget.add_to_message(more, length) {
+            return Err(busy());
+        }
+        self.0.message_bytes.fetch_add(more, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Releases what [`Self::grow_message`] has reserved.
+    pub fn release_message(&self) {
+        self.0.release_message();
+    }
+
+    /// Whether more than half of the budget is used.
+    pub fn is_scarce() -> bool {
+        let budget = BUDGET.lock();
+        budget.used_bytes > budget.limit_bytes / 2
+    }
+
+    /// The budget of all requests.
+    pub fn budget_bytes() -> usize {
+        BUDGET.lock().limit_bytes
+    }
 }
 
 impl Reservation {
     fn resize(&self, resized: impl FnOnce(usize) -> usize, can_wait: bool) -> bool {
-        let mut reserved = self.0.lock();
+        let mut reserved = self.reserved.lock();
         let bytes = resized(reserved.bytes);
         if bytes.max(reserved.bytes) <= RequestMemory::FREE_BYTES {
             reserved.bytes = bytes;
@@ -100,11 +148,19 @@ impl Reservation {
         }
         BUDGET.lock().resize(&mut reserved, bytes, can_wait)
     }
+
+    fn release_message(&self) {
+        let bytes = self.message_bytes.swap(0, Ordering::Relaxed);
+        if bytes > 0 {
+            BUDGET.lock().used_bytes -= bytes;
+        }
+    }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.resize(|_| 0, false);
+        self.release_message();
     }
 }
 
@@ -138,6 +194,16 @@ impl Budget {
         self.has_exempt = is_exempt || is_other_exempt;
         true
     }
+
+    /// Returns false, and changes nothing, if there is no room for more bytes of a message.
+    fn add_to_message(&mut self, more: usize, length: usize) -> bool {
+        let left = if length > LARGE_MESSAGE_BYTES { self.limit_bytes / SHARE_OF_SMALLER } else { 0 };
+        let fits = self.used_bytes + more + left <= self.limit_bytes;
+        if fits {
+            self.used_bytes += more;
+        }
+        fits
+    }
 }
 
 fn busy() -> Error {
@@ -164,5 +230,15 @@ mod tests {
         assert!(budget.resize(&mut late, FREE + 900, true));
         assert!(budget.resize(&mut late, 0, false) && budget.resize(&mut large, 0, false));
         assert_eq!((budget.used_bytes, budget.has_exempt), (0, false));
+    }
+
+    #[test]
+    fn large_messages_leave_room_for_chunks_and_for_the_exempt_request() {
+        let mut budget = Budget { limit_bytes: 80, used_bytes: 0, has_exempt: false };
+        assert!(budget.add_to_message(70, limits::MESSAGE_BYTES));
+        assert!(!budget.add_to_message(1, limits::MESSAGE_BYTES));
+        assert!(budget.add_to_message(10, limits::CHUNK_BYTES));
+        assert!(!budget.add_to_message(1, limits::CHUNK_BYTES));
+        assert!(budget.resize(&mut Reserved::default(), RequestMemory::FREE_BYTES + 900, true));
     }
 }

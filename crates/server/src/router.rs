@@ -21,7 +21,9 @@ use tower::ServiceExt;
 
 use crate::{
     cluster::{Forwarder, Retriable, is_for_leader},
-    flight, grpc, http,
+    flight,
+    grpc::{self, messages},
+    http,
     middleware::{
         Watched,
         activity::Activity,
@@ -32,8 +34,15 @@ use crate::{
     serving::Lookups,
 };
 
-/// The methods whose requests are long streams, of which only a few messages are in memory at a time.
-const STREAMED: [&str; 3] = [methods::PUSH, "/lineate.v1.Store/Upload", "/lineate.v1.Backups/Copy"];
+/// The methods whose requests are long streams, of which only a few messages are in memory at a time. They read them with
+/// [`messages::streamed`].
+const STREAMED: [&str; 3] = [
+    methods::PUSH,
+    "/arrow.flight.protocol.FlightService/DoPut",
+    "/arrow.flight.protocol.FlightService/DoExchange",
+];
+/// Long streams of short messages. They keep the memory for one, so a file that has begun to arrive is not refused later.
+const CHUNKED: [&str; 2] = ["/lineate.v1.Store/Upload", "/lineate.v1.Backups/Copy"];
 
 /// The router for all protocols, and what answers lookups without it. They share their limits.
 ///
@@ -98,9 +107,11 @@ async fn answer(app: &App, grpc: Router, mut request: Request) -> Response {
     };
     // Kept until the response begins.
     let memory = RequestMemory::current();
-    let request = match is_method(request.uri().path()) && !STREAMED.contains(&request.uri().path()) {
-        true => request.map(|body| bodies::reserving(body, memory.clone())),
-        false => request,
+    let whole = |body| messages::whole(body, app, RequestMemory::default());
+    let request = match request.uri().path() {
+        path if STREAMED.contains(&path) => messages::set_aside(request, app),
+        path if CHUNKED.contains(&path) => request.map(whole),
+        _ => request.map(|body| bodies::reserving(whole(body), memory.clone())),
     };
     let is_kept_alive = KeepAliveBody::is_kept_alive(request.headers());
     let response = match grpc.oneshot(request).await {

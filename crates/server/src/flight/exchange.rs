@@ -25,7 +25,7 @@ use lineate_types::PastTime;
 use prost::Message;
 use tonic::{Request, Status, Streaming};
 
-use super::{get::encoded, named};
+use super::{flight_data, get::encoded, named};
 use crate::{cluster::Forwarder, grpc::check_message};
 
 /// The service to look up, and the time.
@@ -56,7 +56,7 @@ async fn open(
     forwarder: Option<Forwarder>,
     request: Request<Streaming<FlightData>>,
 ) -> Result<Events<FlightData>, Status> {
-    let (metadata, extensions, messages) = request.into_parts();
+    let (metadata, extensions, messages) = flight_data(request).into_parts();
     let (descriptor, mut incoming) = Incoming::open(messages, lookup::LIMITS).await?;
     let Some(command) = offline::Command::of(&descriptor.cmd)? else {
         let stream = open_stream(&app, &descriptor, &mut incoming).await?;

@@ -19,9 +19,13 @@ use arrow_flight::{
 use futures::{StreamExt, stream};
 use lineate_service::{App, Error, Result, streams::Events, token_in};
 use lineate_types::limits;
-use tonic::{Status, Streaming, metadata::MetadataMap, service::Routes};
+use tonic::{Request, Status, Streaming, metadata::MetadataMap, service::Routes};
 
-use crate::{cluster::Forwarder, grpc::grpc_service, middleware::PerCaller};
+use crate::{
+    cluster::Forwarder,
+    grpc::{grpc_service, messages},
+    middleware::PerCaller,
+};
 
 /// Implements Arrow Flight.
 #[derive(Clone)]
@@ -60,6 +64,11 @@ grpc_service! {
         fn poll_flight_info(FlightDescriptor) -> PollInfo =
             Err(Status::unimplemented("training sets are always complete; use GetFlightInfo"))?;
     }
+}
+
+/// The messages of a `DoPut` or a `DoExchange`.
+fn flight_data(request: Request<Streaming<FlightData>>) -> Request<Events<FlightData>> {
+    messages::streamed(request, || "arrow.flight.protocol.FlightData".to_owned())
 }
 
 /// Drivers log in with a handshake, and then send the header that it has returned. The caller was admitted with this token.

@@ -12,7 +12,7 @@ use lineate_segment::ipc::IpcLimits;
 use lineate_service::{
     App, Error, Result,
     messages::parse,
-    streams::{Events, Incoming, IncomingBatch},
+    streams::{Events, Incoming, IncomingBatch, paced},
     trace,
     writes::{
         labels,
@@ -23,7 +23,7 @@ use lineate_service::{
 use prost::Message;
 use tonic::{Request, Status, Streaming};
 
-use super::{named, sql};
+use super::{flight_data, named, sql};
 
 /// The content of a stream.
 enum Put {
@@ -37,7 +37,7 @@ enum Put {
 pub(super) fn acks(app: App, request: Request<Streaming<FlightData>>) -> Events<PutResult> {
     let project = sql::project(request.metadata());
     let opened = stream::once(async move {
-        match open(&app, request.into_inner()).await {
+        match open(&app, flight_data(request).into_inner()).await {
             Ok((Put::Rows(pusher), incoming)) => answers(app, pusher, incoming),
             Ok((Put::Labels, incoming)) => {
                 stream::once(async move { keep_labels(&app, incoming).await.map_err(Status::from) }).boxed()
@@ -58,7 +58,7 @@ pub(super) fn acks(app: App, request: Request<Streaming<FlightData>>) -> Events<
     opened.flatten().boxed()
 }
 
-async fn open(app: &App, messages: Streaming<FlightData>) -> Result<(Put, Incoming)> {
+async fn open(app: &App, messages: Events<FlightData>) -> Result<(Put, Incoming)> {
     let (descriptor, incoming) = Incoming::open(messages, IpcLimits::PUSH).await?;
     if let Some(command) = sql::command(&descriptor.cmd)? {
         return Ok((Put::Sql(command), incoming));
@@ -96,7 +96,7 @@ fn answers(app: App, pusher: Pusher, incoming: Incoming) -> Events<PutResult> {
     });
     let batches = arrived.map(|arrived| ready(arrived.and_then(|(arrived, sent)| decode(arrived, sent))));
     // Each batch may have a position or not.
-    let acks = push::write_stream(app, pusher, batches, false);
+    let acks = paced(batches, |batches| push::write_stream(app, pusher, batches, false));
     acks.map_ok(|ack| PutResult { app_metadata: ack.into() }).boxed()
 }
 

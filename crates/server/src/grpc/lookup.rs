@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::{body::Body, extract::Request, response::Response};
 use futures::{FutureExt, future::BoxFuture};
+use lineate_node::RequestMemory;
 use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest};
 use lineate_service::{App, lookup};
 use lineate_types::limits;
@@ -13,7 +14,7 @@ use tonic::{
     server::{Grpc, UnaryService},
 };
 
-use super::{encoded::EncodedReplies, macros::ReplyFuture};
+use super::{encoded::EncodedReplies, macros::ReplyFuture, messages};
 
 /// The method for one caller.
 struct GetFeatures(Arc<App>);
@@ -51,6 +52,9 @@ pub(super) fn sendable(reply: GetFeaturesReply) -> Result<GetFeaturesReply, Stat
 /// Answers a lookup of a caller that was admitted.
 pub(crate) fn look_up(app: App, request: Request) -> BoxFuture<'static, Response> {
     let answering = async move {
+        // Kept until the lookup is answered, because the decoded request is.
+        let memory = RequestMemory::default();
+        let request = request.map(|body| messages::whole(body, &app, memory.clone()));
         let most = Some(limits::MESSAGE_BYTES);
         let mut grpc = Grpc::new(EncodedReplies::new()).apply_max_message_size_config(most, most);
         grpc.unary(GetFeatures(Arc::new(app)), request).await.map(Body::new)

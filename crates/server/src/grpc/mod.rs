@@ -3,8 +3,10 @@
 mod encoded;
 mod lookup;
 pub(crate) mod macros;
+pub(crate) mod messages;
 mod methods;
 mod push;
+mod row_hashes;
 mod upload;
 
 use axum::routing::post;
@@ -12,8 +14,8 @@ use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backups_server::BackupsServer,
     catalog_server::CatalogServer, checks_server::ChecksServer, datasets_server::DatasetsServer,
     derived_views_server::DerivedViewsServer, ledger_server::LedgerServer, lineage_server::LineageServer,
-    models_server::ModelsServer, online_server::OnlineServer, runs_server::RunsServer,
-    store_server::StoreServer,
+    models_server::ModelsServer, online_server::OnlineServer, roles_server::RolesServer,
+    row_hashes_server::RowHashesServer, runs_server::RunsServer, store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
@@ -50,9 +52,11 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(DerivedViewsServer, app))
         .add_service(bounded!(RunsServer, app))
         .add_service(bounded!(LineageServer, app))
+        .add_service(bounded!(RowHashesServer, app))
         .add_service(bounded!(LedgerServer, app))
         .add_service(bounded!(AdminServer, app))
         .add_service(bounded!(BackupsServer, app))
+        .add_service(bounded!(RolesServer, app))
         .add_service(bounded!(AccessServer, app));
     // The generated service cannot send answers of two types.
     services.into_axum_router().route(PUSH, post(push::answer)).into()

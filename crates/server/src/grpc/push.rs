@@ -11,9 +11,8 @@ use lineate_proto::v1::{
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_service::{
     App, Error, Result,
-    access::CLOSED_MEANWHILE,
     messages::parse,
-    streams::Events,
+    streams::{Events, paced, unavailable},
     trace,
     writes::{
         push::{self, DecodedBatch},
@@ -21,10 +20,11 @@ use lineate_service::{
     },
 };
 use lineate_types::limits;
+use prost::Name;
 use tonic::{Code, Status, Streaming, server::Grpc};
 use tower::service_fn;
 
-use super::encoded::EncodedReplies;
+use super::{encoded::EncodedReplies, messages};
 
 /// The view and the session of a push.
 struct Target {
@@ -37,7 +37,8 @@ struct Target {
 /// Answers the request of a push, which was admitted.
 pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> Response {
     let push = service_fn(move |request: tonic::Request<Streaming<PushRequest>>| {
-        std::future::ready(Ok::<_, Status>(tonic::Response::new(acks(app.clone(), request.into_inner()))))
+        let requests = messages::streamed(request, PushRequest::full_name).into_inner();
+        std::future::ready(Ok::<_, Status>(tonic::Response::new(acks(app.clone(), requests))))
     });
     let most = Some(limits::MESSAGE_BYTES);
     let mut grpc = Grpc::new(EncodedReplies::new()).apply_max_message_size_config(most, most);
@@ -45,7 +46,7 @@ pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> 
 }
 
 /// The encoded answers to a push. The stream ends with the first batch that is rejected.
-fn acks(app: App, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
+fn acks(app: App, requests: Events<PushRequest>) -> Events<Vec<u8>> {
     let opened = futures::stream::once(async move {
         match open(app, requests).await {
             Ok((target, batches)) => answers(target, batches),
@@ -55,7 +56,7 @@ fn acks(app: App, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
     opened.flatten().boxed()
 }
 
-async fn open(app: App, mut requests: Streaming<PushRequest>) -> Result<(Target, Streaming<PushRequest>)> {
+async fn open(app: App, mut requests: Events<PushRequest>) -> Result<(Target, Events<PushRequest>)> {
     let first = match requests.next().await {
         Some(Ok(PushRequest { request: Some(Step::Open(open)) })) => open,
         Some(Err(status)) => return Err(cut_short(&status)),
@@ -70,10 +71,10 @@ async fn open(app: App, mut requests: Streaming<PushRequest>) -> Result<(Target,
     Ok((Target { app, pusher, session, layout }, requests))
 }
 
-fn answers(target: Target, requests: Streaming<PushRequest>) -> Events<Vec<u8>> {
+fn answers(target: Target, requests: Events<PushRequest>) -> Events<Vec<u8>> {
     let Target { app, pusher, session, layout } = target;
     let batches = requests.map(move |request| decode(session, layout, request));
-    push::write_stream(app, pusher, batches, session.is_some())
+    paced(batches, |batches| push::write_stream(app, pusher, batches, session.is_some()))
 }
 
 /// Arrow batches up to this size are decoded on the serving thread.
@@ -131,10 +132,7 @@ fn arrow_ipc(bytes: &Bytes) -> Result<RecordBatch> {
 
 fn cut_short(status: &Status) -> Error {
     match status.code() {
-        Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
-            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
-        }
-        Code::Unavailable => Error::Stopping,
+        Code::Unavailable => unavailable(status),
         // The caller lost its access.
         Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
         _ => Error::Invalid(format!("the push was interrupted: {}", status.message())),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use lineate_proto::{UPLOAD_HOLD, v1::UploadRequest};
-use lineate_service::{Error, Result};
+use lineate_service::{Error, Result, streams::unavailable};
 use lineate_types::limits;
 use tonic::{Code, Streaming, metadata::MetadataMap};
 
@@ -13,7 +13,7 @@ pub(super) fn chunks(requests: Streaming<UploadRequest>) -> impl Stream<Item = R
         let Some(mut requests) = requests else { return Ok(None) };
         let UploadRequest { chunk, last, .. } = match requests.next().await {
             Some(Ok(request)) => request,
-            Some(Err(status)) if status.code() == Code::Unavailable => return Err(Error::Stopping),
+            Some(Err(status)) if status.code() == Code::Unavailable => return Err(unavailable(&status)),
             _ => return Err(Error::Invalid("the upload was interrupted; send the file again".into())),
         };
         if chunk.len() > limits::CHUNK_BYTES {

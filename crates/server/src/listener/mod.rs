@@ -25,6 +25,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::conn::auto,
 };
+use lineate_node::RequestMemory;
 use lineate_service::{
     App, Bounds, ListenAddress,
     access::Sender,
@@ -174,8 +175,8 @@ struct Served {
     abort: CancellationToken,
     /// Concurrent requests on one connection.
     streams: u32,
-    /// Bytes of one request that a client on another machine may send before the server has read them.
-    unread_remote: u32,
+    /// How many connections were open once this one was accepted.
+    open: usize,
     /// Connections that were above the limit, failed the TLS handshake, or sent something that is not HTTP.
     refused: Counter,
     /// None if requests are answered whatever their host is.
@@ -204,10 +205,9 @@ impl Connections {
     fn to(router: Router, bounds: Bounds, stop: CancellationToken, streams: u32) -> Self {
         let permits = Arc::new(Semaphore::new(bounds.connections));
         let (lookups, server, abort) = (None, None, CancellationToken::new());
-        let unread_remote = limits::UNREAD_REMOTE_BYTES;
         let (refused, hosts) = (Counter::default(), None);
         let served =
-            Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused, hosts };
+            Served { router, lookups, server, bounds, stop, abort, streams, open: 0, refused, hosts };
         Self { served, threads: None, permits, tracker: TaskTracker::new() }
     }
 
@@ -239,8 +239,7 @@ impl Connections {
                 continue;
             };
             let open = self.served.bounds.connections - self.permits.available_permits();
-            let unread_remote = limits::unread_remote_bytes(open);
-            let (served, tls) = (Served { unread_remote, ..self.served.clone() }, listener.tls.clone());
+            let (served, tls) = (Served { open, ..self.served.clone() }, listener.tls.clone());
             let connection = move |stream: Stream| async move {
                 if spoke(&stream, &served.stop).await {
                     let origin = Origin::of(&stream, peer);
@@ -329,12 +328,15 @@ async fn serve_over_tls(stream: TcpStream, tls: &Acceptor, origin: Origin, serve
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, origin: Origin, served: Served) {
-    let Served { router, lookups, server, bounds, stop, abort, streams, unread_remote, refused, hosts } =
-        served;
+    let Served { router, lookups, server, bounds, stop, abort, streams, open, refused, hosts } = served;
     // Each connection polls tokens of its own, because those of all connections would be contended.
     let (stop, abort) = (stop.child_token(), abort.child_token());
     let (activity, executor) = (Activity::new(), RequestExecutor::new(server));
-    let unread = if origin.is_local { limits::UNREAD_LOCAL_BYTES } else { unread_remote };
+    let unread = if origin.is_local {
+        limits::UNREAD_LOCAL_BYTES
+    } else {
+        unread_remote_bytes(open, RequestMemory::budget_bytes())
+    };
     let builder = builder(streams, unread, executor.clone());
     let requests = Requests {
         router,
@@ -381,6 +383,15 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, ori
             }
             () = abort.cancelled() => return,
         }
+    }
+}
+
+/// Bytes of one request that a client on another machine may send before the server has read them. No request reserves them, so a server
+/// with a small budget for requests gives the large window to fewer connections.
+fn unread_remote_bytes(open: usize, budget_bytes: usize) -> u32 {
+    match open <= budget_bytes / limits::UNREAD_REMOTE_BYTES as usize {
+        true => limits::unread_remote_bytes(open),
+        false => limits::UNREAD_LOCAL_BYTES,
     }
 }
 
@@ -453,6 +464,15 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+
+    #[test]
+    fn a_small_server_lets_fewer_clients_send_far_ahead() {
+        let far_ahead = |budget_mib: usize| {
+            let windows = (1..=limits::CONNECTIONS).map(|open| unread_remote_bytes(open, budget_mib << 20));
+            windows.filter(|window| *window == limits::UNREAD_REMOTE_BYTES).count()
+        };
+        assert_eq!([256, 16_384].map(far_ahead), [16, limits::CONNECTIONS_FAR_AHEAD]);
+    }
 
     #[tokio::test]
     async fn a_connection_above_the_limit_is_counted() {

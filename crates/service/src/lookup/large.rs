@@ -17,7 +17,7 @@ use super::{PastLookup, request::entity_rows, without_features};
 use crate::{
     App, Error, Result,
     messages::{self, parse, pieces},
-    streams::{Events, read_ahead},
+    streams::{Events, read_ahead, unavailable},
     trace,
 };
 
@@ -95,7 +95,7 @@ fn lacks_memory(error: &Error) -> bool {
 async fn receive(pieces: impl Stream<Item = Result<Piece, Status>>) -> Result<GetFeaturesRequest> {
     let incomplete = || Error::Invalid("the request ended before its last piece; send it again".into());
     let failed =
-        |status: Status| if status.code() == Code::Unavailable { Error::Stopping } else { incomplete() };
+        |status: Status| if status.code() == Code::Unavailable { unavailable(&status) } else { incomplete() };
     let (mut pieces, mut request) = (pin!(pieces), BytesMut::new());
     while let Some(Piece { data, is_last }) = pieces.try_next().await.map_err(failed)? {
         if request.len() + data.len() > limits::LOOKUP_BYTES {

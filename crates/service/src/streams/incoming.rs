@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use lineate_node::RequestMemory;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits};
-use tonic::Streaming;
+use tonic::Status;
 
-use crate::{Error, Result, access::CLOSED_MEANWHILE};
+use super::{Events, unavailable};
+use crate::{Error, Result};
 
 /// A stream of batches. Its first message must have a descriptor.
 pub struct Incoming {
-    messages: Streaming<FlightData>,
+    messages: Events<FlightData>,
     first: Option<FlightData>,
     decoder: Option<IpcDecoder>,
 }
@@ -31,9 +32,10 @@ impl Incoming {
     /// # Errors
     /// The first message has no descriptor.
     pub async fn open(
-        mut messages: Streaming<FlightData>,
+        messages: impl Stream<Item = Result<FlightData, Status>> + Send + 'static,
         limits: IpcLimits,
     ) -> Result<(FlightDescriptor, Self)> {
+        let mut messages = messages.boxed();
         let mut first = match messages.next().await {
             Some(Ok(first)) => first,
             Some(Err(status)) => return Err(cut_short(&status)),
@@ -166,12 +168,9 @@ fn is_compressed(header: &[u8]) -> bool {
     batch.is_some_and(|batch| batch.compression().is_some())
 }
 
-fn cut_short(status: &tonic::Status) -> Error {
+fn cut_short(status: &Status) -> Error {
     match status.code() {
-        tonic::Code::Unavailable if status.message() == CLOSED_MEANWHILE => {
-            Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned())
-        }
-        tonic::Code::Unavailable => Error::Stopping,
+        tonic::Code::Unavailable => unavailable(status),
         // The caller lost its access.
         tonic::Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
         _ => Error::Invalid(format!("the stream was interrupted: {}", status.message())),

@@ -1,6 +1,7 @@
 //! Requests and responses that are streams: progress, and rows in both directions.
 
 mod incoming;
+mod paced;
 mod read_ahead;
 pub(crate) mod work;
 
@@ -9,12 +10,15 @@ use std::pin::Pin;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{Stream, StreamExt, stream};
 use lineate_node::Error as NodeError;
+use lineate_types::ErrorKind;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
-use crate::{App, Result};
+use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
 
 pub use incoming::{Incoming, IncomingBatch};
+#[doc(hidden)]
+pub use paced::paced;
 pub(crate) use read_ahead::read_ahead;
 
 /// The response stream of a long-running request.
@@ -31,6 +35,16 @@ pub struct RowStream {
 impl From<RecordBatch> for RowStream {
     fn from(batch: RecordBatch) -> Self {
         Self { schema: batch.schema(), batches: stream::iter([Ok(batch)]).boxed() }
+    }
+}
+
+/// The error of a request whose stream of messages has failed with `Unavailable`. Internal.
+#[doc(hidden)]
+pub fn unavailable(status: &Status) -> Error {
+    match status.message().to_owned() {
+        why if why == CLOSED_MEANWHILE => Error::OutdatedCallers(why),
+        why if why == Error::Stopping.to_string() => Error::Stopping,
+        why => NodeError::Query { kind: ErrorKind::Unavailable, why }.into(),
     }
 }
 

@@ -131,7 +131,7 @@ pub(super) struct Bounds {
     /// How long a connection may stay open without a request. Default: `10m`.
     pub(super) idle_timeout: Option<Wait>,
     /// How long a client may stop reading a training set before the stream fails with an error, or the answers to RESP commands before
-    /// the connection is closed. Default: `60s`.
+    /// the connection is closed. Also how long it may take for each 256 KiB of a message that it sends. Default: `60s`.
     pub(super) send_timeout: Option<Wait>,
     /// How long a query in SQL may take, with the time in which its client reads the result. Default: `1h`.
     pub(super) query_timeout: Option<Wait>,
