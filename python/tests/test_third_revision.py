@@ -178,6 +178,10 @@ THIRD = Decimal(f"{WEI // 3}.333333")
         ("u - v", pa.int64(), -2),
         ("(u - v) * 2 + 1", pa.int64(), -3),
         ("(u - v) / 4", pa.decimal128(25, 4), Decimal("-0.5")),
+        ("ifnull(u - v, 0) / 3", pa.decimal128(38, 17), Decimal("-0.66666666666666667")),
+        ("ifnull(u, 0) / v", pa.decimal128(38, 17), Decimal("0.6")),
+        ("ifnull(one / 3, 0) * 3000000000", pa.decimal128(38, 6), 10**9),
+        ("ifnull(price * n, 0) / 3", pa.decimal128(38, 17), Decimal("25.66666666666666667")),
         ("sum(u - v)", pa.int64(), -2),
         ("abs(u - v)", pa.int64(), 2),
         ("greatest(u - v, 0)", pa.int64(), 0),
@@ -199,7 +203,11 @@ THIRD = Decimal(f"{WEI // 3}.333333")
 def test_types_of_results(shared: lineate.Store, expression: str, kind: pa.DataType, value: object) -> None:
     found = shared.sql(f"SELECT {expression} FROM {ROW}").to_arrow()
     assert (found.schema.types, found[0].to_pylist()) == ([kind], [value])
-    assert "narrow" not in found.column_names[0]
+
+
+def test_columns_keep_their_names(shared: lineate.Store) -> None:
+    found = shared.sql(f"SELECT u - v, wei / 3 + 1, coalesce(u - v, 0) FROM {ROW}").to_arrow()
+    assert found.column_names == ["t.u - t.v", "t.wei / Int64(3) + Int64(1)", "coalesce(t.u - t.v,Int64(0))"]
 
 
 @pytest.mark.parametrize("key", ["u - v", "wei / 3", "coalesce(u, 0)"])

@@ -131,6 +131,7 @@ fn summed_parts(value: &Expr) -> (Vec<&Expr>, i32) {
             return (vec![left, right], factor.map_or(0, |factor| (digits_of(factor) - 1).max(0)));
         }
         Expr::Negative(inner) => return (vec![inner], 0),
+        Expr::Alias(alias) => return (vec![&alias.expr], 0),
         Expr::ScalarFunction(call) if chain_of(value).is_some() || Widen::of(value).is_some() => {
             return (call.args.iter().collect(), 0);
         }

@@ -42,7 +42,7 @@ const ROUNDINGS: [&str; 5] = ["abs", "round", "floor", "ceil", "trunc"];
 
 /// Converts a computed decimal to the type of the result. It leaves other types alone, because a `CASE` or a `UNION` can get another
 /// type after planning.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Narrow {
     /// A whole decimal, to this integer.
     Integer(DataType),
@@ -65,7 +65,8 @@ pub(super) enum Stage {
 }
 
 /// The step before the operands of a part are coerced.
-pub(super) fn widen(mut part: Expr, schema: &DFSchema) -> EngineResult<Widened> {
+pub(super) fn widen(part: Expr, schema: &DFSchema) -> EngineResult<Widened> {
+    let mut part = part.map_children(|operand| Ok(Transformed::yes(narrowed_last(operand))))?.data;
     compare_exactly(&mut part, schema)?;
     let of_average = places_of_average(&part, schema);
     let narrow = match &mut part {
@@ -344,6 +345,14 @@ fn open(operand: &mut Expr, stage: Stage, schema: &DFSchema) -> EngineResult<()>
         replace(operand, |narrowed| widen.call(narrowed));
     }
     Ok(())
+}
+
+/// Moves a narrowing out of an alias. The planner puts one around a function that is called by its second name, such as `ifnull`.
+fn narrowed_last(operand: Expr) -> Expr {
+    let Expr::Alias(mut alias) = operand else { return operand };
+    let Some(narrow) = Narrow::of(&alias.expr).cloned() else { return Expr::Alias(alias) };
+    unwrap(&mut alias.expr);
+    narrow.call(Expr::Alias(alias))
 }
 
 /// A value before it was narrowed.
