@@ -319,8 +319,8 @@ fn store_and_backup_of_level_6_answer_as_they_did_and_keep_their_rules_and_gate(
 }
 
 #[test]
-fn stores_and_backups_of_both_revisions_answer_as_they_did() {
-    for name in ["revision-1", "level-7"] {
+fn stores_and_backups_of_all_revisions_answer_as_they_did() {
+    for name in ["revision-1", "level-7", "level-8"] {
         let fixture = Fixture::named(name);
         fixture.json("--data-dir restored", "restore backup --no-later-erasures");
         for target in [EMBEDDED, "--data-dir restored"] {
@@ -329,5 +329,15 @@ fn stores_and_backups_of_both_revisions_answer_as_they_did() {
                 assert_eq!(fixture.json(target, line)["verified"], true, "{name}: {line}");
             }
         }
+    }
+}
+
+#[test]
+fn store_and_backup_of_level_8_keep_the_hashes_of_what_erasures_left() {
+    let fixture = Fixture::named("level-8");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for (target, output) in [(EMBEDDED, "first"), ("--data-dir restored", "second")] {
+        let certificate = fixture.json(target, &format!("dataset certify plain --output {output}"));
+        assert_eq!(certificate["certified"], true);
     }
 }
