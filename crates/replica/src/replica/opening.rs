@@ -178,7 +178,8 @@ impl Replica {
         let blobs = Blobs::new(all, copies, pending, reserve.clone(), open_segments, changed.clone());
         let checkpoints = blobs.lease();
         let files = StoredFiles::new(log.clone(), &kv, &dir, membership.clone(), reserve.clone());
-        let rewriting = Rewriting::new(kv.clone(), dir.tmp_dir(), reserve.clone())?;
+        let erased_at = state.meta.read().erased_at();
+        let rewriting = Rewriting::new(kv.clone(), erased_at, dir.tmp_dir(), reserve.clone())?;
         let rewritten = rewriting.done();
         let state_writer = StateWriter::start(
             kv,

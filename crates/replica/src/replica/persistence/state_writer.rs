@@ -12,7 +12,7 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
     thread::JoinHandle,
 };
@@ -175,7 +175,12 @@ impl Inner {
         jobs: &Receiver<Job>,
     ) {
         let mut unstored = KvBatch::new();
-        for job in jobs {
+        loop {
+            let job = match rewriting.receive(jobs) {
+                Ok(job) => job,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
             let (Changes { batch, rows, erased_at, ledger_size, position }, then) = match job {
                 Job::Store(changes) => (changes, FollowUp::Nothing),
                 Job::Checkpoint(changes, done) => (changes, FollowUp::Checkpoint(done)),
