@@ -104,19 +104,22 @@ impl Differ {
     #[doc(hidden)]
     pub fn advance_with(&mut self, graph: &Graph, most: usize, advance: &mut Advance<'_>) -> Result<bool> {
         for (place, (walking, side)) in self.walkers.iter_mut().zip([A, B]).enumerate() {
-            let Some(walker) = walking else { continue };
-            advance(place, walker, most);
-            let page = walker.page();
-            for slot in page.nodes.iter().filter_map(|found| graph.slot(&found.node.id)) {
-                *self.sides.entry(slot).or_default() |= side;
+            while let Some(walker) = walking {
+                let is_at_end_of_page = advance(place, walker, most);
+                let page = walker.page();
+                for slot in page.nodes.iter().filter_map(|found| graph.slot(&found.node.id)) {
+                    *self.sides.entry(slot).or_default() |= side;
+                }
+                let ends = page.edges.iter().map(|edge| edge.later_and_earlier());
+                self.edges
+                    .extend(ends.filter_map(|(later, earlier)| graph.slot(&later).zip(graph.slot(&earlier))));
+                if page.is_complete() {
+                    *walking = None;
+                }
+                if !is_at_end_of_page {
+                    return Ok(false);
+                }
             }
-            let ends = page.edges.iter().map(|edge| edge.later_and_earlier());
-            self.edges
-                .extend(ends.filter_map(|(later, earlier)| graph.slot(&later).zip(graph.slot(&earlier))));
-            if page.is_complete() {
-                *walking = None;
-            }
-            return Ok(false);
         }
         for _ in 0..most {
             if let Some((later, earlier)) = self.edges.pop() {
