@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use crate::program::{run_command, run_in};
 
-const COMMANDS: [&str; 77] = [
+const COMMANDS: [&str; 78] = [
     "demo",
     "tutorial",
     "init",
