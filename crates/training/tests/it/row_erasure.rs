@@ -93,7 +93,7 @@ async fn an_interrupted_erasure_is_no_damage_and_leaves_a_hash_of_the_other_rows
         let node = open(directory.path()).await;
         node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
         ingest(&node, "weather", WEATHER).await.expect("loads");
-        let dataset = create(&node, SPINE, None, None).await.expect("joins").record;
+        let dataset = create(&node, SPINE, None, None).await.expect("joins").versioned.record;
         // The task of the erasure ends at once, as if the process had.
         let stop: OnProgress = Arc::new(move |step: Progress| assert_ne!(step.phase, phase, "interrupted"));
         erase_rows(&node, &tester(), lga(), "order".into(), stop).await.expect_err("is interrupted");
