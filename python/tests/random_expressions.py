@@ -59,12 +59,6 @@ TYPES = {
         pa.decimal128(12, 2),
         [Decimal(text) for text in ("19.25", "-0.75", "2", "32.02", "25000")],
     ),
-    "unsigned": ("uint64", pa.uint64(), [0, 1, 3, 2**63 - 1, 2**63 + 5, 2**64 - 1]),
-    "huge": (
-        "decimal(38, 0)",
-        pa.decimal128(38, 0),
-        [Decimal(number) for number in (0, 1, -21, 25_000, 10**21, -(7 * 10**24) - 1, 10**30 + 3)],
-    ),
     "text": ("string", pa.string(), ["", "a", "A", "banana", " b ", "été", "12", "a%"]),
     "bool": ("bool", pa.bool_(), [True, False]),
     "date": ("date", pa.date32(), [date(2020, 2, 29), date(2023, 12, 31), date(2024, 1, 1), date(2024, 1, 31)]),
@@ -126,14 +120,7 @@ FORMS = {
         "extract(epoch FROM <span>)",
         "extract(epoch FROM <time>)",
     ],
-    "decimal": ["<decimal> <plus> <decimal>", "-<decimal>", "ifnull(<decimal>, 0)", "greatest(<decimal>, 2)"],
-    "unsigned": ["ifnull(<unsigned>, 0)", "coalesce(<unsigned>, 3)", "CASE WHEN <bool> THEN <unsigned> ELSE 0 END"],
-    # DuckDB divides decimals as doubles, so it gets integers.
-    "huge": [
-        Dialect("CAST(trunc(<huge> / 7) AS DECIMAL(38, 0))", "CAST(CAST(<huge> AS HUGEINT) // 7 AS DECIMAL(38, 0))"),
-        Dialect("CAST(<huge> / 3 * 3 AS DECIMAL(38, 0))", "<huge>"),
-        Dialect("huge_1 * 7 / 7", "huge_1"),
-    ],
+    "decimal": ["<decimal> <plus> <decimal>", "-<decimal>"],
     "text": [
         "<text> || <text>",
         "concat(<text>, <text>)",
@@ -157,9 +144,6 @@ FORMS = {
         "<single> <is> <double>",
         "<decimal> <is> 32.02",
         "<decimal> <is> <double>",
-        Dialect("<huge> / 7 <is> <small>", "<huge> <is> 7 * <small>"),
-        Dialect("<huge> <is> <decimal> / 3", "3 * <huge> <is> <decimal>"),
-        Dialect("<unsigned> - <unsigned> <is> <small>", "CAST(<unsigned> AS HUGEINT) - <unsigned> <is> <small>"),
         "<narrow> <is> <wide>",
         "<span> <is> <length>",
         "<time> - <time> <than> <length>",
@@ -196,7 +180,6 @@ FORMS = {
         "CAST(<wide> AS INT)",
     ],
     "fallible": ["<overflowing>", "CASE WHEN <bool> THEN <overflowing> ELSE <small> END"],
-    "difference": [Dialect("<unsigned> - <unsigned>", "CAST(CAST(<unsigned> AS HUGEINT) - <unsigned> AS BIGINT)")],
     "fallible_bool": ["<overflowing> <than> <small>"],
 }
 OF_ANY_TYPE = [
@@ -225,7 +208,7 @@ def random_expressions(chosen: random.Random, rows: pa.Table) -> list[Expression
     with duckdb.connect() as reference:
         reference.execute("SET TimeZone = 'UTC'; PRAGMA disable_optimizer")
         reference.from_arrow(rows).create("t")
-        for kind in [*TYPES, "small", "double", "fallible", "fallible", "difference", "fallible_bool", *5 * ["bool"]]:
+        for kind in [*TYPES, "small", "double", "fallible", "fallible", "fallible_bool", *5 * ["bool"]]:
             written = write(chosen, kind, chosen.randint(1, 3))
             # A list tells a failure from a null.
             lists = reference.sql(f"SELECT TRY([{written.duckdb}]) FROM t ORDER BY id").fetchall()

@@ -21,7 +21,6 @@ COLUMNS = {
     "odd": ("float64", [math.nan, -math.nan, math.inf, -math.inf, 0.0, -0.0, 1.0, -2.0, 9.0, 9.0, None]),
     "price": ("decimal(12, 2)", [Decimal("0.01"), Decimal("0.02"), Decimal("19.25"), None, None]),
     "d": ("date", [date(2024, 1, day) for day in (1, 2, 3, 5, 31)]),
-    "wei": ("decimal(38, 0)", [Decimal(10**21), Decimal(7 * 10**24 + 1), Decimal(10**29), None]),
     "sent": ("uint64", [0, 1, 5, 2**40, None]),
 }
 TABLES = """WITH a(k, of_a) AS (VALUES (1, 10), (2, 20), (4, 40), (NULL, 0)),
@@ -45,7 +44,6 @@ def check(shared):
     chosen = random.Random(1)
     values = {name: chosen.choices(among, k=60) for name, (_, among) in COLUMNS.items()}
     values["sent"] = pa.array(values["sent"], pa.uint64())
-    values["wei"] = pa.array(values["wei"], pa.decimal128(38, 0))
     table = pa.table({"i": range(60), "event_timestamp": [START] * 60} | values)
     shared.apply(lineate.View("t", ITEM, {name: kind for name, (kind, _) in COLUMNS.items()}), quiet=True)
     shared.push("t", table)
@@ -110,8 +108,6 @@ def test_set_operations_count_rows(check, operation):
             f"{name}(x, i * i)"
             for name in ("covar_pop", "covar_samp", "regr_avgx", "regr_avgy", "regr_sxx", "regr_syy")
         ),
-        "avg(wei)",
-        "avg(wei / 3)",
         "sum(coalesce(sent, 0))",
         "max(ifnull(price, x))",
         "max(CAST(odd AS REAL))",
@@ -142,9 +138,7 @@ def test_regressions_over_large_numbers(check, name):
     [
         "SELECT i FROM t ORDER BY odd, i LIMIT 22",
         "SELECT n, (i + g) % n FROM t WHERE n <> 0",
-        "SELECT i, wei / 3, wei / price, wei + price / 3, wei > price / 3 FROM t",
-        "SELECT i, greatest(wei, price / 3) FROM t WHERE wei > 0",
-        "SELECT g, sum(wei) / count(*), avg(wei) - avg(price) FROM t GROUP BY g HAVING avg(wei) > 0.5",
+        "SELECT g, coalesce(max(price), avg(x)) / 3 FROM t GROUP BY g",
         "SELECT t.i, t.sent - u.sent FROM t JOIN t AS u ON u.i = t.i + 1 AND t.sent >= u.sent",
         "SELECT odd, count(*) FROM t GROUP BY odd",
         "SELECT odd, -x, count(*) FROM t GROUP BY ROLLUP (odd, -x)",

@@ -1,4 +1,4 @@
-"""Revision 3 corrects large quotients, some types and two subqueries. Definitions of revision 2 keep their values."""
+"""Revision 3 corrects floats beside decimals, and two subqueries. Definitions of revision 2 keep their values."""
 
 import json
 import subprocess
@@ -8,15 +8,11 @@ from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 
-import adbc_driver_flightsql.dbapi as flight_sql
-import duckdb
 import lineate
-import polars
 import pyarrow as pa
 import pytest
 from program import DEADLINE_S, ROOT, Lineate, Server, serving
 
-WEI = 10**30
 WALLETS = """
 project: shop
 views:
@@ -25,10 +21,8 @@ views:
     event_time: at
     identity: []
     features:
-      - {name: wei, type: "decimal(38,0)"}
       - {name: price, type: "decimal(12,2)"}
-      - {name: sent, type: uint64}
-      - {name: got, type: uint64}
+      - {name: guess, type: float64}
 """
 # The stored `recent`, `worth`, `churn` and `plain` have revision 2, and so have their new versions.
 SECOND = (
@@ -37,22 +31,21 @@ SECOND = (
   - name: recent
     entity: customer
     events: wallet
-    aggregates: [{name: net, last_k: sent - got, k: 1, over: [36500d]}]
-  - {name: worth, entity: customer, sql: "SELECT id, sent - got AS net FROM wallet"}
+    aggregates: [{name: net, last_k: "coalesce(price, guess)", k: 1, over: [36500d]}]
+  - {name: worth, entity: customer, sql: "SELECT id, ifnull(price, guess) AS net FROM wallet"}
 services:
   - name: churn
     features: ["wallet.*", "recent.*", "worth.*"]
     on_demand:
-      - {name: third, expression: wallet__wei / 3}
-      - {name: net, expression: wallet__sent - wallet__got}
-      - {name: paid, expression: "ifnull(wallet__price, 0)"}
+      - {name: net, expression: "least(wallet__price, wallet__guess)"}
   - name: plain
     features: ["wallet.*"]
     on_demand:
       - {name: third, expression: wallet__price / 3}
-      - {name: owes, expression: "coalesce(wallet__price, 0) > 5 AND wallet__sent - wallet__got < 0"}
+      - {name: owes, expression: "coalesce(wallet__price, 0) > wallet__guess"}
 """
 )
+ZERO = "0.000000000000000"
 AFFECTED = {"view:recent", "view:worth", "service:churn"}
 
 
@@ -76,7 +69,7 @@ def is_shown_outdated(server: Server, node: str) -> list[bool]:
 
 def looked_up(store: Lineate, service: str) -> list:
     features = store.json("get", service, "--entity", "id=1")["entities"][0]["features"]
-    return [features[name]["value"] for name in ("third", "net", "recent__net_36500d", "worth__net")]
+    return [features[name]["value"] for name in ("net", "recent__net_36500d", "worth__net")]
 
 
 def test_the_level_7_store_needs_no_upgrade(server: Server) -> None:
@@ -87,10 +80,10 @@ def test_the_level_7_store_needs_no_upgrade(server: Server) -> None:
 def test_the_second_revision_keeps_its_values_until_it_is_upgraded(server: Server) -> None:
     store = server.client
     assert named(store.json("apply", "-", "--yes", stdin=SECOND), "--upgrade") == AFFECTED
-    store.write("wallet.csv", f"id,at,wei,price,sent,got\n1,2024-01-01T00:00:00Z,{WEI},19.25,3,5\n")
+    store.write("wallet.csv", "id,at,price,guess\n1,2024-01-01T00:00:00Z,,1e-20\n")
     store.json("ingest", "wallet", "wallet.csv")
     store.json("refresh", "worth", "--at", "2024-01-01T01:00:00Z")
-    assert looked_up(store, "churn") == [None, "-2", ["-2"], "-2"]
+    assert looked_up(store, "churn") == [ZERO, [ZERO], ZERO]
     assert [store.json("show", node)["revision"] for node in ("view:wallet", "service:churn")] == [3, 2]
     for node in [*AFFECTED, "view:sales", "service:plain"]:
         assert is_shown_outdated(server, node) == [node in AFFECTED] * 2, node
@@ -98,12 +91,12 @@ def test_the_second_revision_keeps_its_values_until_it_is_upgraded(server: Serve
     assert not store.json("apply", "-", stdin=SECOND)["applied"]
 
     refused = store.run("apply", "-", "--upgrade", "--format", "json", stdin=SECOND).error()["message"]
-    assert "third is computed by another revision" in refused
+    assert "net is computed by another revision" in refused
     plan = store.json("apply", "-", "--upgrade", "--yes", stdin=SECOND)
     assert named(plan, "revision: 2 -> 3") == AFFECTED and not named(plan, "--upgrade")
     store.json("refresh", "worth", "--at", "2024-01-01T01:00:00Z")
-    assert looked_up(store, "churn") == [f"{WEI // 3}.333333", -2, [-2], -2]
-    assert looked_up(store, "churn@v2") == [None, "-2", ["-2"], "-2"]
+    assert looked_up(store, "churn") == [1e-20, [1e-20], 1e-20]
+    assert looked_up(store, "churn@v2") == [ZERO, [ZERO], ZERO]
     assert store.json("dataset", "verify", "second")["verified"]
 
     store.json("dataset", "create", "third", "--spine", "labels.csv", "--service", "churn", "--mode", "event")
@@ -151,53 +144,23 @@ def test_a_stored_subquery_that_is_wrong_warns_until_it_is_upgraded(server: Serv
     assert is_shown_outdated(server, "view:worth") == [False, False]
 
 
-ROW = f"""(SELECT CAST('{WEI}' AS DECIMAL(38, 0)) AS wei, CAST(1 AS DECIMAL(38, 0)) AS one, 4 AS n, 0.1 AS x,
-    CAST('19.25' AS DECIMAL(12, 2)) AS price, nullif(CAST(3 AS BIGINT UNSIGNED), CAST(0 AS BIGINT UNSIGNED)) AS u,
+ROW = """(SELECT CAST(1 AS DECIMAL(38, 0)) AS one, 4 AS n, 0.1 AS x, CAST('19.25' AS DECIMAL(12, 2)) AS price,
+    nullif(CAST(3 AS BIGINT UNSIGNED), CAST(0 AS BIGINT UNSIGNED)) AS u,
     nullif(CAST(5 AS BIGINT UNSIGNED), CAST(0 AS BIGINT UNSIGNED)) AS v) AS t"""
-THIRD = Decimal(f"{WEI // 3}.333333")
 
 
 @pytest.mark.parametrize(
     ("expression", "kind", "value"),
     [
-        ("wei / 3", pa.decimal128(38, 6), THIRD),
-        ("avg(wei)", pa.decimal128(38, 6), WEI),
-        ("avg(wei) OVER ()", pa.decimal128(38, 6), WEI),
-        ("avg(DISTINCT wei) / 3", pa.decimal128(38, 6), THIRD),
-        ("sum(wei) / count(*)", pa.decimal128(38, 6), WEI),
-        ("avg(wei) + avg(price)", pa.decimal128(38, 6), Decimal(f"{WEI + 19}.25")),
-        ("coalesce(wei / nullif(n - 1, 0), 0.0)", pa.decimal128(38, 6), THIRD),
-        ("round(wei / 3, 2)", pa.decimal128(38, 2), Decimal(f"{WEI // 3}.33")),
-        ("wei / 1000000000000000000", pa.decimal128(38, 17), 10**12),
-        ("one / 3 * 3000000000", pa.decimal128(38, 6), 10**9),
-        ("CAST(one / 3000000 AS DECIMAL(38, 17))", pa.decimal128(38, 17), Decimal("0.00000033333333333")),
-        ("price / 3", pa.decimal128(38, 17), Decimal("6.41666666666666667")),
-        ("sum(price * n) / sum(n - 1)", pa.decimal128(38, 17), Decimal("25.66666666666666667")),
-        ("avg(price * n)", pa.decimal128(38, 17), 77),
-        ("sum(price * n) - avg(price)", pa.decimal128(38, 17), Decimal("57.75")),
-        ("u - v", pa.int64(), -2),
-        ("(u - v) * 2 + 1", pa.int64(), -3),
-        ("(u - v) / 4", pa.decimal128(25, 4), Decimal("-0.5")),
-        ("ifnull(u - v, 0) / 3", pa.decimal128(38, 17), Decimal("-0.66666666666666667")),
-        ("ifnull(u, 0) / v", pa.decimal128(38, 17), Decimal("0.6")),
-        ("ifnull(one / 3, 0) * 3000000000", pa.decimal128(38, 6), 10**9),
-        ("ifnull(price * n, 0) / 3", pa.decimal128(38, 17), Decimal("25.66666666666666667")),
-        ("sum(u - v)", pa.int64(), -2),
-        ("abs(u - v)", pa.int64(), 2),
-        ("greatest(u - v, 0)", pa.int64(), 0),
-        ("CASE WHEN v > u THEN v - u ELSE 0 END", pa.int64(), 2),
-        ("coalesce(u, 0) - ifnull(v, 0)", pa.int64(), -2),
-        ("coalesce(u - v, 0.5)", pa.float64(), -2),
-        *((f"{name}(u, 0)", pa.uint64(), 3) for name in ("ifnull", "nvl", "coalesce", "greatest", "nullif")),
-        ("CASE WHEN n > 0 THEN u ELSE 0 END", pa.uint64(), 3),
-        *(
-            (f"{name}(price, {zero})", pa.decimal128(12, 2), Decimal("19.25"))
-            for name in ("ifnull", "nvl", "coalesce", "greatest", "nullif")
-            for zero in ("0", "0.0")
-        ),
-        ("CASE WHEN n < 0 THEN 0 ELSE price END", pa.decimal128(12, 2), Decimal("19.25")),
         ("ifnull(nullif(price, price), x / 3)", pa.float64(), 0.1 / 3),
         ("least(price, x * 1e-20)", pa.float64(), 0.1 * 1e-20),
+        ("coalesce(price, x) / 3", pa.float64(), 19.25 / 3),
+        ("CASE WHEN n < 0 THEN price ELSE x END * 3 + 1", pa.float64(), 0.1 * 3 + 1),
+        ("avg(greatest(price, x)) / 7", pa.float64(), 19.25 / 7),
+        # Fewer places for large types, or integers for unsigned results, would make these 0.
+        ("one / 3000000", pa.decimal128(38, 17), Decimal("0.00000033333333333")),
+        ("sum(coalesce(u, 0)) / sum(coalesce(v, 0))", pa.decimal128(38, 17), Decimal("0.6")),
+        ("sum(u - v) / 3", pa.decimal128(38, 17), Decimal("-0.66666666666666667")),
     ],
 )
 def test_types_of_results(shared: lineate.Store, expression: str, kind: pa.DataType, value: object) -> None:
@@ -205,33 +168,10 @@ def test_types_of_results(shared: lineate.Store, expression: str, kind: pa.DataT
     assert (found.schema.types, found[0].to_pylist()) == ([kind], [value])
 
 
-def test_columns_keep_their_names(shared: lineate.Store) -> None:
-    found = shared.sql(f"SELECT u - v, wei / 3 + 1, coalesce(u - v, 0) FROM {ROW}").to_arrow()
-    assert found.column_names == ["t.u - t.v", "t.wei / Int64(3) + Int64(1)", "coalesce(t.u - t.v,Int64(0))"]
-
-
-@pytest.mark.parametrize("key", ["u - v", "wei / 3", "coalesce(u, 0)"])
-def test_a_narrowed_value_can_be_the_key_of_groups(shared: lineate.Store, key: str) -> None:
-    found = shared.sql(f"SELECT {key} AS k, ({key}) * 2 AS twice FROM {ROW} GROUP BY {key} HAVING {key} <> 0")
-    (row,) = found.to_arrow().to_pylist()
-    assert float(row["twice"]) == 2 * float(row["k"]) != 0
-
-
 def test_labels_have_the_types_of_their_query(server: Server) -> None:
-    values = "CASE WHEN n = 0 THEN 1 ELSE 0.5 END AS half, coalesce(u, 0) AS views, wei / 3 AS third"
+    values = "CASE WHEN n = 0 THEN 1 ELSE 0.5 END AS half, least(price, x * 1e-20) AS tiny"
     labels = f"SELECT 1 AS id, now() AS event_timestamp, {values} FROM {ROW}"
-    found = server.client.json("sql", f"SELECT half, views, third FROM training_set(({labels}), 'plain')")
-    assert found == {"half": 0.5, "views": 3, "third": str(THIRD)}
+    found = server.client.json("sql", f"SELECT half, tiny FROM training_set(({labels}), 'plain')")
+    assert found == {"half": 0.5, "tiny": 0.1 * 1e-20}
     labels = "SELECT 1 AS id, now() AS event_timestamp, 1 AS label UNION ALL SELECT 2, now(), 0.5"
     assert server.client.json("sql", f"SELECT sum(label) AS n FROM training_set(({labels}), 'plain')") == {"n": 1.5}
-
-
-def test_clients_read_large_quotients(server: Server) -> None:
-    query = f"SELECT avg(wei) / 3 AS third FROM {ROW}"
-    with flight_sql.connect(f"grpc://{server.address}", autocommit=True) as connection, connection.cursor() as cursor:
-        cursor.execute(query)
-        table = cursor.fetch_arrow_table()
-    assert polars.from_arrow(table)["third"].to_list() == table.to_pandas()["third"].tolist() == [THIRD]
-    assert duckdb.from_arrow(table).fetchall() == [(THIRD,)]
-    printed = server.client.json("sql", query.replace(" FROM", ", sum(u - v) AS net FROM"))
-    assert printed == {"third": str(THIRD), "net": -2}

@@ -163,9 +163,7 @@ fn of_unsupported(what: &str) -> String {
 fn of_value(cause: &ArrowError) -> String {
     let message = cause.to_string();
     if message.contains("Cannot cast to Decimal128(38, 17)") {
-        return format!(
-            "{message}; beside a quotient or an average, cast that to fewer places, such as DECIMAL(38, 6)"
-        );
+        return format!("{message}; beside a quotient or an average, cast such a value to DECIMAL(60, 10)");
     }
     message
 }

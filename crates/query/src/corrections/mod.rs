@@ -7,7 +7,7 @@
 //! - a plan and a single expression go through the same steps in the same order;
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
-//!   lacks three steps of the third: the types of results, [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
+//!   lacks three steps of the third: a float beside a decimal, [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -51,7 +51,7 @@ pub(crate) fn for_statements(
         return first_revision::for_statements(engine);
     }
     let engine = engine
-        .with_aggregate_functions(relational::aggregate_functions(revision))
+        .with_aggregate_functions(relational::aggregate_functions())
         .with_physical_optimizer_rules(relational::physical_rules());
     let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),

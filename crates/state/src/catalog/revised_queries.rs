@@ -7,12 +7,10 @@ use lineate_types::{DataType, Derived};
 
 use super::Catalog;
 
-/// The digits before the point of a quotient in the second revision.
-const QUOTIENT_DIGITS: u8 = 21;
 /// An integer constant with so many digits can be a `uint64`.
 const UNSIGNED_DIGITS: usize = 19;
 const DECIMAL_TYPES: [&str; 5] = ["decimal", "numeric", "dec", "bignumeric", "bigdecimal"];
-/// What makes a `uint64` of other values.
+/// What makes a `uint64` of other values. With a signed integer, that gives a decimal.
 const UNSIGNED: [&str; 18] = [
     "unsigned",
     "row_number",
@@ -34,8 +32,6 @@ const UNSIGNED: [&str; 18] = [
     "list_indexof",
 ];
 const CHOICES: [&str; 8] = ["case", "coalesce", "ifnull", "nvl", "nvl2", "nullif", "greatest", "least"];
-const AVERAGES: [&str; 2] = ["avg", "mean"];
-const COMPARISONS: [&str; 6] = ["<", ">", "=", "between", "in", "distinct"];
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
 /// Whether the third revision could give other values or types than the second.
@@ -68,31 +64,21 @@ fn has_any(words: &[&str], wanted: &[&str]) -> bool {
     words.iter().any(|word| wanted.contains(word))
 }
 
-/// Whether a query computes with decimals or unsigned integers in a way whose type has changed.
+/// Whether a query could choose between a decimal and a float.
 fn has_revised_numbers(words: &[&str], columns: &[DataType]) -> bool {
-    let has = |wanted: &[&str]| has_any(words, wanted);
-    let most_digits = columns.iter().filter_map(whole_digits).max();
-    let is_long = has(&DECIMAL_TYPES) || most_digits.is_some_and(|digits| digits > QUOTIENT_DIGITS);
-    let has_decimal = is_long || most_digits.is_some();
-    let has_unsigned = has(&UNSIGNED)
-        || columns.iter().any(|column| column.contains(&DataType::UInt64))
+    let could_have_decimal = has_any(words, &DECIMAL_TYPES)
+        || has_any(words, &UNSIGNED)
+        || columns.iter().any(has_decimal_or_unsigned)
         || words.iter().any(|word| word.len() >= UNSIGNED_DIGITS && word.parse::<u64>().is_ok());
-    // A sum or a product has a long type.
-    let has_product =
-        words.windows(2).any(|pair| pair[1] == "*" && !["(", "select", ".", ","].contains(&pair[0]));
-    let can_be_long = is_long || (has_decimal && (has_product || has(&["sum"])));
-    (has_unsigned && (has(&CHOICES) || has(&["-", "/"])))
-        || (has_decimal && (has(&CHOICES) || has(&["/"])))
-        || (can_be_long && (has(&AVERAGES) || has(&COMPARISONS)))
+    could_have_decimal && has_any(words, &CHOICES)
 }
 
-/// The most digits before the point of the decimals in a type.
-fn whole_digits(data_type: &DataType) -> Option<u8> {
+fn has_decimal_or_unsigned(data_type: &DataType) -> bool {
     match data_type {
-        DataType::Decimal { precision, scale } => Some(precision.saturating_sub(*scale)),
-        DataType::List(inner) | DataType::Map(inner) => whole_digits(inner),
-        DataType::Struct(fields) => fields.iter().filter_map(|field| whole_digits(&field.data_type)).max(),
-        _ => None,
+        DataType::Decimal { .. } | DataType::UInt64 => true,
+        DataType::List(inner) | DataType::Map(inner) => has_decimal_or_unsigned(inner),
+        DataType::Struct(fields) => fields.iter().any(|field| has_decimal_or_unsigned(&field.data_type)),
+        _ => false,
     }
 }
 
@@ -128,13 +114,11 @@ mod tests {
     fn only_queries_with_a_revised_form_could_differ() {
         for (sql, column, is_revised) in [
             ("select id, a - b, coalesce(a, 0) / 2 from t", "int64", false),
-            ("select id, a - b from t", "uint64", true),
-            ("select id, max(a) from t group by id", "uint64", false),
-            ("select id, sum(a), count(*) from t group by id", "decimal(12,2)", false),
-            ("select id, avg(a), count(*) from t where a > 0 group by id", "decimal(12,2)", false),
-            ("select id, avg(a) from t group by id", "decimal(38,0)", true),
-            ("select id, ifnull(a, 0) from t", "decimal(12,2)", true),
-            ("select id, cast(a as decimal(38, 0)) / 3 from t", "int64", true),
+            ("select id, coalesce(a + 1, x) from t", "uint64", true),
+            ("select id, a - b from t", "uint64", false),
+            ("select id, avg(a) / 3 from t where a > 0 group by id", "decimal(38,0)", false),
+            ("select id, ifnull(a, x) from t", "decimal(12,2)", true),
+            ("select id, least(cast(a as decimal(9, 2)), x) from t", "float64", true),
             ("select * from (select a.id, n from t a join t b on a.id = b.n) s", "int64", false),
             (
                 "select id from t where exists (select 1 from u where u.id = t.id) and a + 1 > 2",

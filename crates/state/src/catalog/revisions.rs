@@ -108,7 +108,7 @@ impl Reviewer<'_> {
                     view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
                 );
             }
-            (Some(_), _) if !view.revision.is_first() => has_other_type(&corrected),
+            (Some(_), _) if !view.revision.is_first() => rounds_floats(&corrected),
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
                 expressions.retain(|text, columns| self.engine.is_corrected(view.revision, text, columns));
@@ -124,8 +124,7 @@ impl Reviewer<'_> {
                 })
             }
             (_, Some(_)) if !view.revision.is_first() => {
-                "in which its query could fail for large decimals, return other types or get a subquery wrong"
-                    .to_owned()
+                "in which its query could round a float beside a decimal, or get a subquery wrong".to_owned()
             }
             (_, Some(_)) => "in which some queries have wrong results".to_owned(),
             _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
@@ -138,7 +137,7 @@ impl Reviewer<'_> {
         match self.corrected_in_service(service) {
             corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
             corrected if !service.revision.is_first() => {
-                Some(outdated(service.revision, &has_other_type(&corrected)))
+                Some(outdated(service.revision, &rounds_floats(&corrected)))
             }
             corrected => {
                 let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
@@ -321,8 +320,8 @@ fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&
 }
 
 /// Names the features that the third revision changes.
-fn has_other_type(features: &BTreeSet<&Name>) -> String {
-    format!("in which {} can fail for large values, lose digits or have an unexpected type", listed(features))
+fn rounds_floats(features: &BTreeSet<&Name>) -> String {
+    format!("in which {} can round a float beside a decimal, or fail for it", listed(features))
 }
 
 fn outdated(revision: Revision, why: &str) -> String {

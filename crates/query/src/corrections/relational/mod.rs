@@ -19,7 +19,7 @@ mod using;
 
 use std::sync::Arc;
 
-pub(super) use aggregates::{aggregate_functions, average_with_places};
+pub(super) use aggregates::aggregate_functions;
 pub(super) use computed_keys::has_merged_keys;
 pub(super) use correlated::correlated_columns;
 use datafusion::{

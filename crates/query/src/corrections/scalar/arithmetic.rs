@@ -26,7 +26,7 @@ use super::{
 };
 
 /// Holds every `uint64`. The engine also uses it if a `uint64` meets a signed integer.
-pub(super) const WHOLE_DECIMAL: DataType = DataType::Decimal128(20, 0);
+const WHOLE_DECIMAL: DataType = DataType::Decimal128(20, 0);
 const DAY_NS: i64 = 86_400_000_000_000;
 
 /// Widens the operands of an arithmetic operator.
@@ -202,8 +202,8 @@ fn before_text(value: &Expr) -> &Expr {
 /// cast could cut the fractions of another one.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct Widen {
-    pub(super) from: DataType,
-    pub(super) to: DataType,
+    from: DataType,
+    to: DataType,
 }
 
 impl Kernel for Widen {

@@ -31,16 +31,13 @@ use super::{compared, kernel::Kernel, replace};
 
 /// The digits of a quotient after the point. Those before it hold every `uint64`. It is not 18, because many stored columns have that
 /// scale, and their products must stay exact.
-pub(in crate::corrections) const QUOTIENT_SCALE: i8 = 17;
-/// Holds a quotient that can be large, until its places are chosen.
-pub(super) const WIDE_QUOTIENT: DataType =
-    DataType::Decimal256(DECIMAL128_MAX_PRECISION + QUOTIENT_SCALE.unsigned_abs(), QUOTIENT_SCALE);
+const QUOTIENT_SCALE: i8 = 17;
 /// The digits that the engine adds to those of a dividend.
-pub(super) const ADDED_SCALE: i8 = 4;
+const ADDED_SCALE: i8 = 4;
 /// What a quotient adds to the scale of a product or another quotient: as much as the engine's quotient of cents does.
 const COUNTED_SCALE: i8 = 2 + ADDED_SCALE;
 /// The least scale of a double that the engine compares with a decimal.
-pub(super) const COMPARED_SCALE: i8 = 15;
+const COMPARED_SCALE: i8 = 15;
 /// Smaller doubles are 0 in every decimal of 128 bits.
 const NEGLIGIBLE: f64 = 1e-40;
 
@@ -80,21 +77,7 @@ pub(super) fn is_rounded(left: &Expr, operator: Operator, right: &Expr, schema: 
 
 /// A quotient of decimals, or a product with one.
 pub(super) fn rounded(left: Expr, operator: Operator, right: Expr, schema: &DFSchema) -> EngineResult<Expr> {
-    call(left, operator, right, false, schema)
-}
-
-/// Like [`rounded`], as a [`WIDE_QUOTIENT`].
-pub(super) fn rounded_widely(
-    left: Expr,
-    operator: Operator,
-    right: Expr,
-    schema: &DFSchema,
-) -> EngineResult<Expr> {
-    call(left, operator, right, true, schema)
-}
-
-fn call(left: Expr, operator: Operator, right: Expr, is_wide: bool, schema: &DFSchema) -> EngineResult<Expr> {
-    let function = Rounded { operator, is_wide, signature: Signature::user_defined(Volatility::Immutable) };
+    let function = Rounded { operator, signature: Signature::user_defined(Volatility::Immutable) };
     // Only beside an operator does a parameter get the type of the other operand.
     Ok(match binary_expr(left, operator, right).infer_placeholder_types(schema)?.0 {
         Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
@@ -159,11 +142,11 @@ fn divides_exactly(divisor: &Expr) -> bool {
     }
 }
 
-pub(super) fn is_quotient(number: &DataType) -> bool {
+fn is_quotient(number: &DataType) -> bool {
     *number == widest(number, QUOTIENT_SCALE)
 }
 
-pub(super) fn scale_of(number: &DataType) -> i8 {
+fn scale_of(number: &DataType) -> i8 {
     if let DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) = number { *scale } else { 0 }
 }
 
@@ -197,7 +180,6 @@ fn overflow(result: &DataType) -> ArrowError {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Rounded {
     operator: Operator,
-    is_wide: bool,
     signature: Signature,
 }
 
@@ -270,7 +252,6 @@ impl ScalarUDFImpl for Rounded {
         let [left, right] = take_function_args(self.name(), arguments)?;
         Ok(match self.operator {
             _ if !left.is_decimal() => left.clone(),
-            _ if self.is_wide => WIDE_QUOTIENT,
             Divide => quotient_type(left),
             _ => widest(left, counted_scale(left).saturating_add(counted_scale(right))),
         })
@@ -296,7 +277,7 @@ impl ScalarUDFImpl for Rounded {
 
 /// A double as the shortest text without an exponent. A whole number keeps all its digits.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct Digits;
+struct Digits;
 
 impl Kernel for Digits {
     const NAME: &'static str = "digits";

@@ -5,15 +5,14 @@
 
 mod arithmetic;
 mod bits;
+mod choices;
 pub(super) mod decimals;
 mod float_literals;
 mod kernel;
-pub(super) mod magnitudes;
 mod names;
 mod ordering;
 mod overloads;
 mod patterns;
-mod result_types;
 mod simplifier;
 #[cfg(test)]
 mod tests;
@@ -42,7 +41,6 @@ pub(crate) use names::with_written_names;
 pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
-use result_types::Stage;
 pub(super) use simplifier::{LateLists, late_lists};
 pub(super) use times::UTC;
 
@@ -83,20 +81,11 @@ impl ExprPlanner for ChooseTypes {
                 &DataType::Int64,
             )));
         }
-        let (mut left, mut right) = (written.left, written.right);
-        if self.0 > Revision::SECOND {
-            match result_types::arithmetic(left, operator, right, Stage::Planning, schema)? {
-                (Expr::BinaryExpr(both), None) => (left, right) = (*both.left, *both.right),
-                (part, narrow) => {
-                    let part = arithmetic::choose_types(part, schema)?;
-                    return Ok(PlannerResult::Planned(result_types::narrowed(part, narrow, schema)?));
-                }
-            }
+        if decimals::is_rounded(&written.left, operator, &written.right, schema) {
+            return decimals::rounded(written.left, operator, written.right, schema)
+                .map(PlannerResult::Planned);
         }
-        if decimals::is_rounded(&left, operator, &right, schema) {
-            return decimals::rounded(left, operator, right, schema).map(PlannerResult::Planned);
-        }
-        let (left, right) = arithmetic::widened(left, operator, right, schema);
+        let (left, right) = arithmetic::widened(written.left, operator, written.right, schema);
         Ok(PlannerResult::Original(RawBinaryExpr { op: written.op, left, right }))
     }
 }
@@ -150,18 +139,16 @@ impl AnalyzerRule for CorrectValues {
 
 /// Converts operands to types in which the result is right, and coerces the rest as the engine does.
 pub(super) fn choose_types(revision: Revision, expression: Expr, schema: &DFSchema) -> Rewritten {
-    let narrows = revision > Revision::SECOND;
     let mut coercion = TypeCoercionRewriter::new(schema);
     expression.transform_down_up(
         |part| float_literals::narrow(part, schema),
         |part| {
-            let (part, narrow) = if narrows { result_types::widen(part, schema)? } else { (part, None) };
+            let part = if revision > Revision::SECOND { choices::beside_floats(part, schema)? } else { part };
             let part = arithmetic::choose_types(part, schema)?;
             let part = decimals::compare_as_doubles(part, schema);
             let part = times::compare_clocks(part, schema)?;
             let part = overloads::resolve(part, schema)?;
-            let part = coercion.f_up(part)?.data;
-            Ok(Transformed::yes(if narrows { result_types::finish(part, narrow, schema)? } else { part }))
+            Ok(Transformed::yes(coercion.f_up(part)?.data))
         },
     )
 }

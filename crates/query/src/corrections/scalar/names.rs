@@ -9,17 +9,16 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, Projection, binary_expr},
 };
 
-use super::{arithmetic, decimals, kernel::Kernel, result_types::Narrow};
+use super::{arithmetic, decimals, kernel::Kernel};
 
 /// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
-const ADDED_CALLS: [(&str, &str); 12] = [
+const ADDED_CALLS: [(&str, &str); 11] = [
     ("rounded_quotient", " /"),
     ("rounded_product", " *"),
     ("checked_arithmetic", " …"),
     ("as_written", ","),
     ("canonical", ","),
     ("digits", ","),
-    ("narrow", ","),
     ("opaque", ","),
     ("printable", ","),
     ("translate_pattern", ","),
@@ -115,9 +114,7 @@ fn as_written(part: Expr) -> Transformed<Expr> {
         (Some(operator), [left, right]) => {
             Transformed::yes(binary_expr(left.clone(), operator, right.clone()))
         }
-        (None, [value]) if [arithmetic::Widen::NAME, Narrow::NAME].contains(&call.name()) => {
-            Transformed::yes(value.clone())
-        }
+        (None, [value]) if call.name() == arithmetic::Widen::NAME => Transformed::yes(value.clone()),
         _ => arithmetic::unchecked(part),
     }
 }

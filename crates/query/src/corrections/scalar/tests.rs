@@ -95,16 +95,10 @@ async fn the_first_revision_keeps_its_values() {
 async fn the_second_revision_keeps_its_values_and_types() {
     let row = row().await;
     for (sql, data_type, value, is_corrected) in [
-        ("CAST(big AS DECIMAL(38, 0)) * 1000 / 3", "decimal(38,17)", None, true),
-        ("CAST(big AS DECIMAL(38, 0)) * 1000 > price / 3", "bool", None, true),
-        ("CASE WHEN ok THEN u END - u", "decimal(21,0)", Some("0"), true),
-        ("coalesce(u, 0)", "decimal(20,0)", Some("18446744073709551615"), true),
-        ("ifnull(price, 0)", "decimal(22,2)", Some("19.25"), true),
         ("least(price, x)", "decimal(30,15)", Some("2.500000000000000"), true),
+        ("coalesce(nullif(price, price), nan)", "decimal(30,15)", None, true),
+        ("ifnull(price, 0)", "decimal(22,2)", Some("19.25"), false),
         ("price / 3", "decimal(38,17)", Some("6.41666666666666667"), false),
-        ("price / nullif(price, 0) * cents", "decimal(38,17)", Some("50000.00000000000000000"), false),
-        ("CAST(CASE WHEN ok THEN u END - u AS BIGINT)", "int64", Some("0"), false),
-        ("ifnull(price, 0) > 5 AND CASE WHEN ok THEN u END - u < 1", "bool", Some("true"), false),
         ("coalesce(cents, 0) * cents", "int64", Some("2500000000"), false),
     ] {
         let compiled = compile(sql, &with_revision(&row.schema(), Revision::SECOND)).expect(sql);

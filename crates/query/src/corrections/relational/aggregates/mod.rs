@@ -25,45 +25,23 @@ use datafusion::{
         utils::AggregateOrderSensitivity,
     },
 };
-use lineate_types::Revision;
 use percentile::Percentile;
 
-use crate::corrections::scalar::{
-    decimals::{QUOTIENT_SCALE, median_type, quotient_type},
-    magnitudes::{places_of_quotient, whole_digits_of_type},
-};
+use crate::corrections::scalar::decimals::{median_type, quotient_type};
 
 /// All aggregate functions of queries.
-pub(crate) fn aggregate_functions(revision: Revision) -> Vec<Arc<AggregateUDF>> {
-    let places = if revision > Revision::SECOND { Places::OfType } else { Places::All };
+pub(crate) fn aggregate_functions() -> Vec<Arc<AggregateUDF>> {
     let correct = |stock: Arc<AggregateUDF>| {
         let is_wrong = moments::statistic(stock.name()).is_some()
             || matches!(stock.name(), "min" | "max" | "median" | "percentile_cont" | "bit_xor");
-        if is_wrong { Arc::new(Corrected { stock, places }.into()) } else { stock }
+        if is_wrong { Arc::new(Corrected { stock }.into()) } else { stock }
     };
     SessionStateDefaults::default_aggregate_functions().into_iter().map(correct).collect()
-}
-
-/// `avg` for an argument of which more is known than its type.
-pub(crate) fn average_with_places(average: &Arc<AggregateUDF>, places: i8) -> Arc<AggregateUDF> {
-    let Some(Corrected { stock, .. }) = average.inner().downcast_ref() else { return average.clone() };
-    Arc::new(Corrected { stock: stock.clone(), places: Places::Chosen(places) }.into())
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Corrected {
     stock: Arc<AggregateUDF>,
-    places: Places,
-}
-
-/// The places of an average of decimals.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Places {
-    /// Those of an ordinary quotient, as in the second revision.
-    All,
-    /// Those that leave room for the values of the argument's type.
-    OfType,
-    Chosen(i8),
 }
 
 /// How the function of the engine is called in another type.
@@ -98,20 +76,6 @@ impl Corrected {
         Ok(boxed(Converted { inner, conversion, result_type }))
     }
 
-    fn average_type(&self, values: &DataType) -> DataType {
-        let places = match self.places {
-            Places::All => return quotient_type(values),
-            Places::OfType => places_of_quotient(whole_digits_of_type(values), values),
-            Places::Chosen(places) => places,
-        };
-        match quotient_type(values) {
-            DataType::Decimal128(digits, _) if places < QUOTIENT_SCALE => {
-                DataType::Decimal128(digits, places)
-            }
-            ordinary => ordinary,
-        }
-    }
-
     fn is_percentile(&self, call: &AccumulatorArgs<'_>) -> bool {
         self.name() == "percentile_cont"
             && call.expr_fields.iter().all(|field| field.data_type().is_floating())
@@ -121,7 +85,7 @@ impl Corrected {
 impl AggregateUDFImpl for Corrected {
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
         match (self.name(), arguments) {
-            ("avg", [values]) if values.is_decimal() => Ok(self.average_type(values)),
+            ("avg", [values]) if values.is_decimal() => Ok(quotient_type(values)),
             ("median", [values]) if values.is_decimal() => Ok(median_type(values)),
             _ => self.stock.return_type(arguments),
         }
