@@ -7,6 +7,7 @@ import struct
 import subprocess
 import sys
 import tarfile
+import zipfile
 from pathlib import Path
 
 import blake3
@@ -146,6 +147,21 @@ def test_sets_from_before_between_and_after_two_erasures_are_certified(tmp_path)
     assert [one for one in earlier if one in archive or one.hex().encode() in archive] == []
     replaced, kept = hashes_in(tmp_path / "once"), stored_bytes(tmp_path / "store")
     assert [one in kept for kind, one in replaced if kind == "assertion"] == [False, False]
+
+
+def test_the_evidence_of_a_model_lacks_the_hash_of_a_file_whose_load_has_lost_rows(place):
+    fill(place)
+    other = place.write("other.csv", "id,at,m,amount,note\n1,2024-01-03T00:00:00Z,1,1,A")
+    place.json("ingest", "pay", other)
+    erase(place, 30)
+    create(place, "later")
+    place.json("model", "register", "risk", "--dataset", "later")
+    place.json("evidence", "model:risk@v1", "--output", "risk.zip")
+    with zipfile.ZipFile(place.directory / "risk.zip") as archive:
+        content = b"".join(map(archive.read, archive.namelist()))
+    files = [blake3.blake3(path.read_bytes()) for path in (place.directory / "ingest.csv", other)]
+    found = [(file.digest() in content, file.hexdigest()[:12].encode() in content) for file in files]
+    assert found == [(False, False), (True, True)]
 
 
 @pytest.mark.parametrize("source", ["load 1", "a stream"])

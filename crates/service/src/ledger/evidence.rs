@@ -66,7 +66,7 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
     }))
 }
 
-/// The only records whose hashes of data the evidence may have. `None` if all may.
+/// The only records whose hashes of data the evidence may have. `None` if the subject is no training set, or no rows were erased.
 ///
 /// A certificate has all rows that are left. With them, the hash of a file or of an earlier copy would confirm a guess of the erased ones.
 fn records_with_hashes(app: &App, subject: &Entry) -> Option<BTreeSet<Hash>> {
@@ -264,11 +264,25 @@ impl Collection {
             Record::Assertion(assertion) if assertion.is_hash_of_rows() => (assertion.about, assertion.value),
             _ => (id, record.hashes()),
         };
-        known.extend(hashes.filter(|_| self.with_hashes.as_ref().is_some_and(|only| !only.contains(&about))));
+        known.extend(hashes.filter(|_| self.lacks_hashes(about)));
         let new = record.commitments().into_iter().filter(|commitment| known.insert(*commitment));
         let texts =
             new.map(|commitment| self.app.node().texts().sealed_text(commitment).map_err(Error::from));
         texts.filter_map(Result::transpose).collect()
+    }
+
+    /// Whether the hashes of a record are left out. An auditor gets the evidence of a model together with a certificate, so no evidence
+    /// but its own has the hash of a file whose load has lost rows.
+    fn lacks_hashes(&self, id: Hash) -> bool {
+        if let Some(only) = &self.with_hashes {
+            return !only.contains(&id);
+        }
+        let meta = self.app.node().meta().read();
+        let is_file = meta.ledger().entry(&id).is_some_and(|entry| entry.kind == Kind::Source);
+        let mut edges = meta.ledger().graph().edges(id, Direction::Down, At::Newest);
+        is_file
+            && id != self.subject.record
+            && edges.any(|edge| edge.role == Role::WasDerivedFrom && meta.erased_rows(&edge.target) > 0)
     }
 
     /// The graph in the formats of others, one file for each page of the walk. It also has links, which ids do not commit to, so it can be
@@ -282,8 +296,8 @@ impl Collection {
         let (mut files, mut bytes, mut nodes) = (Vec::new(), 0, 0);
         for (number, page) in (1..).zip(pages) {
             let mut page = page?;
-            if self.with_hashes.is_some() {
-                page.nodes.iter_mut().for_each(|found| found.node.file = None);
+            for found in &mut page.nodes {
+                found.node.file = found.node.file.filter(|_| !self.lacks_hashes(found.node.id));
             }
             nodes += page.nodes.len();
             report(step("exporting the graph", Unit::Entries, nodes, None))?;
