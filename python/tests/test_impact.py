@@ -463,6 +463,20 @@ def test_recall_compares_with_what_a_set_has_after_a_replacement(server):
     assert p.mark("model:wrong").startswith("made from withdrawn load:") and p.mark("model:old") == ""
 
 
+def test_recall_gives_no_all_clear_for_a_withdrawn_load(server):
+    p = Project(server, "undone", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
+    p.load("pay", paid(1, 1, 5))
+    p.train("s", "old")
+    wrong = p.load("pay", paid(1, 2, 500))
+    p.train("s", "wrong")
+    assert p.recall(wrong) == ({"old"}, set())
+    p.program.json("withdraw", wrong, "--yes")
+    report = p.program.json("recall", wrong)
+    assert not report["all_clear"]
+    load = re.search(r"`lineate withdraw (\S+) --plan`", report["incomplete"])[1]
+    assert p.withdrawal(load) == ({"wrong"}, set())
+
+
 def test_a_model_is_named_after_its_training_set_was_removed(server):
     p = Project(server, "removed", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     first = p.load("pay", paid(1, 1, 5))

@@ -65,12 +65,32 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     let view = format!("{}/{}", corrections.project, corrections.view);
     let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
     let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
+    let named = records.last().copied();
     let uncompared = lineate_training::uncompared(app.node(), corrections, records, changed).await?;
     let app = app.clone();
-    blocking(move || Ok(reply(&app, view, recall, uncompared))).await
+    blocking(move || {
+        let mut answer = reply(&app, view, recall, uncompared);
+        if let Some(doubt) = named.and_then(|record| doubt_if_withdrawn(&app, record)) {
+            answer.incomplete = doubt;
+        }
+        Ok(answer)
+    })
+    .await
 }
 
-/// The rows that a request is about, and their records unless it names a view. `now` is a time up to which all rows can be read.
+/// The rows of a withdrawn load change nothing any more. That is no all-clear, because what was made with them keeps their values.
+fn doubt_if_withdrawn(app: &App, record: Hash) -> Option<String> {
+    let meta = app.node().meta().read();
+    let (_, load) = meta.loads().find(|(_, load)| load.record == record)?;
+    meta.withdrawn_at(load)?;
+    let title = meta.ledger().graph().node(record)?.title();
+    Some(format!(
+        "{title} was withdrawn, so its rows were not compared; `lineate withdraw {title} --plan` names what was made with them"
+    ))
+}
+
+/// The rows that a request is about, and their records unless it names a view; the named one is last. `now` is a time up to which all
+/// rows can be read.
 fn corrections(app: &App, request: &RecallRequest, now: TimestampUs) -> Result<(Corrections, Vec<Hash>)> {
     let wanted = lineage::checked_node(app, &request.node)?;
     let since = parse::time(request.since_us);
