@@ -101,7 +101,8 @@ def test_an_erasure_only_stops_a_set_that_has_lost_rows(store):
     create(store, "before", "loaded.amount", keys=[1000])
     store.json("erase", "--entity", "card=1001", "--order", "request", "--yes")
     create(store, "after", "pushed.amount", keys=[1000])
-    assert "removed rows or values from the training set" in refusal(store, "with_person")
+    why = refusal(store, "with_person")
+    assert "removed rows or values from the training set" in why and "; create it again" in why
     assert_certified(store, "before")
     assert_certified(store, "after")
     assert "1 rows of dataset shop/with_person@v1 were erased" in store.refused(

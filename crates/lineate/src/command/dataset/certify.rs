@@ -76,7 +76,10 @@ pub(crate) async fn run(
     let dataset = format!("{project}/{name}@v{version}");
     let refusal = |why: String| Error::Uncertifiable { dataset: dataset.clone(), why };
     let evidence = write_evidence(client, &dataset, part.path()).await?;
-    let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| refusal(obstacle.to_string()))?;
+    let evidence = DatasetEvidence::read(&evidence).map_err(|obstacle| match obstacle {
+        Obstacle::RowsErased { .. } => refusal(format!("{obstacle}; create it again")),
+        _ => refusal(obstacle.to_string()),
+    })?;
     let views = views_with_rows(client, &project, views).await?;
     // What the evidence lacks is found before any rows are downloaded.
     let (mut tallies, mut causes) = (Vec::new(), Vec::new());
@@ -299,6 +302,7 @@ impl Report for Certified {
             self.directory.join("leaks.py").display()
         ));
         page.note(&format!("it needs: pip install {PACKAGES}"));
+        page.note("for SQL expressions, as in `where` or on-demand features, also: pip install datafusion");
         if !self.not_recomputed.is_empty() {
             let columns = self.not_recomputed.join(", ");
             page.note(&format!(
