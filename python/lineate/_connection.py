@@ -226,6 +226,10 @@ class Retry:
             raise error
         self.wait(error)
 
+    def be_patient_if_refused(self, error: LineateError) -> None:
+        """Allows more attempts while the server answers, since it may only lack the memory for now."""
+        self._attempts = self.ATTEMPTS if error._is_lost_connection else self.PATIENT_ATTEMPTS
+
     def succeeded(self) -> None:
         """Starts to count anew."""
         self._failures, self._refusal, self._no_majority = 0, None, None

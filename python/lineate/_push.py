@@ -160,6 +160,7 @@ class Push:
                 self._session.sequence += 1
         else:
             self._may_replace_session = False
+            self._retry.be_patient_if_refused(error)
             self._retry.wait_if_unavailable(error)
 
 

@@ -20,6 +20,7 @@ import lineate
 from lineate import _wire
 from lineate._client import Client
 from lineate._connection import Access, Connection, Retry
+from lineate._push import Push
 from lineate._silence import KEEP_ALIVE
 from lineate._values import RowWithJsonText
 from lineate.definitions import duration_s
@@ -311,6 +312,27 @@ def test_a_stream_ends_if_its_server_is_silent_and_not_while_it_works(monkeypatc
         assert phases == ["reading"]
         is_over.set()
         connection.close()
+
+
+@pytest.mark.parametrize(
+    ("failure", "attempts"),
+    [(lineate.UnavailableError, Retry.PATIENT_ATTEMPTS), (lost_connection, Retry.ATTEMPTS)],
+)
+def test_a_push_waits_longer_for_a_busy_server_than_for_a_lost_one(monkeypatch, failure, attempts):
+    monkeypatch.setattr(Retry, "_LONGEST_PAUSE_S", 0.0)
+    session, opened = _wire.Session(session_id=1, epoch=1).SerializeToString(), []
+
+    def stream(method, requests):
+        opened.append(method)
+        raise failure("retry later")
+
+    with answering(OpenSession=grpc.unary_unary_rpc_method_handler(lambda request, context: session)) as address:
+        client = Client(address, None, Access())
+        monkeypatch.setattr(client.connection, "stream", stream)
+        with pytest.raises(lineate.UnavailableError, match="retry later"):
+            Push(client, _wire.PushOpen(view="v")).run(frame(1))
+        client.connection.close()
+    assert opened == ["Store.Push"] * attempts
 
 
 def test_a_server_that_is_down_is_named(tmp_path):

@@ -156,7 +156,7 @@ impl<'a, OnAck: FnMut(&PushAck)> Push<'a, OnAck> {
             let Some(open) = connection.as_mut() else {
                 match self.connect(exhausted).await {
                     Ok(opened) => connection = Some(opened),
-                    Err(error) => self.client.retry().pause_or_fail(&mut self.failures, error).await?,
+                    Err(error) => self.pause_or_fail(error).await?,
                 }
                 continue;
             };
@@ -190,10 +190,17 @@ impl<'a, OnAck: FnMut(&PushAck)> Push<'a, OnAck> {
             };
             if let Err(error) = answered {
                 connection = None;
-                self.client.retry().pause_or_fail(&mut self.failures, error).await?;
+                self.pause_or_fail(error).await?;
             }
         }
         Ok(())
+    }
+
+    /// Waits before the next attempt. There are more of them while the server answers, since it may only lack the memory for now.
+    async fn pause_or_fail(&mut self, error: Error) -> Result<()> {
+        let usual = self.client.retry();
+        let retry = if matches!(error, Error::Refused(_)) { usual.patient() } else { usual };
+        retry.pause_or_fail(&mut self.failures, error).await
     }
 
     fn is_answered(&self) -> bool {
