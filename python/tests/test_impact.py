@@ -360,6 +360,7 @@ ACROSS_KEYS = [
     f"SELECT min(id) AS id, sum(amount) AS x FROM {HISTORY}",
     f"SELECT max(id) AS id, sum(amount) AS x FROM {HISTORY} GROUP BY m",
     f"SELECT id % 2 AS id, sum(amount) AS x FROM {HISTORY} GROUP BY id % 2",
+    "SELECT tip AS id, sum(amount) AS x FROM pay p WHERE p.id < 4 GROUP BY p.id, p.id, tip",
     "SELECT coalesce(id, 0) AS id, sum(amount) AS x FROM pay GROUP BY ROLLUP (id)",
     "SELECT id, sum(amount) OVER () AS x FROM pay",
     "SELECT id, sum(amount) OVER (PARTITION BY m) + sum(tip) OVER (PARTITION BY id) AS x FROM pay",

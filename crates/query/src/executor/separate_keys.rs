@@ -10,7 +10,7 @@ use datafusion::{
     common::{Column, DFSchema, tree_node::TreeNodeRecursion},
     logical_expr::{
         BinaryExpr, Distinct, Expr, Join, JoinType, LogicalPlan, Operator, TableScan,
-        utils::split_conjunction,
+        utils::{grouping_set_to_exprlist, split_conjunction},
     },
 };
 
@@ -51,7 +51,10 @@ fn separate(plan: &LogicalPlan) -> Option<Separate> {
         LogicalPlan::Aggregate(aggregate)
             if !aggregate.group_expr.iter().any(|group| matches!(group, Expr::GroupingSet(_))) =>
         {
-            Some(passed(&aggregate.group_expr)).filter(|groups| first.is_whole_key(groups))?
+            // An expression that is repeated has only one column.
+            let distinct: Vec<Expr> =
+                grouping_set_to_exprlist(&aggregate.group_expr).ok()?.into_iter().cloned().collect();
+            Some(passed(&distinct)).filter(|groups| first.is_whole_key(groups))?
         }
         LogicalPlan::Window(window) => {
             let is_by_key = |function: &Expr| match without_alias(function) {
