@@ -408,6 +408,18 @@ def test_an_erasure_ends_at_a_derived_view_only_if_no_other_key_changes(server):
     assert names(one.split()[1] for one in erased["left"] if one.startswith("view ")) == named
 
 
+def test_the_plan_of_a_repeated_erasure_names_what_is_still_left(server):
+    share = "{name: share, entity: card, sql: 'SELECT id, sum(amount) OVER () AS x FROM pay'}"
+    p = Project(server, "repeated", [PAY, share], {"s": "[share.x]"})
+    p.load("pay", event(1, 1, 5), event(2, 1, 7))
+    p.store.refresh("share", at=day(10))
+    p.train("s")
+    left = p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")["left"]
+    assert len(left) == 2
+    assert p.program.json("erase", "--entity", "card=2", "--plan")["left"] == left
+    assert p.program.json("erase", "--entity", "card=3", "--plan")["left"] == []
+
+
 def test_a_run_registers_a_model_after_its_training_set_was_removed(server):
     p = Project(server, "lost", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     load = p.load("pay", paid(1, 1, 5))

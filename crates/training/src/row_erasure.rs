@@ -122,9 +122,11 @@ pub async fn plan_erasure_with_sql(
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
         let apart = keeping_apart(&counter, engine, &keys).await;
-        Ok::<_, Error>(
-            tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await?,
-        )
+        let reporting = tokio::task::spawn_blocking(move || -> Result<ErasureReport> {
+            let earlier = counter.erasures().row_eraser().erasures_of(&keys)?;
+            with_impact_and_earlier(&counter, &keys, &apart, report, earlier)
+        });
+        reporting.await?
     };
     node.tasks().work(counting).await
 }
@@ -188,18 +190,8 @@ pub async fn erase_entities_with_sql(
                 unsearched: titles(&eraser, damaged),
                 ..ErasureReport::default()
             };
-            let mut report = with_impact(&eraser, &keys, &apart, report);
-            // A repeated erasure finds no rows, but what was computed from them is still there.
-            let mut rows = report.rows.clone();
-            for earlier in eraser.erasures().row_eraser().earlier_of_keys(erasure) {
-                let RowsOfKeys { views, datasets, .. } = erased_by(&eraser, earlier)?;
-                rows.views.extend(views);
-                rows.datasets.extend(datasets);
-            }
-            if rows != report.rows {
-                let all = with_impact(&eraser, &keys, &apart, ErasureReport { rows, ..Default::default() });
-                (report.copies, report.incomplete) = (all.copies, all.incomplete);
-            }
+            let earlier = eraser.erasures().row_eraser().earlier_of_keys(erasure);
+            let mut report = with_impact_and_earlier(&eraser, &keys, &apart, report, earlier)?;
             report.copies.extend(eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?);
             Ok::<_, Error>(report)
         });
@@ -424,6 +416,29 @@ async fn keeping_apart(
         Some(engine) => impact::views_keeping_keys_apart(node, &engine, keys).await,
         None => BTreeSet::new(),
     }
+}
+
+/// Like [`with_impact`], and with the copies that earlier erasures of the keys have left. Their rows are gone, but what was computed from
+/// them is still there. Blocks.
+fn with_impact_and_earlier(
+    node: &Node,
+    keys: &EntityKeys,
+    apart: &BTreeSet<ViewId>,
+    report: ErasureReport,
+    earlier: Vec<u64>,
+) -> Result<ErasureReport> {
+    let mut report = with_impact(node, keys, apart, report);
+    let mut rows = report.rows.clone();
+    for erasure in earlier {
+        let RowsOfKeys { views, datasets, .. } = erased_by(node, erasure)?;
+        rows.views.extend(views);
+        rows.datasets.extend(datasets);
+    }
+    if rows != report.rows {
+        let all = with_impact(node, keys, apart, ErasureReport { rows, ..Default::default() });
+        (report.copies, report.incomplete) = (all.copies, all.incomplete);
+    }
+    Ok(report)
 }
 
 /// Adds the models and the copies that depend on the rows of a report. Blocks.

@@ -86,6 +86,9 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
     others = [source for source in model.sources() if source not in losing]
     changed = losing + experiments.changed_without(model, [row for name in rows for row in rows[name]], others)
     possible = losing + experiments.depending_on(model, {name for name in rows if rows[name]})
+    # It also names what an earlier erasure of the key has left.
+    if any((one[0], one[1]) == (entity, key) for one in model.erasures):
+        possible = model.sources()
     yield from _expect_named("erasure", named, changed, possible, model.sources())
 
 

@@ -133,6 +133,20 @@ impl RowEraser {
         of_keys.map(|(number, _)| number).collect()
     }
 
+    /// The erasures that had one of some keys. Blocks. Internal.
+    ///
+    /// # Errors
+    /// The secret of the store cannot be read at the moment.
+    #[doc(hidden)]
+    pub fn erasures_of(&self, keys: &EntityKeys) -> Result<Vec<u64>> {
+        let (erased, mut found) = (self.replica.read_erased_keys()?, BTreeSet::new());
+        for ((project, entity), keys) in keys {
+            let of_entity = erased.of_entity(project, entity);
+            found.extend(keys.iter().flat_map(|key| of_entity.erasures_of(key.as_bytes())));
+        }
+        Ok(found.into_iter().collect())
+    }
+
     /// The erasures that are not finished, oldest first.
     pub fn unfinished(&self) -> Vec<u64> {
         self.replica.rows().erasures().unfinished().map(|(erasure, _)| erasure).collect()

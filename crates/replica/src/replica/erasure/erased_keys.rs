@@ -111,6 +111,15 @@ impl ErasedEntities {
         self.erasures.get(erasure)?.key(&self.tags.as_ref()?.of(key))
     }
 
+    /// The erasures that had a key. Internal.
+    #[doc(hidden)]
+    pub fn erasures_of(&self, key: &[u8]) -> Vec<u64> {
+        let tag = self.tags.as_ref().map(|tags| tags.of(key));
+        let Some(tag) = tag.filter(|tag| self.erasures.key(tag).is_some()) else { return Vec::new() };
+        let has_key = |number: &u64| self.erasures.get(*number).is_some_and(|one| one.key(&tag).is_some());
+        (1..=self.erasures.begun()).filter(has_key).collect()
+    }
+
     /// Returns which rows of a key are erased. `None` if none are.
     pub fn get(&self, key: &[u8]) -> Option<ErasedKey> {
         self.erasures.key(&self.tags.as_ref()?.of(key)).copied()
