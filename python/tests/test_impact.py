@@ -323,6 +323,16 @@ def test_a_cursor_of_level_7_goes_on_with_its_own_edges(every_edge):
     assert old < new and new - old == {"view:edges/other@v1", "service:edges/apart@v1"}
 
 
+def test_a_trace_up_from_a_definition_mentions_pushed_rows_without_a_record(server):
+    p = Project(server, "pushed", [PAY, TOTAL], {"s": "[pay.amount]"})
+    p.load("pay", event(1, 1, 5))
+    p.train("s")
+    p.store.push("pay", [event(1, 2, 6)])
+    for node, rows in (("view:pay", [1]), ("service:s", [1]), ("view:total", [1]), ("dataset:s", [])):
+        nodes = p.program.json("trace", node)["nodes"]
+        assert [one["unsealed"]["rows"] for one in nodes if one.get("unsealed")] == rows, node
+
+
 def test_a_comparison_has_the_rows_that_a_run_could_read(server):
     p = Project(server, "compared", [PLAIN % ("pay", "")], {})
     p.load("pay", paid(1, 1, 5))

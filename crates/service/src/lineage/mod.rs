@@ -134,7 +134,13 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     }
     let walk = walker.page();
     let mut unsealed = runs.beside(&walk)?;
-    unsealed.retain(|view, _| walker.has_whole(app.node().meta().read().ledger().graph(), view));
+    let is_whole = |view: &Hash| walker.has_whole(app.node().meta().read().ledger().graph(), view);
+    // A service or a computed view has all rows of the views that it reads.
+    if walk.direction == graph::Direction::Up && unsealed.is_empty() {
+        let views = walk.nodes.iter().filter(|found| found.node.kind == Some(Kind::View));
+        unsealed = runs.of_views(&walk, &views.map(|found| found.node.id).filter(is_whole).collect())?;
+    }
+    unsealed.retain(|view, _| is_whole(view));
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
     let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
     let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));

@@ -76,6 +76,15 @@ impl UnsealedRuns {
                 walk.nodes.iter().map(|found| found.node.id).filter(|id| *id == walk.start).collect()
             }
         };
+        self.of_views(walk, &asked)
+    }
+
+    /// Like [`Self::beside`], for the view versions with these records. Internal.
+    ///
+    /// # Errors
+    /// A record is lost or damaged.
+    #[doc(hidden)]
+    pub fn of_views(&self, walk: &WalkPage, asked: &BTreeSet<Hash>) -> Result<BTreeMap<Hash, Unsealed>> {
         if asked.is_empty() {
             return Ok(BTreeMap::new());
         }
