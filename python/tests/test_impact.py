@@ -430,6 +430,19 @@ def test_the_plan_of_a_repeated_erasure_names_what_is_still_left(server):
     assert p.program.json("erase", "--entity", "card=3", "--plan")["left"] == []
 
 
+def test_an_erasure_names_what_was_computed_from_a_removed_view(server):
+    buyers = "{name: buyers, entity: shop, event_time: ts, features: [{name: card, type: int64}]}"
+    p = Project(server, "removed_source", [PAY, buyers], {"s": "[buyers.card]"})
+    p.load("pay", event(2, 1, 7))
+    p.store.ingest("buyers", p.store.sql("SELECT m, ts, id AS card FROM pay"))
+    p.train("s", m=[7])
+    before = p.program.json("erase", "--entity", "card=2", "--plan")
+    assert names(before["models"]) == {"s"} and len(before["left"]) == 2
+    p.program.json("remove", "view:pay", "--yes")
+    erased = p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")
+    assert (erased["models"], erased["left"]) == (before["models"], before["left"])
+
+
 def test_a_run_registers_a_model_after_its_training_set_was_removed(server):
     p = Project(server, "lost", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     load = p.load("pay", paid(1, 1, 5))

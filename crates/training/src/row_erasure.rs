@@ -450,7 +450,13 @@ fn with_impact(
 ) -> ErasureReport {
     let catalog = node.catalog();
     let has_rows = |title: String| report.rows.views.iter().any(|found| found.view == title);
-    let views = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
+    // A removed view cannot be searched, and what was computed from it stays.
+    let stored_histories: BTreeSet<HistoryId> = catalog.views().map(|view| view.history).collect();
+    let views = catalog.every_view().filter(|view| {
+        let is_removed = !stored_histories.contains(&view.history);
+        has_rows(format!("{}/{view}", view.project))
+            || (is_removed && keys.contains_key(&(view.project.clone(), view.entity.clone())))
+    });
     let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
     let stored = datasets(node, TimestampUs::MAX);
     let titles: BTreeSet<&String> = report.rows.datasets.iter().map(|found| &found.dataset).collect();
