@@ -162,6 +162,10 @@ def test_the_evidence_of_a_model_lacks_the_hash_of_a_file_whose_load_has_lost_ro
     files = [blake3.blake3(path.read_bytes()) for path in (place.directory / "ingest.csv", other)]
     found = [(file.digest() in content, file.hexdigest()[:12].encode() in content) for file in files]
     assert found == [(False, False), (True, True)]
+    as_before = {"LINEATE_PROTECT_RECORDS": "false"}
+    assert place.run("evidence", "model:risk@v1", "--output", "whole.zip", env=as_before).code == 0
+    with zipfile.ZipFile(place.directory / "whole.zip") as archive:
+        assert files[0].digest() in archive.read("evidence.cbor")
 
 
 @pytest.mark.parametrize("source", ["load 1", "a stream"])

@@ -42,6 +42,7 @@ def peak_mib(server):
 
 @pytest.fixture(scope="module")
 def limited(tmp_path_factory):
+    """A test with a parameter for this gets a new server, which has no freed memory to use again."""
     with serving(tmp_path_factory.mktemp("capped")) as server:
         resource.prlimit(server.process.pid, resource.RLIMIT_DATA, (CAP_BYTES, CAP_BYTES))
         server.client.json("apply", "-", stdin=BASE)
@@ -243,6 +244,7 @@ def test_messages_that_arrive_share_the_memory_and_leave_room_for_others(capped)
         capped.client.json("ingest", "v", capped.client.write("chunks.csv", "id,t,x\n" + rows))
 
 
+@pytest.mark.parametrize("limited", ["new"], indirect=True)
 def test_a_stream_does_not_keep_the_memory_of_its_last_message(capped):
     messages, requests = large_push(), queue.SimpleQueue()
     with grpc.insecure_channel(capped.address) as channel:

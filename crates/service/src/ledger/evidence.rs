@@ -71,7 +71,7 @@ pub async fn collect(app: &App, request: CollectRequest) -> Result<Events<Eviden
 /// A certificate has all rows that are left. With them, the hash of a file or of an earlier copy would confirm a guess of the erased ones.
 fn records_with_hashes(app: &App, subject: &Entry) -> Option<BTreeSet<Hash>> {
     let has_erased = app.node().rows().read().erasures().begun() > 0;
-    (has_erased && subject.kind == Kind::Dataset).then(|| {
+    (has_erased && app.protects_records() && subject.kind == Kind::Dataset).then(|| {
         let mut records = app.node().meta().read().rows_read_by(subject.record);
         records.insert(subject.record);
         records
@@ -281,6 +281,7 @@ impl Collection {
         let is_file = meta.ledger().entry(&id).is_some_and(|entry| entry.kind == Kind::Source);
         let mut edges = meta.ledger().graph().edges(id, Direction::Down, At::Newest);
         is_file
+            && self.app.protects_records()
             && id != self.subject.record
             && edges.any(|edge| edge.role == Role::WasDerivedFrom && meta.erased_rows(&edge.target) > 0)
     }

@@ -11,6 +11,9 @@ use tonic::Status;
 use super::{Events, unavailable};
 use crate::{Error, Result};
 
+/// The metadata of the message with which a node ends a stream that it forwards, if it could not take the caller's next one.
+const NOT_TAKEN: &str = "the node that forwards this stream could not take a message; retry later";
+
 /// A stream of batches. Its first message must have a descriptor.
 pub struct Incoming {
     messages: Events<FlightData>,
@@ -97,7 +100,10 @@ impl Incoming {
     ) -> impl Stream<Item = FlightData> + Send + 'static {
         let Self { messages, first, .. } = self;
         let first = FlightData { flight_descriptor: Some(descriptor), ..first.unwrap_or_default() };
-        let broken = |_| FlightData::new().with_app_metadata("the caller disconnected");
+        let broken = |status: Status| {
+            let may_retry = status.code() == tonic::Code::Unavailable;
+            FlightData::new().with_app_metadata(if may_retry { NOT_TAKEN } else { "the caller disconnected" })
+        };
         stream::iter([first]).chain(messages.map(move |message| message.unwrap_or_else(broken)))
     }
 
@@ -131,7 +137,12 @@ impl Incoming {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
         }
-        self.messages.next().await.transpose().map_err(|status| cut_short(&status))
+        match self.messages.next().await.transpose().map_err(|status| cut_short(&status))? {
+            Some(last) if last.data_header.is_empty() && last.app_metadata == NOT_TAKEN => {
+                Err(unavailable(&Status::unavailable(NOT_TAKEN)))
+            }
+            message => Ok(message),
+        }
     }
 
     /// The next batch; `None` at the end.
@@ -174,5 +185,27 @@ fn cut_short(status: &Status) -> Error {
         // The caller lost its access.
         tonic::Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
         _ => Error::Invalid(format!("the stream was interrupted: {}", status.message())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lineate_types::{ErrorKind, HasKind};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_forwarded_stream_fails_as_it_did_where_it_arrived() {
+        for (status, kind) in [
+            (Status::unavailable("full"), ErrorKind::Unavailable),
+            (Status::cancelled("gone"), ErrorKind::Invalid),
+        ] {
+            let first = FlightData::new().with_descriptor(FlightDescriptor::new_cmd("write"));
+            let sent = stream::iter([Ok(first), Err(status)]);
+            let (descriptor, at_follower) = Incoming::open(sent, IpcLimits::PUSH).await.expect("opens");
+            let forwarded = at_follower.into_messages(descriptor).map(Ok);
+            let (_, mut at_leader) = Incoming::open(forwarded, IpcLimits::PUSH).await.expect("opens");
+            assert_eq!(at_leader.message().await.expect_err("fails").kind(), kind);
+        }
     }
 }
