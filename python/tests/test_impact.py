@@ -13,6 +13,7 @@ import pyarrow as pa
 import pytest
 from lineate import _wire
 from program import Lineate, serving
+from test_derived_views import eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -323,14 +324,16 @@ def test_a_cursor_of_level_7_goes_on_with_its_own_edges(every_edge):
     assert old < new and new - old == {"view:edges/other@v1", "service:edges/apart@v1"}
 
 
-def test_a_trace_up_from_a_definition_mentions_pushed_rows_without_a_record(server):
+def test_a_trace_up_mentions_pushed_rows_without_a_record(server):
     p = Project(server, "pushed", [PAY, TOTAL], {"s": "[pay.amount]"})
     p.load("pay", event(1, 1, 5))
     p.train("s")
+    p.run("before", "view:pay")
     p.store.push("pay", [event(1, 2, 6)])
-    for node, rows in (("view:pay", [1]), ("service:s", [1]), ("view:total", [1]), ("dataset:s", [])):
-        nodes = p.program.json("trace", node)["nodes"]
-        assert [one["unsealed"]["rows"] for one in nodes if one.get("unsealed")] == rows, node
+    p.run("after", "view:pay")
+    for node in ("view:pay", "service:s", "view:total", "model:after", "model:before", "dataset:s"):
+        found = [one["unsealed"]["rows"] for one in p.program.json("trace", node)["nodes"] if one.get("unsealed")]
+        assert found == ([] if node in ("model:before", "dataset:s") else [1]), node
 
 
 def test_a_comparison_has_the_rows_that_a_run_could_read(server):
@@ -426,19 +429,26 @@ def test_the_plan_of_a_repeated_erasure_names_what_is_still_left(server):
     p.train("s")
     left = p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")["left"]
     assert len(left) == 2
-    assert p.program.json("erase", "--entity", "card=2", "--plan")["left"] == left
+    again = p.program.json("erase", "--entity", "card=2", "--plan")
+    assert (again["left"], names(again["models"])) == (left, {"s"})
     assert p.program.json("erase", "--entity", "card=3", "--plan")["left"] == []
 
 
-def test_an_erasure_names_what_was_computed_from_a_removed_view(server):
+@pytest.mark.parametrize("cause", ["removal", "retention"])
+def test_an_erasure_names_what_was_computed_from_rows_that_are_gone(server, cause):
     buyers = "{name: buyers, entity: shop, event_time: ts, features: [{name: card, type: int64}]}"
-    p = Project(server, "removed_source", [PAY, buyers], {"s": "[buyers.card]"})
+    p = Project(server, f"gone_by_{cause}", [PAY, buyers], {"s": "[buyers.card]"})
     p.load("pay", event(2, 1, 7))
     p.store.ingest("buyers", p.store.sql("SELECT m, ts, id AS card FROM pay"))
     p.train("s", m=[7])
     before = p.program.json("erase", "--entity", "card=2", "--plan")
     assert names(before["models"]) == {"s"} and len(before["left"]) == 2
-    p.program.json("remove", "view:pay", "--yes")
+    if cause == "removal":
+        p.program.json("remove", "view:pay", "--yes")
+    else:
+        aging = PAY.replace("identity: []", "identity: [], ttl: 1d, retention: 30d")
+        p.program.json("apply", "-", "--yes", stdin=f"project: {p.name}\nviews: [{aging}]")
+        eventually(lambda: p.program.json("erase", "--entity", "card=2", "--plan"), lambda plan: plan["rows"] == 0)
     erased = p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")
     assert (erased["models"], erased["left"]) == (before["models"], before["left"])
 

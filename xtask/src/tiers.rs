@@ -21,9 +21,10 @@ pub(crate) const REST_PACKAGES: &[&str] =
 const ROWS: &[(&str, &str, Tier)] = &[
     ("lineate", "cluster::any_node_answers_and_a_push_outlives_the_leader", Tier::Quick),
     ("lineate", "frozen::", Tier::Quick),
-    // These two stores have definitions with SQL.
+    // These stores have definitions with SQL.
     ("lineate", "released::store_and_backup_of_level_6_", Tier::Rest),
-    ("lineate", "released::stores_and_backups_of_both_revisions_", Tier::Rest),
+    ("lineate", "released::stores_and_backups_of_all_revisions_", Tier::Rest),
+    ("lineate", "released::store_and_backup_of_level_8_", Tier::Rest),
     // The build that ships must open an old cluster and backup, too.
     ("lineate", "released::backup_of_format_4_", Tier::Rest),
     ("lineate", "released::cluster_of_format_4_", Tier::Rest),

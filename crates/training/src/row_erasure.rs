@@ -418,7 +418,7 @@ async fn keeping_apart(
     }
 }
 
-/// Like [`with_impact`], and with the copies that earlier erasures of the keys have left. Their rows are gone, but what was computed from
+/// Like [`with_impact`], and with the models and copies that earlier erasures of the keys have left. Their rows are gone, but what was computed from
 /// them is still there. Blocks.
 fn with_impact_and_earlier(
     node: &Node,
@@ -436,7 +436,8 @@ fn with_impact_and_earlier(
     }
     if rows != report.rows {
         let all = with_impact(node, keys, apart, ErasureReport { rows, ..Default::default() });
-        (report.copies, report.incomplete) = (all.copies, all.incomplete);
+        (report.rows.models, report.copies, report.incomplete) =
+            (all.rows.models, all.copies, all.incomplete);
     }
     Ok(report)
 }
@@ -450,12 +451,14 @@ fn with_impact(
 ) -> ErasureReport {
     let catalog = node.catalog();
     let has_rows = |title: String| report.rows.views.iter().any(|found| found.view == title);
-    // A removed view cannot be searched, and what was computed from it stays.
-    let stored_histories: BTreeSet<HistoryId> = catalog.views().map(|view| view.history).collect();
+    // Rows that a removal or a retention has taken cannot be searched, and what was computed from them stays.
+    let is_whole =
+        |history: &HistoryId| node.rows().read().history(*history).is_none_or(|rows| rows.removal.is_none());
+    let whole: BTreeSet<HistoryId> = catalog.views().map(|view| view.history).filter(is_whole).collect();
     let views = catalog.every_view().filter(|view| {
-        let is_removed = !stored_histories.contains(&view.history);
         has_rows(format!("{}/{view}", view.project))
-            || (is_removed && keys.contains_key(&(view.project.clone(), view.entity.clone())))
+            || (!whole.contains(&view.history)
+                && keys.contains_key(&(view.project.clone(), view.entity.clone())))
     });
     let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
     let stored = datasets(node, TimestampUs::MAX);

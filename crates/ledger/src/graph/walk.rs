@@ -379,6 +379,12 @@ impl Walker {
         self.cursor.all_dependencies.is_some()
     }
 
+    /// Whether a record was reached so far, also on an earlier page. Internal.
+    #[doc(hidden)]
+    pub fn has_reached(&self, graph: &Graph, id: &Hash) -> bool {
+        graph.slot(id).is_some_and(|slot| self.visited.contains(slot))
+    }
+
     /// Whether all of a record was reached so far. Internal.
     #[doc(hidden)]
     pub fn has_whole(&self, graph: &Graph, id: &Hash) -> bool {

@@ -208,6 +208,19 @@ impl Dependencies {
             .collect()
     }
 
+    /// The last commit time at which one of some records can have read a view that it names without its rows. A computed view has no such
+    /// time.
+    pub fn last_read(
+        &mut self,
+        meta: &Meta,
+        view: Hash,
+        is_among: impl Fn(&Hash) -> bool,
+    ) -> Option<TimestampUs> {
+        let history = self.view(meta, view)?.recorded_history();
+        let readers = self.readers(meta, history).iter().filter(|one| is_among(&one.record));
+        readers.map(|one| one.last).filter(|last| *last < TimestampUs::MAX).max()
+    }
+
     /// The commit time from which a record can have read its inputs: for an event, that of its run.
     pub(super) fn began(&self, meta: &Meta, id: Hash) -> TimestampUs {
         let entry = meta.ledger().entry(&self.run_of(meta, id)).filter(|entry| entry.kind != Kind::View);

@@ -12,7 +12,7 @@ pub mod show;
 #[doc(hidden)]
 pub mod withdrawn;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::{
     Commitment, Record,
@@ -20,7 +20,7 @@ use lineate_ledger::{
     record::Kind,
     render::{self, RenderContext, RunDetails},
 };
-use lineate_node::impact::Dependencies;
+use lineate_node::{UnsealedRuns, impact::Dependencies};
 use lineate_proto::v1::{Direction, Drawing, Edge, Node, TraceReply, TraceRequest, Unsealed};
 use lineate_state::meta::LedgerState;
 use lineate_types::{AccessRole, Hash, Name, NodeRef, TimestampUs, limits};
@@ -133,14 +133,7 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         }
     }
     let walk = walker.page();
-    let mut unsealed = runs.beside(&walk)?;
-    let is_whole = |view: &Hash| walker.has_whole(app.node().meta().read().ledger().graph(), view);
-    // A service or a computed view has all rows of the views that it reads.
-    if walk.direction == graph::Direction::Up && unsealed.is_empty() {
-        let views = walk.nodes.iter().filter(|found| found.node.kind == Some(Kind::View));
-        unsealed = runs.of_views(&walk, &views.map(|found| found.node.id).filter(is_whole).collect())?;
-    }
-    unsealed.retain(|view, _| is_whole(view));
+    let unsealed = unsealed_rows(app, &runs, &walker, &walk)?;
     let root = app.node().meta().read().ledger().tree().root_at(walk.size)?;
     let marks = withdrawn::WithdrawalMarks::at(app, walk.size);
     let note = |id: Hash| marks.of(&id).or_else(|| note(app, id));
@@ -187,6 +180,38 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
         cursor: walk.cursor.as_ref().map(Cursor::encode).unwrap_or_default().into(),
         checkpoint: Some(messages::checkpoint(walk.size, root)),
     })
+}
+
+/// The pushed rows without a record that belong to a page of a trace, by view.
+fn unsealed_rows(
+    app: &App,
+    runs: &UnsealedRuns,
+    walker: &Walker,
+    walk: &WalkPage,
+) -> Result<BTreeMap<Hash, render::Unsealed>> {
+    let is_whole = |view: &Hash| walker.has_whole(app.node().meta().read().ledger().graph(), view);
+    let mut unsealed = runs.beside(walk)?;
+    unsealed.retain(|view, _| is_whole(view));
+    if walk.direction == graph::Direction::Down || !unsealed.is_empty() {
+        return Ok(unsealed);
+    }
+    let views = walk.nodes.iter().filter(|found| found.node.kind == Some(Kind::View));
+    let (whole, others): (BTreeSet<Hash>, BTreeSet<Hash>) =
+        views.map(|found| found.node.id).partition(is_whole);
+    // A service or a computed view has all rows of the views that it reads.
+    unsealed = runs.of_views(walk, &whole, None)?;
+    // A run that only names a view could read the rows that were pushed before it ended.
+    let mut dependencies = Dependencies::at(walk.size);
+    for view in others {
+        let last_read = {
+            let meta = app.node().meta().read();
+            dependencies.last_read(&meta, view, |reader| walker.has_reached(meta.ledger().graph(), reader))
+        };
+        if last_read.is_some() {
+            unsealed.extend(runs.of_views(walk, &[view].into(), last_read)?);
+        }
+    }
+    Ok(unsealed)
 }
 
 /// A page without the edges that no record states. Events of OpenLineage repeat what was reported, and cannot mark an input as inferred.

@@ -76,15 +76,20 @@ impl UnsealedRuns {
                 walk.nodes.iter().map(|found| found.node.id).filter(|id| *id == walk.start).collect()
             }
         };
-        self.of_views(walk, &asked)
+        self.of_views(walk, &asked, None)
     }
 
-    /// Like [`Self::beside`], for the view versions with these records. Internal.
+    /// Like [`Self::beside`], for the view versions with these records, and only up to a commit time if one is given. Internal.
     ///
     /// # Errors
     /// A record is lost or damaged.
     #[doc(hidden)]
-    pub fn of_views(&self, walk: &WalkPage, asked: &BTreeSet<Hash>) -> Result<BTreeMap<Hash, Unsealed>> {
+    pub fn of_views(
+        &self,
+        walk: &WalkPage,
+        asked: &BTreeSet<Hash>,
+        up_to: Option<TimestampUs>,
+    ) -> Result<BTreeMap<Hash, Unsealed>> {
         if asked.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -110,7 +115,8 @@ impl UnsealedRuns {
             };
             recorded_later.push(([seal.view].into_iter().chain(seal.earlier_views).collect(), rows));
         }
-        let until = walk.at.unwrap_or(TimestampUs::MAX);
+        let until = walk.at.into_iter().chain(up_to.map(|time| corrections.time_of(time))).min();
+        let until = until.unwrap_or(TimestampUs::MAX);
         let mut of_view: BTreeMap<Hash, Vec<Rows>> = BTreeMap::new();
         for (views, rows) in unrecorded.chain(recorded_later) {
             let views: Vec<Hash> = views;
