@@ -453,6 +453,17 @@ def test_an_erasure_names_what_was_computed_from_rows_that_are_gone(server, caus
     assert (erased["models"], erased["left"]) == (before["models"], before["left"])
 
 
+def test_an_erasure_by_a_second_key_follows_a_removed_view(server):
+    p = Project(server, "gone_by_shop", [PAY, BY_SHOP, PLAIN % ("shops", "")], {"s": "[shops.amount]"})
+    p.load("pay", event(1, 1, 5))
+    p.store.ingest("shops", p.store.sql("SELECT id, ts, m AS amount FROM pay"))
+    p.train("s")
+    assert p.erasure("shop=7") == {"s"}
+    for view in ("by_shop", "pay"):
+        p.program.json("remove", f"view:{view}", "--yes")
+    assert p.erasure("shop=7") == {"s"}
+
+
 def test_a_run_registers_a_model_after_its_training_set_was_removed(server):
     p = Project(server, "lost", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     load = p.load("pay", paid(1, 1, 5))

@@ -24,7 +24,7 @@ use lineate_state::{
     level::Level,
     meta::DatasetState,
 };
-use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName, ViewId};
+use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName, ViewDefinition, ViewId};
 
 use crate::{
     Error, Result,
@@ -455,10 +455,15 @@ fn with_impact(
     let is_whole =
         |history: &HistoryId| node.rows().read().history(*history).is_none_or(|rows| rows.removal.is_none());
     let whole: BTreeSet<HistoryId> = catalog.views().map(|view| view.history).filter(is_whole).collect();
+    let is_erased = |project: &Name, entity: &Name| keys.contains_key(&(project.clone(), entity.clone()));
+    let could_have_keys = |view: &ViewDefinition| {
+        let foreign = node.erasures().row_eraser().foreign_keys(view);
+        is_erased(&view.project, &view.entity)
+            || foreign.iter().any(|key| is_erased(&key.project, &key.entity))
+    };
     let views = catalog.every_view().filter(|view| {
         has_rows(format!("{}/{view}", view.project))
-            || (!whole.contains(&view.history)
-                && keys.contains_key(&(view.project.clone(), view.entity.clone())))
+            || (!whole.contains(&view.history) && could_have_keys(view))
     });
     let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
     let stored = datasets(node, TimestampUs::MAX);
