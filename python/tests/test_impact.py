@@ -534,6 +534,17 @@ def test_recall_gives_no_all_clear_for_a_withdrawn_load(server):
     assert p.withdrawal(load) == ({"wrong"}, set())
 
 
+def test_recall_gives_no_all_clear_for_withdrawn_pushes(server):
+    p = Project(server, "unpushed", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
+    p.store.push("pay", [paid(1, 2, 500)])
+    p.train("s", "wrong")
+    [seal] = [one for one in p.program.json("trace", "model:wrong")["nodes"] if one["kind"] == "seal"]
+    p.program.json("withdraw", "view:pay", "--since", seal["detail"].removeprefix("from "), "--yes")
+    assert "model:unpushed/wrong@v1" in {one["title"] for one in p.program.json("trace", seal["id"], "--down")["nodes"]}
+    report = p.program.json("recall", seal["id"])
+    assert not report["all_clear"] and f"`lineate trace {seal['id']} --down`" in report["incomplete"]
+
+
 def test_a_model_is_named_after_its_training_set_was_removed(server):
     p = Project(server, "removed", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     first = p.load("pay", paid(1, 1, 5))

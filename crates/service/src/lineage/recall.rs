@@ -70,7 +70,9 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     let app = app.clone();
     blocking(move || {
         let mut answer = reply(&app, view, recall, uncompared);
-        if let Some(doubt) = named.and_then(|record| doubt_if_withdrawn(&app, record)) {
+        let doubt_about =
+            |record: Hash| doubt_if_withdrawn(&app, record).or_else(|| doubt_about_seal(&app, record));
+        if let Some(doubt) = named.and_then(doubt_about) {
             answer.incomplete = doubt;
         }
         Ok(answer)
@@ -87,6 +89,22 @@ fn doubt_if_withdrawn(app: &App, record: Hash) -> Option<String> {
     Some(format!(
         "{title} was withdrawn, so its rows were not compared; `lineate withdraw {title} --plan` names what was made with them"
     ))
+}
+
+/// Like [`doubt_if_withdrawn`], for pushed rows.
+fn doubt_about_seal(app: &App, record: Hash) -> Option<String> {
+    let meta = app.node().meta().read();
+    let Ok(Some(Record::Seal(seal))) = meta.ledger().record(&record) else { return None };
+    let view = meta.catalog().every_view().find(|view| meta.view_record(view.id) == Some(seal.view))?;
+    let withdrawn = meta.withdrawn(view.recorded_history());
+    // A load can be committed between the rows of a seal.
+    let loaded: BTreeSet<TimestampUs> = meta.loads().map(|(_, load)| load.commit_time).collect();
+    let spans = withdrawn.touching(seal.first_commit, seal.last_commit);
+    spans.iter().any(|span| span.first != span.last || !loaded.contains(&span.first)).then(|| {
+        format!(
+            "rows of this seal were withdrawn, and so not compared; `lineate trace {record} --down` names what was made with them"
+        )
+    })
 }
 
 /// The rows that a request is about, and their records unless it names a view; the named one is last. `now` is a time up to which all
