@@ -6,8 +6,10 @@ import re
 import threading
 import urllib.parse
 import urllib.request
+import zipfile
 from datetime import UTC, datetime
 
+import blake3
 import lineate
 import pyarrow as pa
 import pytest
@@ -462,6 +464,25 @@ def test_an_erasure_by_a_second_key_follows_a_removed_view(server):
     for view in ("by_shop", "pay"):
         p.program.json("remove", f"view:{view}", "--yes")
     assert p.erasure("shop=7") == {"s"}
+
+
+def test_evidence_lacks_the_hash_of_a_file_that_has_lost_rows_in_another_view(server):
+    sales = "{name: sales, entity: shop, event_time: ts, identity: [], features: [{name: amount, type: int64}]}"
+    p = Project(server, "loaded_twice", [PAY, sales], {"s": "[sales.amount]"})
+    file = server.directory / "twice.csv"
+    file.write_text("id,ts,m,amount,tip\n1,2024-01-01T00:00:00Z,7,5,0\n2,2024-01-02T00:00:00Z,7,6,0\n")
+    for view in ("pay", "sales"):
+        p.program.json("ingest", view, str(file))
+    p.train("s", m=[7])
+
+    def has_hash(archive: str) -> bool:
+        p.program.json("evidence", "model:s@v1", "--output", archive)
+        with zipfile.ZipFile(server.directory / archive) as files:
+            return blake3.blake3(file.read_bytes()).digest() in files.read("evidence.cbor")
+
+    assert has_hash("before.zip")
+    p.program.json("erase", "--entity", "card=2", "--order", "4711", "--yes")
+    assert not has_hash("after.zip")
 
 
 def test_a_run_registers_a_model_after_its_training_set_was_removed(server):

@@ -16,7 +16,7 @@ use lineate_ledger::{
     render::{self, RenderContext},
 };
 use lineate_proto::v1::{CollectRequest, EvidencePart, Progress, progress::Unit};
-use lineate_types::{Hash, limits};
+use lineate_types::{Hash, NodeRef, limits};
 
 use crate::{
     App, Error, Result, ledger, lineage,
@@ -279,11 +279,17 @@ impl Collection {
         }
         let meta = self.app.node().meta().read();
         let is_file = meta.ledger().entry(&id).is_some_and(|entry| entry.kind == Kind::Source);
-        let mut edges = meta.ledger().graph().edges(id, Direction::Down, At::Newest);
-        is_file
-            && self.app.protects_records()
-            && id != self.subject.record
-            && edges.any(|edge| edge.role == Role::WasDerivedFrom && meta.erased_rows(&edge.target) > 0)
+        if !is_file || !self.app.protects_records() || id == self.subject.record {
+            return false;
+        }
+        let graph = meta.ledger().graph();
+        // Each load of a file has a source of its own.
+        let file = graph.node(id).and_then(|node| node.file);
+        let others = file.map(|file| graph.sources_of_file(&NodeRef::Id(file))).unwrap_or_default();
+        others.iter().map(|source| source.id).chain([id]).any(|source| {
+            let mut edges = graph.edges(source, Direction::Down, At::Newest);
+            edges.any(|edge| edge.role == Role::WasDerivedFrom && meta.erased_rows(&edge.target) > 0)
+        })
     }
 
     /// The graph in the formats of others, one file for each page of the walk. It also has links, which ids do not commit to, so it can be
