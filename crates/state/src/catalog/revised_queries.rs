@@ -84,10 +84,15 @@ fn has_decimal_or_unsigned(data_type: &DataType) -> bool {
 
 /// Whether a query has a subquery that could be correlated, and that could join tables or compute two keys.
 fn has_revised_subquery(words: &[&str]) -> bool {
+    // In these, a value follows `FROM`.
+    let has_value_after_from = words.windows(2).any(|pair| {
+        matches!(pair, ["distinct", "from"] | ["extract" | "substring" | "substr" | "trim" | "overlay", "("])
+    });
     (1..words.len()).any(|start| {
         let [before, "(", first, ..] = &words[start - 1..] else { return false };
+        let is_table = ["join", "as"].contains(before) || (*before == "from" && !has_value_after_from);
         // A comment can stand on either side of the bracket.
-        if ["from", "join", "as"].contains(before) || !["select", "with", "from", "-", "/"].contains(first) {
+        if is_table || !["select", "with", "from", "-", "/"].contains(first) {
             return false;
         }
         let mut inner = &words[start + 1..];
@@ -116,6 +121,11 @@ mod tests {
             ("select id, a - b, coalesce(a, 0) / 2 from t", "int64", false),
             ("select id, coalesce(a + 1, x) from t", "uint64", true),
             ("select id, a - b from t", "uint64", false),
+            (
+                "select n is distinct from (select max(a.n) from u a, u b where b.n = t.n) from t",
+                "int64",
+                true,
+            ),
             ("select id, avg(a) / 3 from t where a > 0 group by id", "decimal(38,0)", false),
             ("select id, ifnull(a, x) from t", "decimal(12,2)", true),
             ("select id, least(cast(a as decimal(9, 2)), x) from t", "float64", true),
