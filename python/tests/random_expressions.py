@@ -115,8 +115,6 @@ FORMS = {
         "CAST(<wide> AS DOUBLE)",
         "CAST(<single> AS DOUBLE)",
         "CAST(CAST(<small> / decimal_1 AS DECIMAL(18, 8)) AS DOUBLE)",
-        "coalesce(<decimal>, <double>)",
-        "ifnull(<double>, <decimal>)",
         "extract(epoch FROM <span>)",
         "extract(epoch FROM <time>)",
     ],

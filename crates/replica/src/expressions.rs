@@ -53,9 +53,7 @@ pub struct Review {
     pub warnings: Vec<String>,
     /// Whether the latest revision could return another value or type than the first one, or refuses the expression.
     pub is_corrected: bool,
-    /// Like [`Self::is_corrected`], for the second revision.
-    pub is_corrected_since_second: bool,
-    /// If the values of the first and the latest revision only differ in rare cases, these cases: "for NaN or -0.0".
+    /// If the values of the revisions only differ in rare cases, these cases: "for NaN or -0.0".
     pub differs_only: Option<&'static str>,
 }
 
@@ -105,8 +103,8 @@ pub fn check_in(
 #[doc(hidden)]
 pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String, DataType)]) -> Review {
     let compiled = compile.and_then(|compile| compile(text, &schema_of(columns, Revision::LATEST)).ok());
-    let refused = Review { is_corrected: true, is_corrected_since_second: true, ..Review::default() };
-    compiled.map_or(refused, |compiled| compiled.expression.review())
+    compiled
+        .map_or(Review { is_corrected: true, ..Review::default() }, |compiled| compiled.expression.review())
 }
 
 /// The same columns, for an expression that is compiled by the rules of a revision.

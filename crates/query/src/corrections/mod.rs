@@ -7,7 +7,7 @@
 //! - a plan and a single expression go through the same steps in the same order;
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
-//!   lacks three steps of the third: a float beside a decimal, [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
+//!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -69,7 +69,7 @@ pub(crate) fn for_statements(
     engine.with_optimizer_rules(optimizer).with_analyzer_rules(vec![
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(relational::BEFORE_COERCION),
-        Arc::new(scalar::ChooseTypes(revision)),
+        Arc::new(scalar::ChooseTypes),
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues),
@@ -88,7 +88,7 @@ pub(crate) fn for_expressions(
     if !revision.is_first() {
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
         config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
-        planners.insert(0, Arc::new(scalar::ChooseTypes(revision)));
+        planners.insert(0, Arc::new(scalar::ChooseTypes));
         functions = functions.into_iter().map(|stock| scalar::overloaded(stock, config.options())).collect();
     }
     SessionStateBuilder::new()
@@ -115,7 +115,7 @@ pub(crate) fn simplified(
     if revision.is_first() {
         return first_revision::simplified(&simplifier, planned, schema);
     }
-    let typed = scalar::choose_types(revision, planned, schema)?.data;
+    let typed = scalar::choose_types(planned, schema)?.data;
     let corrected = scalar::correct_values(typed, schema)?.data;
     let separated =
         complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;

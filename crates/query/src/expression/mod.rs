@@ -38,9 +38,9 @@ use crate::{
 
 /// The functions and settings of expressions. They run in the server, so their functions are bounded.
 fn engine(revision: Revision) -> &'static SessionState {
-    const REVISIONS: usize = Revision::LATEST.number() as usize;
-    static ENGINES: [OnceLock<SessionState>; REVISIONS] = [const { OnceLock::new() }; REVISIONS];
-    let engine = &ENGINES[revision.number() as usize - 1];
+    static FIRST: OnceLock<SessionState> = OnceLock::new();
+    static LATEST: OnceLock<SessionState> = OnceLock::new();
+    let engine = if revision.is_first() { &FIRST } else { &LATEST };
     engine.get_or_init(|| {
         let functions = long_texts::bounded(SessionStateDefaults::default_scalar_functions());
         corrections::for_expressions(revision, statement::config(), functions).build()
@@ -218,7 +218,6 @@ impl Expression for Computed {
         Review {
             warnings: warnings().into_iter().flatten().collect(),
             is_corrected: first != latest,
-            is_corrected_since_second: read(Revision::SECOND) != latest,
             differs_only: first.zip(latest).and_then(|(first, latest)| {
                 corrections::rare_difference(engine(Revision::FIRST), &first, latest, schema)
             }),

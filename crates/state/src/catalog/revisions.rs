@@ -34,10 +34,10 @@ pub trait ExpressionEngine {
         columns: &[(String, DataType)],
     ) -> Result<CheckedExpression, String>;
 
-    /// Whether the latest revision could compute other values than an earlier one.
-    fn is_corrected(&self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool;
+    /// Whether the latest revision could compute other values than the first.
+    fn is_corrected(&self, text: &str, columns: &[(String, DataType)]) -> bool;
 
-    /// If these values only differ from those of the first revision in rare cases, returns the cases: "for an overflow".
+    /// If these values only differ in rare cases, returns the cases: "for an overflow".
     fn differs_only(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
         None
     }
@@ -59,7 +59,7 @@ impl ExpressionEngine for OnlyCheck<'_> {
         (self.0)(text, columns)
     }
 
-    fn is_corrected(&self, _: Revision, _: &str, _: &[(String, DataType)]) -> bool {
+    fn is_corrected(&self, _: &str, _: &[(String, DataType)]) -> bool {
         true
     }
 
@@ -108,10 +108,9 @@ impl Reviewer<'_> {
                     view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
                 );
             }
-            (Some(_), _) if !view.revision.is_first() => rounds_floats(&corrected),
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
-                expressions.retain(|text, columns| self.engine.is_corrected(view.revision, text, columns));
+                expressions.retain(|text, columns| self.engine.is_corrected(text, columns));
                 computes_wrongly(&corrected, |name| {
                     let aggregate = view.aggregate(name.as_str())?;
                     let mut cases = expressions_of(aggregate).filter_map(|expression| {
@@ -124,7 +123,7 @@ impl Reviewer<'_> {
                 })
             }
             (_, Some(_)) if !view.revision.is_first() => {
-                "in which its query could round a float beside a decimal, or get a subquery wrong".to_owned()
+                "in which its subqueries could have wrong results".to_owned()
             }
             (_, Some(_)) => "in which some queries have wrong results".to_owned(),
             _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
@@ -136,9 +135,6 @@ impl Reviewer<'_> {
     pub fn outdated_service(self, service: &ServiceDefinition) -> Option<String> {
         match self.corrected_in_service(service) {
             corrected if corrected.is_empty() => self.outdated_inputs(self.catalog.views_of(service)),
-            corrected if !service.revision.is_first() => {
-                Some(outdated(service.revision, &rounds_floats(&corrected)))
-            }
             corrected => {
                 let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
                 let why = computes_wrongly(&corrected, |name| {
@@ -153,32 +149,21 @@ impl Reviewer<'_> {
 
     /// The features of a view that could have other values in the latest revision.
     pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
-        if view.revision == Revision::LATEST {
-            return BTreeSet::new();
-        }
         let names = view.features.iter().map(|feature| &feature.name);
+        if !view.revision.is_first() {
+            // The third revision only changes subqueries.
+            let query = view.derived().filter(|_| view.revision == Revision::SECOND);
+            let is_corrected = query.is_some_and(|derived| revised_queries::could_differ(&derived.sql));
+            return names.filter(|_| is_corrected).collect();
+        }
         let Some(aggregates) = view.aggregates() else {
-            let is_corrected = match view.derived() {
-                Some(derived) => {
-                    view.revision.is_first() || revised_queries::could_differ(self.catalog, derived)
-                }
-                None => view.revision.is_first() && has_timed_events(view),
-            };
+            let is_corrected = view.derived().is_some() || has_timed_events(view);
             return names.filter(|_| is_corrected).collect();
         };
         let mut corrected = self.event_expressions(view);
-        corrected.retain(|text, columns| self.engine.is_corrected(view.revision, text, columns));
-        // The values of each list order the events of all lists.
-        let has_other_order = view.revision.is_first()
-            || aggregates.features.iter().any(|aggregate| {
-                matches!(aggregate.function, AggregateFunction::LastK { .. })
-                    && aggregate
-                        .value
-                        .as_ref()
-                        .is_some_and(|value| corrected.contains_key(value.text.as_str()))
-            });
+        corrected.retain(|text, columns| self.engine.is_corrected(text, columns));
         let is_corrected = |aggregate: &Aggregate| {
-            (has_other_order && matches!(aggregate.function, AggregateFunction::LastK { .. }))
+            matches!(aggregate.function, AggregateFunction::LastK { .. })
                 || expressions_of(aggregate)
                     .any(|expression| corrected.contains_key(expression.text.as_str()))
         };
@@ -191,13 +176,13 @@ impl Reviewer<'_> {
 
     /// The on-demand features of a service that could have other values in the latest revision.
     pub fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
-        if service.revision == Revision::LATEST || service.on_demand.is_none() {
+        if !service.revision.is_first() || service.on_demand.is_none() {
             return BTreeSet::new();
         }
         let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
         let features = service.on_demand_features().iter();
         features
-            .filter(|feature| self.engine.is_corrected(service.revision, &feature.expression, &columns))
+            .filter(|feature| self.engine.is_corrected(&feature.expression, &columns))
             .map(|feature| &feature.name)
             .collect()
     }
@@ -317,11 +302,6 @@ fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&
         }
     });
     format!("which can compute {} wrongly", listed(&described.collect::<BTreeSet<String>>()))
-}
-
-/// Names the features that the third revision changes.
-fn rounds_floats(features: &BTreeSet<&Name>) -> String {
-    format!("in which {} can round a float beside a decimal, or fail for it", listed(features))
 }
 
 fn outdated(revision: Revision, why: &str) -> String {

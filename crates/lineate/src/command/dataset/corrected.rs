@@ -119,8 +119,7 @@ fn typed<'a>(columns: impl Iterator<Item = (&'a String, &'a str)>) -> Vec<(Strin
 
 #[cfg(feature = "sql")]
 fn is_corrected(expression: &str, inputs: &[(String, DataType)]) -> bool {
-    let review = lineate_node::expressions::review(Some(lineate_query::PLUGIN.compile), expression, inputs);
-    review.is_corrected || review.is_corrected_since_second
+    lineate_node::expressions::review(Some(lineate_query::PLUGIN.compile), expression, inputs).is_corrected
 }
 
 /// A program without SQL cannot rule it out.

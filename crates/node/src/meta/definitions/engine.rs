@@ -16,9 +16,8 @@ impl ExpressionEngine for Engine {
         expressions::check_in(revision, self.0, text, columns)
     }
 
-    fn is_corrected(&self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
-        let review = expressions::review(self.0, text, columns);
-        if revision.is_first() { review.is_corrected } else { review.is_corrected_since_second }
+    fn is_corrected(&self, text: &str, columns: &[(String, DataType)]) -> bool {
+        expressions::review(self.0, text, columns).is_corrected
     }
 
     fn differs_only(&self, text: &str, columns: &[(String, DataType)]) -> Option<&'static str> {

@@ -5,7 +5,6 @@
 
 mod arithmetic;
 mod bits;
-mod choices;
 pub(super) mod decimals;
 mod float_literals;
 mod kernel;
@@ -36,7 +35,6 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
     sql::sqlparser::ast::BinaryOperator,
 };
-use lineate_types::Revision;
 pub(crate) use names::with_written_names;
 pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
@@ -48,7 +46,7 @@ type Rewritten = EngineResult<Transformed<Expr>>;
 
 /// Applies [`choose_types`] to a plan.
 #[derive(Debug)]
-pub(super) struct ChooseTypes(pub(super) Revision);
+pub(super) struct ChooseTypes;
 
 /// Applies [`correct_values`] to a plan whose types are coerced.
 #[derive(Debug)]
@@ -100,7 +98,7 @@ impl AnalyzerRule for ChooseTypes {
         let mut has_new_types = false;
         let typed = plan.transform_up_with_subqueries(|operator| {
             let schema = merge_schema(&operator.inputs());
-            let typed = map_computed(operator, |expression| choose_types(self.0, expression, &schema))?;
+            let typed = map_computed(operator, |expression| choose_types(expression, &schema))?;
             has_new_types |= match typed.data {
                 LogicalPlan::Union(_) => true,
                 LogicalPlan::Filter(_) => false,
@@ -138,12 +136,11 @@ impl AnalyzerRule for CorrectValues {
 }
 
 /// Converts operands to types in which the result is right, and coerces the rest as the engine does.
-pub(super) fn choose_types(revision: Revision, expression: Expr, schema: &DFSchema) -> Rewritten {
+pub(super) fn choose_types(expression: Expr, schema: &DFSchema) -> Rewritten {
     let mut coercion = TypeCoercionRewriter::new(schema);
     expression.transform_down_up(
         |part| float_literals::narrow(part, schema),
         |part| {
-            let part = if revision > Revision::SECOND { choices::beside_floats(part, schema)? } else { part };
             let part = arithmetic::choose_types(part, schema)?;
             let part = decimals::compare_as_doubles(part, schema);
             let part = times::compare_clocks(part, schema)?;

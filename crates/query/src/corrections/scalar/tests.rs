@@ -1,4 +1,4 @@
-//! Shows when a correction can be deleted, and that earlier revisions keep their values.
+//! Shows when a correction can be deleted, and that the first revision does without them.
 
 use arrow::{
     array::{ArrayRef, RecordBatch},
@@ -86,30 +86,6 @@ async fn the_first_revision_keeps_its_values() {
         assert_eq!(
             (text(&values).as_str(), review.is_corrected, review.warnings.len()),
             (value, is_corrected, warnings),
-            "{sql}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn the_second_revision_keeps_its_values_and_types() {
-    let row = row().await;
-    for (sql, data_type, value, is_corrected) in [
-        ("least(price, x)", "decimal(30,15)", Some("2.500000000000000"), true),
-        ("coalesce(nullif(price, price), nan)", "decimal(30,15)", None, true),
-        ("ifnull(price, 0)", "decimal(22,2)", Some("19.25"), false),
-        ("price / 3", "decimal(38,17)", Some("6.41666666666666667"), false),
-        ("coalesce(cents, 0) * cents", "int64", Some("2500000000"), false),
-    ] {
-        let compiled = compile(sql, &with_revision(&row.schema(), Revision::SECOND)).expect(sql);
-        let values = compiled.expression.evaluate(&row.project(&compiled.inputs).expect("has them"));
-        assert_eq!(
-            (
-                compiled.data_type.to_string().as_str(),
-                values.ok().map(|values| text(&values)).as_deref(),
-                compiled.expression.review().is_corrected_since_second
-            ),
-            (data_type, value, is_corrected),
             "{sql}"
         );
     }
