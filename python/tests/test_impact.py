@@ -327,7 +327,7 @@ def test_a_cursor_of_level_7_goes_on_with_its_own_edges(every_edge):
 
 
 def test_a_trace_up_mentions_pushed_rows_without_a_record(server):
-    p = Project(server, "pushed", [PAY, TOTAL], {"s": "[pay.amount]"})
+    p = Project(server, "unsealed", [PAY, TOTAL], {"s": "[pay.amount]"})
     p.load("pay", event(1, 1, 5))
     p.train("s")
     p.run("before", "view:pay")

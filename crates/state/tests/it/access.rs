@@ -106,7 +106,7 @@ fn the_role_for_one_project_is_revoked_from_level_8_on() {
 #[test]
 fn golden_bytes_of_revoking_a_role() {
     let change = AccessChange::RevokeRole { caller: hash(0x27), project: name("p") };
-    let expected = format!("8217818202825820{}6170", "27".repeat(32));
+    let expected = format!("048217818202825820{}6170", "27".repeat(32));
     assert_eq!(hex::encode(codec::encode(&Command::ChangeAccess(change))), expected);
 }
 
