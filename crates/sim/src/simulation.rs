@@ -196,7 +196,10 @@ impl Simulation {
                 Ok(())
             }
             Event::Read => {
-                let pause_us = 20_000 + self.random.below(100_000) as i64;
+                // Some reads arrive while an earlier one is being confirmed.
+                let (least_us, span_us) =
+                    if self.random.chance(500) { (1, 3_000) } else { (20_000, 100_000) };
+                let pause_us = least_us + self.random.below(span_us) as i64;
                 self.schedule.add(pause_us, Event::Read);
                 let node = self.random.below(self.nodes.len() as u64) as usize;
                 self.in_process(node, Process::read)

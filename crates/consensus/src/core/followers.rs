@@ -10,8 +10,14 @@
 //! - **Everything that was acknowledged before the question was sent is included**, because a quorum confirmed the
 //!   leader after that ([`reads`](super::reads)).
 //!
-//! None of this depends on a clock or on the term. So an answer stays true if it arrives late, if the leader changes, and
-//! if a process is paused. The peer knows how old an answer can be at most: as old as its question. Therefore the
+//! With up to three voters, the leader and a voter that asks are a quorum. Then a question with the leader's term is
+//! the confirmation, and no third peer is asked. Both had this term after the question was made: its sender then, and
+//! the leader when it arrives. Terms never fall, and a later leader needs the vote of one of them. So there was none
+//! when the question was made, and all that was acknowledged before is in the point. This says nothing about later
+//! moments, so the point serves only this question.
+//!
+//! An answer does not depend on a clock or on the current term. So it stays true if it arrives late, if the leader changes,
+//! and if a process is paused. The peer knows how old an answer can be at most: as old as its question. Therefore the
 //! numbers of questions must never repeat, not even after a restart.
 //!
 //! A peer also asks *ahead*, when no read waits ([`Group::ask_ahead`]). So it has a recent point for reads that may be old when the leader is

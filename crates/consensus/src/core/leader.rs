@@ -9,6 +9,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::{
     effects::{ReadPoint, Refusal, Ticket},
+    followers::Question,
     group::Group,
     reads::{Moment, ReadBatch},
     times::{Mark, Stamp},
@@ -86,6 +87,40 @@ impl Group {
     /// Starts a batch of reads; [`Group::reads_done`] returns it when it can be answered. With `log_is_full` no time
     /// is reserved for it, so the answer may lie behind the clock.
     pub fn read(&mut self, now: TimestampUs, log_is_full: bool) -> std::result::Result<ReadBatch, Refusal> {
+        let (batch, context) = self.open_read(now, log_is_full)?;
+        self.node.read_index(context);
+        Ok(batch)
+    }
+
+    /// Like [`Group::read`], for one question that was sent in a term, if that is [confirmation enough](super::followers). The point
+    /// must not serve any other read.
+    pub(crate) fn read_confirmed_by(
+        &mut self,
+        question: Question,
+        term: u64,
+        now: TimestampUs,
+        log_is_full: bool,
+    ) -> Option<ReadBatch> {
+        let both = [self.peer, question.from].into_iter().collect();
+        if question.is_ahead || term != self.term() || !self.node.raft.prs().has_quorum(&both) {
+            return None;
+        }
+        let (batch, context) = self.open_read(now, log_is_full).ok()?;
+        self.reads.confirm(&context);
+        Some(batch)
+    }
+
+    /// Whether this leader waits for a quorum to confirm reads. Its heartbeats repeat the request.
+    pub(crate) fn is_confirming(&self) -> bool {
+        self.leads() && self.node.raft.pending_read_count() > 0
+    }
+
+    /// Starts a batch of reads that is not confirmed. Returns it with its context for raft-rs.
+    fn open_read(
+        &mut self,
+        now: TimestampUs,
+        log_is_full: bool,
+    ) -> std::result::Result<(ReadBatch, Vec<u8>), Refusal> {
         self.check_leads()?;
         if !self.node.raft.commit_to_current_term() {
             return Err(Refusal::NotYet);
@@ -100,9 +135,7 @@ impl Group {
                 ceiling_index = self.staged.ceiling_index;
             }
         }
-        let (batch, context) = self.reads.open(self.term(), ceiling_index);
-        self.node.read_index(context);
-        Ok(batch)
+        Ok(self.reads.open(self.term(), ceiling_index))
     }
 
     /// Like [`Group::read`], but does not count as use of the group: it may become idle although this is called again and again.

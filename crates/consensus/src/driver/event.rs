@@ -86,7 +86,8 @@ pub(crate) enum Event {
         draft: Draft,
         waiter: Waiter,
     },
-    Read(Read),
+    /// There are [new reads](super::new_reads).
+    Reads,
     ChangeMembers {
         /// The members from which the new ones were derived.
         known: Members,

@@ -16,7 +16,7 @@ use crate::{
 /// How long to wait for an answer before the question is sent again, since messages can be lost.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 /// How often to ask while no read waits. An election takes longer.
-const ASK_AHEAD: Duration = Duration::from_millis(500);
+pub(super) const ASK_AHEAD: Duration = Duration::from_millis(500);
 
 /// The reads of a peer that does not lead.
 pub(super) struct Following {
@@ -62,6 +62,11 @@ impl Following {
     /// Whether no read waits.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.asked.is_none()
+    }
+
+    /// Whether new reads must wait for the end of a question.
+    pub(super) fn is_asking(&self) -> bool {
+        self.asked.is_some()
     }
 
     /// The last index that the leader has named.
@@ -110,6 +115,7 @@ impl Following {
                     reads: std::mem::take(&mut self.waiting),
                     answer: None,
                 });
+                round.gate.count_confirmation();
                 self.next = self.next.wrapping_add(1);
                 round.out.messages.push(question);
             }

@@ -30,6 +30,7 @@ pub(crate) struct Gate {
     /// The index of the last applied entry. The status learns of it later.
     applied_index: AtomicU64,
     follower_reads: AtomicU64,
+    confirmations: AtomicU64,
     refused_messages: AtomicU64,
     has_lost_entries: AtomicBool,
     inside: Mutex<Inside>,
@@ -76,6 +77,7 @@ impl Gate {
             applied_us: AtomicI64::new(i64::MIN),
             applied_index: AtomicU64::new(status.applied),
             follower_reads: AtomicU64::new(0),
+            confirmations: AtomicU64::new(0),
             refused_messages: AtomicU64::new(0),
             has_lost_entries: AtomicBool::new(false),
             inside: Mutex::new(Inside {
@@ -198,6 +200,14 @@ impl Gate {
 
     pub(crate) fn count_follower_reads(&self, reads: usize) {
         self.follower_reads.fetch_add(reads as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_confirmation(&self) {
+        self.confirmations.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn confirmations(&self) -> u64 {
+        self.confirmations.load(Ordering::Relaxed)
     }
 
     pub(crate) fn count_refused_message(&self) {

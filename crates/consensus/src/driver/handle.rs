@@ -18,6 +18,7 @@ use super::{
     event::{CutSteps, Event, Freshness, Permits, Read, Responder, Waiter},
     gate::{Counts, Gate},
     health::{Failure, Health},
+    new_reads::ReadSender,
 };
 use crate::{
     Clock, Error, Local, Result,
@@ -55,6 +56,7 @@ pub struct Handle {
 
 pub(crate) struct Shared {
     pub(crate) mailbox: Sender<Event>,
+    pub(crate) reads: ReadSender,
     pub(crate) health: Health,
     pub(crate) gate: Gate,
     pub(crate) frames: Arc<Budget>,
@@ -172,12 +174,12 @@ impl Handle {
         let Ok(permit) = take(&self.shared.gate.reads, 1) else { return };
         let (sender, _) = oneshot::channel();
         let since = self.shared.clock.instant();
-        self.send(Event::Read(Read {
+        self.send_read(Read {
             reply: Responder::new(sender, [permit, None]),
             since,
             wanted: TimestampUs::MIN,
             on_follower: Some(Freshness { from: since, seen: TimestampUs::MIN }),
-        }));
+        });
     }
 
     /// Asks the raft thread for a point at or above `wanted`. A node that does not lead needs to know how old the point may
@@ -193,7 +195,15 @@ impl Handle {
             from: since.checked_sub(max_staleness).unwrap_or(since),
             seen,
         });
-        self.ask([permit, None], |reply| Event::Read(Read { reply, since, wanted, on_follower })).await
+        let (sender, answer) = oneshot::channel();
+        self.send_read(Read { reply: Responder::new(sender, [permit, None]), since, wanted, on_follower });
+        answered(Arc::clone(&self.shared), answer).await
+    }
+
+    fn send_read(&self, read: Read) {
+        if self.shared.reads.send(read) {
+            self.send(Event::Reads);
+        }
     }
 
     /// Writes a checkpoint, truncates the log up to it, and returns the new status. Other peers
@@ -325,6 +335,12 @@ impl Handle {
     /// Counts events since the driver was started. Never waits.
     pub fn counts(&self) -> Counts {
         self.shared.gate.counts()
+    }
+
+    /// How often this peer had reads confirmed since the driver was started: by a quorum while it led, otherwise by the leader. Internal.
+    #[doc(hidden)]
+    pub fn read_confirmations(&self) -> u64 {
+        self.shared.gate.confirmations()
     }
 
     /// Waits until the node fails. The process should then exit. Never resolves on a healthy node, even after its

@@ -16,6 +16,7 @@ mod following;
 mod gate;
 mod handle;
 mod health;
+mod new_reads;
 mod raft_thread;
 mod replica;
 mod stepped;
@@ -211,8 +212,10 @@ impl<M: StateMachine + ?Sized> Parts<M> {
     fn connect(core: Group, ports: Ports<M>, options: Options, first_question: u64) -> Self {
         let Ports { log, clock, machine, obtain, outbox } = ports;
         let (mailbox, events) = crossbeam_channel::unbounded();
+        let (reads, new_reads) = new_reads::queue();
         let shared = Arc::new(Shared {
             mailbox,
+            reads,
             health: Health::new(),
             gate: Gate::new(core.status(), core.members(), &options),
             frames: Budget::new("bytes of frames", limits::PEER_FRAME_BYTES_QUEUED),
@@ -230,6 +233,7 @@ impl<M: StateMachine + ?Sized> Parts<M> {
             raft: RaftThread {
                 shared,
                 events,
+                new_reads,
                 options,
                 outbox,
                 replica,

@@ -18,6 +18,7 @@ use super::{
     commit_delay::CommitDelay,
     event::Event,
     handle::Shared,
+    new_reads::NewReads,
     replica::{Out, Replica, Round, Write},
 };
 use crate::{
@@ -36,6 +37,7 @@ const LAST_WAIT: Duration = Duration::from_secs(2);
 pub(super) struct RaftThread {
     pub(super) shared: Arc<Shared>,
     pub(super) events: Receiver<Event>,
+    pub(super) new_reads: NewReads,
     pub(super) options: Options,
     pub(super) outbox: Box<dyn Outbox>,
     pub(super) replica: Replica,
@@ -99,12 +101,18 @@ impl RaftThread {
         if !self.take_events(first)? {
             return Ok(false);
         }
+        self.take_reads();
         if self.is_replacing() {
             self.time_out_requests();
         } else {
             self.tick()?;
             self.run_round()?;
             self.hand_out();
+        }
+        // Otherwise no tick is certain to follow.
+        let is_running = self.state.next_tick.is_some() && self.state.stop_by.is_none();
+        if self.new_reads.end_round(is_running && self.replica.awaits_confirmation()) {
+            self.state.wake = Some(self.shared.clock.instant());
         }
         Ok(!self.is_done())
     }
@@ -129,22 +137,33 @@ impl RaftThread {
         Ok(true)
     }
 
+    fn take_reads(&mut self) {
+        let mut reads = self.new_reads.take().peekable();
+        if reads.peek().is_some() {
+            self.state.commit_delay.suspend(self.shared.clock.instant());
+        }
+        for read in reads {
+            match self.state.stop_by {
+                Some(_) => read.reply.refuse(Error::Stopped),
+                None => self.replica.read(read),
+            }
+        }
+    }
+
     fn take(&mut self, event: Event) -> Result<()> {
         let (is_stopping, is_replacing) = (self.state.stop_by.is_some(), self.is_replacing());
-        if matches!(event, Event::Read(_) | Event::ChangeMembers { .. }) {
+        if matches!(event, Event::ChangeMembers { .. }) {
             self.state.commit_delay.suspend(self.shared.clock.instant());
         }
         match event {
             Event::Propose { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
             Event::ChangeMembers { waiter, .. } if is_stopping => waiter.reply.refuse(Error::Stopped),
-            Event::Read(read) if is_stopping => read.reply.refuse(Error::Stopped),
             Event::Cut(_, reply) if is_stopping => reply.refuse(Error::Stopped),
             Event::ChangeMembers { waiter, .. } if is_replacing => waiter.reply.refuse(Error::Replaced),
             Event::Persisted if is_replacing => return Err(Error::Replaced),
             Event::Frame { .. } | Event::LetLead(_) | Event::Applied { .. } | Event::CheckpointBegun(_)
                 if is_replacing => {}
             Event::Propose { draft, waiter } => self.replica.propose(draft, waiter),
-            Event::Read(read) => self.replica.read(read),
             Event::ChangeMembers { known, members, waiter } => {
                 self.replica.change_members(&known, members, waiter)?
             }
@@ -171,7 +190,7 @@ impl RaftThread {
                 };
             }
             Event::Shutdown => self.stop(),
-            Event::Failed => {}
+            Event::Reads | Event::Failed => {}
         }
         Ok(())
     }

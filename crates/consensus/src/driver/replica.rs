@@ -14,7 +14,7 @@ use lineate_types::{HasKind, TimestampUs};
 use super::{
     applier::{Due, Job},
     event::{CheckpointRest, CutSteps, Read, Responder, Waiter},
-    following::Following,
+    following::{ASK_AHEAD, Following},
     gate::Gate,
 };
 use crate::{
@@ -62,8 +62,10 @@ pub(super) struct Replica {
     /// Proposed and uncommitted commands, ordered by term and index.
     proposed: VecDeque<(Ticket, Waiter)>,
     new_reads: Vec<Read>,
-    /// Questions of followers for the next batch of reads, at most one per peer and kind.
-    questions: Vec<Question>,
+    /// Questions of followers for the next batch of reads, at most one per peer and kind. Each comes with the term of its sender.
+    questions: Vec<(Question, u64)>,
+    /// When a quorum was last asked to confirm reads.
+    quorum_asked: Option<Instant>,
     /// Reads that wait for the confirmation of a quorum.
     reads: BTreeMap<ReadBatch, Batch>,
     /// Reads while another peer leads.
@@ -79,8 +81,9 @@ pub(super) struct Replica {
 
 /// Reads that a quorum confirms together.
 struct Batch {
-    /// When it was begun. Its read point includes everything that was acknowledged before.
-    since: Instant,
+    /// When it was begun. Its read point includes everything that was acknowledged before. `None` if the questions were the confirmation:
+    /// they may have been sent long ago.
+    since: Option<Instant>,
     reads: Vec<Read>,
     questions: Vec<Question>,
 }
@@ -111,6 +114,7 @@ impl Replica {
             proposed: VecDeque::new(),
             new_reads: Vec::new(),
             questions: Vec::new(),
+            quorum_asked: None,
             reads: BTreeMap::new(),
             following: Following::new(first_question),
             cut: Cutting::default(),
@@ -152,8 +156,8 @@ impl Replica {
             Some(ReadMessage::Question(question)) => {
                 let same =
                     |known: &Question| (known.from, known.is_ahead) == (question.from, question.is_ahead);
-                self.questions.retain(|known| !same(known));
-                self.questions.push(question);
+                self.questions.retain(|(known, _)| !same(known));
+                self.questions.push((question, message.message.term));
             }
             Some(ReadMessage::Answer(answer)) => self.following.take_answer(answer),
             None => return false,
@@ -206,6 +210,11 @@ impl Replica {
 
     pub(super) fn read(&mut self, read: Read) {
         self.new_reads.push(read);
+    }
+
+    /// Whether new reads must wait for the end of a confirmation, which causes a round.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.core.is_confirming() || self.following.is_asking()
     }
 
     pub(super) fn cut(&mut self, steps: CutSteps, reply: Responder<GroupStatus>) {
@@ -401,9 +410,11 @@ impl Replica {
 
     fn serve_reads(&mut self, round: &Round<'_>) {
         if self.core.warm_due(round.now, round.options.warm).is_none() {
-            self.questions.retain(|question| !question.is_ahead);
+            self.questions.retain(|(question, _)| !question.is_ahead);
         }
-        if self.new_reads.is_empty() && self.questions.is_empty() {
+        self.serve_confirming_questions(round);
+        // All that arrives during a confirmation shares the next one.
+        if self.core.is_confirming() || (self.new_reads.is_empty() && self.questions.is_empty()) {
             return;
         }
         let moment = round.gate.moment(round.now);
@@ -419,15 +430,19 @@ impl Replica {
         if reads.is_empty() && self.questions.is_empty() {
             return;
         }
-        let is_ahead = reads.is_empty() && self.questions.iter().all(|question| question.is_ahead);
+        let is_ahead = reads.is_empty() && self.questions.iter().all(|(question, _)| question.is_ahead);
         let begun = match is_ahead {
             true => self.core.read_ahead(round.now, round.disk_full),
             false => self.core.read(round.now, round.disk_full),
         };
         match begun {
             Ok(batch) => {
-                let questions = std::mem::take(&mut self.questions);
-                self.reads.insert(batch, Batch { since: round.instant, reads, questions });
+                let questions = self.questions.drain(..).map(|(question, _)| question).collect();
+                self.quorum_asked = Some(round.instant);
+                self.reads.insert(batch, Batch { since: self.quorum_asked, reads, questions });
+                if !is_ahead {
+                    round.gate.count_confirmation();
+                }
             }
             Err(Refusal::NotLeader { leader: leader @ Some(_) }) => {
                 self.questions.drain(..).for_each(|_| round.gate.count_refused_message());
@@ -435,6 +450,22 @@ impl Replica {
             }
             Err(_) => self.new_reads.extend(reads),
         }
+    }
+
+    /// Serves the questions that need no other peer, because their sender and this leader are a quorum.
+    fn serve_confirming_questions(&mut self, round: &Round<'_>) {
+        // Their points are of no use for reads here. So a quorum is still asked from time to time, for reads that may be old.
+        if self.quorum_asked.is_none_or(|asked| round.instant.duration_since(asked) >= ASK_AHEAD) {
+            return;
+        }
+        let Self { questions, core, reads, .. } = self;
+        questions.retain(|(question, term)| {
+            let Some(batch) = core.read_confirmed_by(*question, *term, round.now, round.disk_full) else {
+                return true;
+            };
+            reads.insert(batch, Batch { since: None, reads: Vec::new(), questions: vec![*question] });
+            false
+        });
     }
 
     /// Takes reads that this peer cannot answer as the leader.
@@ -488,7 +519,9 @@ impl Replica {
         let done = self.core.reads_done(round.gate.moment(round.now), round.disk_full);
         for (batch, point) in done.answered {
             let Some(Batch { since, reads, questions }) = self.reads.remove(&batch) else { continue };
-            round.gate.set_recent(since, point);
+            if let Some(since) = since {
+                round.gate.set_recent(since, point);
+            }
             for question in questions {
                 round.out.messages.push(self.core.answer(question, point)?);
             }

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use lineate_consensus::{
-    BoxError, CheckpointTask, Error, LogPosition, Members, Obtain, Options, SteppedDriver, Time,
+    BoxError, CheckpointTask, Error, LogPosition, Members, Obtain, Options, ReadPoint, SteppedDriver, Time,
     core::{Group, Install, Outgoing, founding},
 };
 use lineate_storage::log::{LogBatch, MemLog, RaftLog};
@@ -197,6 +197,104 @@ fn a_change_of_members_that_are_out_of_date_is_refused() {
     assert!(matches!(add(2), Poll::Ready(Ok(()))));
     assert!(matches!(add(3), Poll::Ready(Err(Error::MembersChanged))));
     assert_eq!(handle.members(), Members::new([1], [2]));
+}
+
+type Reading = Pin<Box<dyn Future<Output = Result<ReadPoint, Error>>>>;
+
+/// Begins a linearizable read.
+fn read(driver: &Driver) -> Reading {
+    let handle = driver.handle().clone();
+    let mut read: Reading =
+        Box::pin(async move { handle.read_within(Duration::ZERO, TimestampUs::MIN).await });
+    assert!(poll(&mut read).is_pending());
+    read
+}
+
+/// Runs a peer, and delivers its frames for the peers at some positions. The others are lost.
+fn pass(drivers: &mut [Driver], from: usize, to: &[usize]) {
+    for sent in run(&mut drivers[from]).into_iter().filter(|sent| to.contains(&(sent.to as usize - 1))) {
+        drivers[sent.to as usize - 1].handle().deliver(from as u64 + 1, sent.frame);
+    }
+}
+
+/// Voters that were just read, their time, and the positions of the leader and a follower.
+fn in_use(count: u64) -> (Vec<Driver>, Duration, usize, usize) {
+    let voters: Vec<u64> = (1..=count).collect();
+    let mut drivers: Vec<Driver> = voters.iter().map(|peer| start_peer(*peer, &voters).0).collect();
+    let mut elapsed = Duration::ZERO;
+    run_together(&mut drivers, &mut elapsed);
+    let leader = drivers.iter().position(|driver| driver.core().leads()).unwrap();
+    let mut first = read(&drivers[leader]);
+    settle(&mut drivers, elapsed);
+    assert!(matches!(poll(&mut first), Poll::Ready(Ok(_))));
+    (drivers, elapsed, leader, (leader + 1) % voters.len())
+}
+
+#[test]
+fn reads_that_arrive_during_a_confirmation_share_the_next_one_and_wake_no_thread() {
+    for is_leader in [true, false] {
+        let (mut drivers, elapsed, leader, follower) = in_use(3);
+        let (here, there) = if is_leader { (leader, follower) } else { (follower, leader) };
+        let before = drivers[here].handle().read_confirmations();
+        let mut first = read(&drivers[here]);
+        pass(&mut drivers, here, &[there]);
+        let mut later = Vec::new();
+        for _ in 0..10 {
+            later.push(read(&drivers[here]));
+            assert!(drivers[here].next_round().unwrap() > elapsed);
+            assert!(run(&mut drivers[here]).is_empty());
+        }
+        pass(&mut drivers, there, &[here]);
+        pass(&mut drivers, here, &[there]);
+        assert!(matches!(poll(&mut first), Poll::Ready(Ok(_))));
+        assert!(later.iter_mut().all(|read| poll(read).is_pending()), "it began before they arrived");
+        pass(&mut drivers, there, &[here]);
+        run(&mut drivers[here]);
+        assert!(later.iter_mut().all(|read| matches!(poll(read), Poll::Ready(Ok(_)))));
+        assert_eq!(drivers[here].handle().read_confirmations() - before, 2);
+        let _next = read(&drivers[here]);
+        assert_eq!(drivers[here].next_round(), Some(Duration::ZERO), "now a read wakes the thread");
+    }
+}
+
+#[test]
+fn a_question_is_its_own_confirmation_only_if_two_voters_are_a_majority() {
+    for (voters, is_enough) in [(3, true), (4, false), (5, false)] {
+        let (mut drivers, _, leader, follower) = in_use(voters);
+        let mut reading = read(&drivers[follower]);
+        pass(&mut drivers, follower, &[leader]);
+        pass(&mut drivers, leader, &[follower]);
+        run(&mut drivers[follower]);
+        assert_eq!(matches!(poll(&mut reading), Poll::Ready(Ok(_))), is_enough, "{voters} voters");
+    }
+}
+
+/// The question may have waited in a socket, while its sender and the third voter elected another leader.
+#[test]
+fn a_question_confirms_no_read_of_the_leader() {
+    let (mut drivers, elapsed, leader, follower) = in_use(3);
+    let _asking = read(&drivers[follower]);
+    pass(&mut drivers, follower, &[leader]);
+    let staleness = Duration::from_millis(1);
+    set_elapsed(&mut drivers[leader], elapsed + 2 * staleness);
+    let mut own = read(&drivers[leader]);
+    pass(&mut drivers, leader, &[]);
+    assert!(poll(&mut own).is_pending());
+    let handle = drivers[leader].handle().clone();
+    assert!(poll(&mut pin!(handle.read_within(staleness, TimestampUs::MIN))).is_pending());
+}
+
+#[test]
+fn a_lost_confirmation_is_repeated_with_the_next_heartbeat() {
+    let (mut drivers, mut elapsed, leader, _) = in_use(3);
+    let mut first = read(&drivers[leader]);
+    pass(&mut drivers, leader, &[]);
+    let mut second = read(&drivers[leader]);
+    for _ in 0..Options::default().heartbeat_ticks {
+        elapsed += Options::default().tick;
+        settle(&mut drivers, elapsed);
+    }
+    assert!(matches!((poll(&mut first), poll(&mut second)), (Poll::Ready(Ok(_)), Poll::Ready(Ok(_)))));
 }
 
 #[test]

@@ -86,6 +86,7 @@ pub(super) const FIGURES: &[Figure] = figures![
     Count "reused_joins" "Ranges of buckets that this node did not join again for another one, because it had kept the output" |reading| reading.kept_outputs.reused;
     Bytes "kept_joins" "Size of the outputs that this node keeps of its joins for other nodes" |reading| reading.kept_outputs.bytes;
     Count "follower_reads" "Reads answered while another node of the cluster led" |reading| reading.log.follower_reads;
+    Count "read_confirmations" "Times that this node asked others to confirm reads" |reading| reading.read_confirmations;
     Count "refused_messages" "Messages of other nodes rejected" |reading| reading.log.refused_messages + reading.refused_by_network;
 ];
 

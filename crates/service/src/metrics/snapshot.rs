@@ -24,6 +24,7 @@ pub(crate) struct MetricsSnapshot {
     /// Includes those that are being finished or undone after their client has left.
     pub(super) long_requests: u64,
     pub(super) log: LogCounts,
+    pub(super) read_confirmations: u64,
     pub(super) files: FileStatus,
     pub(super) objects: ObjectStatus,
     /// Ranges of training sets that other nodes joined.
@@ -72,6 +73,7 @@ impl MetricsSnapshot {
             cache: node.lookups().cache_stats(),
             long_requests: node.tasks().unfinished().work as u64,
             log: node.health().log_counts(),
+            read_confirmations: node.health().read_confirmations(),
             files: node.health().file_status(),
             objects: node.health().object_status(),
             remote_joins: node.cluster().remote_joins(),

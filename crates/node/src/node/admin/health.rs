@@ -70,6 +70,12 @@ impl HealthHandle<'_> {
         self.node.inner.replica.commands.counts()
     }
 
+    /// How often other nodes were asked to confirm reads. Internal.
+    #[doc(hidden)]
+    pub fn read_confirmations(self) -> u64 {
+        self.node.inner.replica.commands.read_confirmations()
+    }
+
     /// Whether the log lacked entries that it had acknowledged, since this node was opened.
     pub fn has_lost_entries(self) -> bool {
         self.node.inner.replica.commands.has_lost_entries()

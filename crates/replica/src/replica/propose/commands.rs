@@ -457,6 +457,12 @@ impl Commands {
         self.consensus.counts()
     }
 
+    /// How often other nodes were asked to confirm reads. Internal.
+    #[doc(hidden)]
+    pub fn read_confirmations(&self) -> u64 {
+        self.consensus.read_confirmations()
+    }
+
     /// The nodes of the cluster. Never waits.
     pub fn members(&self) -> Members {
         self.consensus.members().into()
