@@ -47,7 +47,7 @@ pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetF
         other => plan.keys_of(&entity_rows(&plan, other)?)?,
     };
     check_reply_fits(&plan, keys.entities())?;
-    let nodes = app.network().map(|_| nodes(app, &keys, max_staleness_us > 0));
+    let nodes = app.network().map(|_| nodes(app, &keys));
     let of_request = messages::notices(keys.notices().to_vec());
     let planned = plan.clone();
     let reply = move |rows: &FoundRows<'_>, features: EncodedFeatures| {
@@ -107,10 +107,10 @@ fn check_reply_fits(plan: &LookupPlan, entities: usize) -> Result<()> {
     Ok(())
 }
 
-/// Which node of a cluster to ask next time. The node with the rows in memory only matters if the answer may be stale.
-fn nodes(app: &App, keys: &LookupKeys, may_be_old: bool) -> Nodes {
+/// Which node of a cluster to ask next time.
+fn nodes(app: &App, keys: &LookupKeys) -> Nodes {
     let node = app.node();
-    let holder = if may_be_old { node.lookups().other_holder(keys) } else { None };
+    let holder = node.lookups().other_holder(keys);
     Nodes {
         answering: node.cluster().peer().node().into(),
         leading: node.health().log().leader.map_or(0, |leader| PeerId(leader).node().into()),

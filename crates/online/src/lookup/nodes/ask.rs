@@ -101,6 +101,7 @@ impl Online {
                 asked.push(self.ask(*node, rows, moment, size));
             }
             let answers = join_all(asked).await;
+            self.nodes.next_turn();
             for ((node, rows), answer) in questions.into_iter().zip(answers) {
                 match answer {
                     Ok(answer) => self.take(&rows, answer?, found),
@@ -147,7 +148,11 @@ impl Online {
         let mut found = Vec::with_capacity(rows.len());
         while found.len() < rows.len() {
             let rest = rows.get(found.len()..).unwrap_or_default();
-            let answer = peers.look_up(node, self.part(rest, moment)).await?;
+            let (part, send) = (|| self.part(rest, moment), |part| peers.look_up(node, part));
+            let answer = match self.nodes.together.ask(node, part(), send).await {
+                Some(answer) => answer?,
+                None => send(part()).await?,
+            };
             if answer.is_empty() || answer.len() > rest.len() {
                 let why = format!("it returned {} rows instead of {}", answer.len(), rest.len());
                 return Err(Error::Peer { node: node.node(), why });

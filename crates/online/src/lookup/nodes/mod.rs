@@ -10,6 +10,7 @@
 
 mod answer;
 mod ask;
+mod together;
 
 use std::{
     collections::BTreeMap,
@@ -23,6 +24,7 @@ use std::{
 use lineate_replica::{blobs::Placement, peers::Peers};
 use lineate_types::{BucketRange, BucketRanges, PeerId, limits};
 use parking_lot::{Mutex, RwLock};
+use together::Together;
 use tokio::sync::Semaphore;
 
 /// A node that did not answer is not asked again for this long.
@@ -35,10 +37,11 @@ pub(super) struct Nodes {
     holders: RwLock<Arc<Holders>>,
     /// When nodes failed to answer.
     failed: Mutex<BTreeMap<PeerId, Instant>>,
-    /// Counts divided lookups, so that the nodes with a range are asked round-robin.
+    /// Counts divided lookups that have ended, so that the nodes with a range are asked in turn. Lookups that begin together choose the same nodes.
     turn: AtomicUsize,
     /// Limits the requests in flight.
     questions: Semaphore,
+    together: Together,
 }
 
 /// Which nodes have the rows of which ranges in memory.
@@ -57,6 +60,7 @@ impl Nodes {
             failed: Mutex::default(),
             turn: AtomicUsize::new(0),
             questions: Semaphore::new(limits::LOOKUP_QUESTIONS),
+            together: Together::default(),
         }
     }
 
@@ -91,10 +95,14 @@ impl Nodes {
 
     /// Divides ranges among other nodes that have them and can be asked.
     fn divide(&self, ranges: BucketRanges) -> Vec<(PeerId, BucketRanges)> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let turn = self.turn.load(Ordering::Relaxed);
         let failed = self.failed.lock();
         let can_be_asked = |node: PeerId| failed.get(&node).is_none_or(|failed| failed.elapsed() >= AVOIDED);
         self.holders.read().divide(ranges, turn, can_be_asked)
+    }
+
+    fn next_turn(&self) {
+        self.turn.fetch_add(1, Ordering::Relaxed);
     }
 
     /// A node that has the rows of a range in memory, if this one does not.
@@ -195,7 +203,10 @@ mod tests {
         let (nodes, here) = holders(5);
         let missing = BucketRange::all().find(|range| !here.contains(*range)).expect("a range of others");
         let wanted: BucketRanges = [missing].into_iter().collect();
-        let ask = || nodes.divide(wanted).first().map(|(node, _)| *node);
+        let ask = || {
+            nodes.next_turn();
+            nodes.divide(wanted).first().map(|(node, _)| *node)
+        };
         let asked: BTreeSet<Option<PeerId>> = (0..3).map(|_| ask()).collect();
         assert_eq!(asked.len(), 3, "{asked:?}");
         asked.iter().flatten().for_each(|node| nodes.note_failed(*node));
