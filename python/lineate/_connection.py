@@ -27,6 +27,7 @@ from ._http import LOOKUP, HttpLookups
 from ._local import local_path
 from ._progress import Progress, shown
 from ._silence import EMPTY, KEEP_ALIVE, SilenceWatch, non_empty
+from ._spread import Spread
 from .errors import InvalidError, LineateError, TimedOutError, UnavailableError, closed, from_rpc, lost_connection
 
 DEFAULT_ADDRESS = "127.0.0.1:7401"
@@ -52,8 +53,8 @@ _LOOKUP_TIMEOUT_S = 30.0
 """How long a lookup may take, with all its attempts."""
 _REQUEST_TIMEOUT_S = 300.0
 """How long any other request with one answer may take."""
-_SEARCH_PAUSE_S = 10.0
-"""The time between two searches for the node that leads."""
+_SEARCH_PAUSE_S = 2.0
+"""The time between two searches for nodes."""
 _SEARCH_TIMEOUT_S = 2.0
 _MISSING_NODES = "missing_nodes"
 """The detail of an error that lists nodes without which the cluster has no majority."""
@@ -283,6 +284,7 @@ class Connection:
         """The number of the node that leads; 0 if it is unknown."""
         self._searched_s = -_SEARCH_PAUSE_S
         self._seen = _Seen()
+        self._spread = Spread(len(self.addresses))
         self._open()
 
     @property
@@ -402,7 +404,7 @@ class Connection:
                     retry.node = (asked + 1) % len(self.addresses)
 
     def look_up(self, request: Any, max_staleness_us: int = 0) -> Any:
-        """Looks up features. Any node answers, but the one that leads does it sooner, because it asks no other one.
+        """Looks up features. Any node answers. A lone lookup goes to the leader, and several at once are spread.
 
         A lookup that may be stale needs no leader, so it goes to the node in use.
         """
@@ -413,10 +415,43 @@ class Connection:
                 request.seen_us = self._seen.point_us
         node = self.current if max_staleness_us else self._leader()
         retry = Retry(self, timeout_s=self._timeout_s or _LOOKUP_TIMEOUT_S, node=node)
-        reply = self._read(LOOKUP, request, retry)
+        # A lookup of the past reads segments, so its time says nothing about a node.
+        if len(self.addresses) == 1 or max_staleness_us or request.HasField("at_us"):
+            reply = self._read(LOOKUP, request, retry)
+        else:
+            reply = self._read_spread(LOOKUP, request, retry)
         self._seen.advance(reply.read_point_us)
         if reply.HasField("nodes"):
             self._numbers[retry.node], self._leading = reply.nodes.answering, reply.nodes.leading
+        return reply
+
+    def _read_spread(self, method: str, request: Any, retry: Retry) -> Any:
+        """As `_read`, but while other lookups are in flight, another node may get one short attempt first.
+
+        Whatever goes wrong there, the lookup keeps all its attempts and at least half of its time.
+        """
+        if self._spread.is_busy:
+            self._search_if_due()
+        patience_s = self._spread.patience_s(retry.left_s or 0.0)
+        node = self._spread.enter(retry.node, self._numbers if patience_s else ())
+        if node != retry.node:
+            try:
+                reply = self.call(method, request, timeout_s=patience_s, node=node)
+            except LineateError as error:
+                if isinstance(error, UnavailableError) and error._retry_after_s is None:
+                    self._numbers[node] = 0
+            else:
+                retry.node = node
+                return reply
+            finally:
+                self._spread.leave(node)
+            node = retry.node = self._spread.enter(self._leader())
+        try:
+            began_s = time.monotonic()
+            reply = self._read(method, request, retry)
+        finally:
+            self._spread.leave(node)
+        self._spread.note_time(began_s)
         return reply
 
     def has_seen(self, read_point_us: int) -> None:
@@ -428,16 +463,20 @@ class Connection:
         if len(self.addresses) == 1 or not self._leading:
             return self.current
         found = next((node for node, number in enumerate(self._numbers) if number == self._leading), None)
-        if found is None and 0 in self._numbers and time.monotonic() - self._searched_s >= _SEARCH_PAUSE_S:
+        if found is None:
+            self._search_if_due()
+        return self.current if found is None else found
+
+    def _search_if_due(self) -> None:
+        if 0 in self._numbers and time.monotonic() - self._searched_s >= _SEARCH_PAUSE_S:
             self._searched_s = time.monotonic()
             self._search()
-        return self.current if found is None else found
 
     def _search(self) -> None:
         """Asks all unknown nodes who they are, and does not wait for them."""
 
         def note(call: Any, position: int) -> None:
-            if not call.exception():
+            if not call.exception() and call.result().reads:
                 self._numbers[position] = call.result().node
 
         for position, number in enumerate(self._numbers):

@@ -252,7 +252,7 @@ def test_lookups_go_to_the_leader_once_it_is_known(monkeypatch):
     monkeypatch.setattr(connection, "call", call)
     monkeypatch.setattr(connection, "_search", lambda: connection._numbers.__setitem__(slice(None), nodes.values()))
     for _ in range(6):
-        connection.look_up(None)
+        connection.look_up(_wire.GetFeaturesRequest())
     # The first answer says who leads, and a search finds the node. When it fails, the one in use answers.
     assert asked == [0, 0, 2, 2, 2, 0, 1]
     assert connection.current == 0

@@ -1,0 +1,70 @@
+"""Spreads linearizable lookups over the nodes of a cluster (`docs/design/lookups.md#clients-choose-the-node`).
+
+A lookup goes to the leader if no other one is in flight. Otherwise it goes to the node with the fewest. The Rust client
+has the same rule, in `spread.rs`.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Sequence
+
+from . import _fork
+
+_PATIENCE_S = 0.05
+"""How long another node may take, in addition to `_SLOWER` times what the leader takes."""
+_SLOWER = 4
+_SLOWEST_COUNTS_S = 1.0
+"""How long the slowest answer of the leader counts."""
+
+
+class Spread:
+    """The lookups in flight at each address. Safe to use from several threads."""
+
+    def __init__(self, addresses: int) -> None:
+        self._addresses = addresses
+        self._turn = 0
+        """The node that wins the next tie."""
+        self._slowest = (math.inf, -math.inf)
+        """The longest time that the leader took lately, and when."""
+        _fork.begin(self)
+
+    def begin(self) -> None:
+        """Makes the lock. A fork has no lookups in flight."""
+        self._lock = threading.Lock()
+        self._in_flight = [0] * self._addresses
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a lookup is in flight."""
+        return any(self._in_flight)
+
+    def patience_s(self, timeout_s: float) -> float | None:
+        """How long another node may take. None if a lookup may not have the time for a second attempt."""
+        slower_s = self._slowest[0] * _SLOWER
+        return min(_PATIENCE_S + slower_s, timeout_s / 2) if slower_s < timeout_s else None
+
+    def enter(self, leader: int, numbers: Sequence[int] = ()) -> int:
+        """Chooses the leader, or one of the nodes with a number. The lookup counts there until `leave`."""
+        with self._lock:
+            node = leader
+            if numbers and self.is_busy:
+                in_turn = (place % self._addresses for place in range(self._turn, self._turn + self._addresses))
+                node = min((one for one in in_turn if one == leader or numbers[one]), key=self._in_flight.__getitem__)
+                self._turn = node + 1
+            self._in_flight[node] += 1
+            return node
+
+    def leave(self, node: int) -> None:
+        """Stops counting a lookup."""
+        with self._lock:
+            self._in_flight[node] -= 1
+
+    def note_time(self, began_s: float) -> None:
+        """Notes that a lookup was answered on its usual way."""
+        now_s = time.monotonic()
+        slowest_s, at_s = self._slowest
+        if now_s - began_s >= slowest_s or now_s - at_s >= _SLOWEST_COUNTS_S:
+            self._slowest = (now_s - began_s, now_s)
