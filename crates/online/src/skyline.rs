@@ -36,7 +36,7 @@ pub(crate) struct Skyline<P> {
 }
 
 /// How far a skyline reaches into the past, because the times of concurrent lookups differ a little.
-const LOOKBACK: DurationUs = DurationUs(1_000_000);
+pub(crate) const LOOKBACK: DurationUs = DurationUs(1_000_000);
 
 /// The end of an unbounded skyline. All times are below it.
 pub(crate) const FOREVER: TimestampUs = TimestampUs::MAX;

@@ -31,8 +31,10 @@ pub struct Health {
     pub(crate) reasons: Vec<String>,
     /// Free bytes on the disk, if the operating system returns them.
     pub(crate) available_bytes: Option<u64>,
-    /// Whether lookups are answered from memory. After a start, rows must be read first.
+    /// Whether the rows of services were read into memory since the start, as far as they fit.
     pub(crate) hot: bool,
+    /// Whether all of them are there now. A server that is too small still gets requests, because the others are no larger.
+    pub(crate) has_all_rows: bool,
 }
 
 impl State {
@@ -63,7 +65,13 @@ impl Health {
                 .extend(node.health().has_lost_entries().then(|| lost_entries(node.cluster().peer().node())));
             (state, reasons)
         };
-        Self { state, reasons, available_bytes, hot: node.lookups().is_hot() }
+        Self {
+            state,
+            reasons,
+            available_bytes,
+            hot: node.lookups().is_hot(),
+            has_all_rows: node.lookups().has_all_in_memory(),
+        }
     }
 
     /// Whether reads are answered.
@@ -94,7 +102,7 @@ impl Health {
             "writes": self.writes(),
             "reasons": self.reasons,
             "available_bytes": self.available_bytes,
-            "hot": self.hot,
+            "hot": self.hot && self.has_all_rows,
         })
     }
 }
@@ -149,8 +157,10 @@ mod tests {
             (State::NotReady, true, false),
             (State::Stopping, true, false),
         ] {
-            let health = Health { state, reasons: Vec::new(), available_bytes: None, hot };
+            let health =
+                Health { state, reasons: Vec::new(), available_bytes: None, hot, has_all_rows: false };
             assert_eq!(health.ready(), expected, "{health:?}");
+            assert_eq!(health.json()["hot"], false);
             assert!(health.alive(), "the process must not be ended for that");
         }
     }

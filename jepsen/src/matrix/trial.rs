@@ -28,6 +28,8 @@ use crate::{
 
 /// The smallest allowed size limit of the Raft log, so that it is truncated often.
 const LOG_BYTES: &str = "512KiB";
+/// The cache of every third seed. It holds only a few keys, so lookups evict them and read them again all the time.
+const TINY_CACHE: &str = "2KiB";
 /// How long nodes may take to elect a leader, to write again, or to have the same state. This allows for a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
@@ -149,6 +151,9 @@ impl Trial {
             }
             let command = self.cluster.command(node);
             command.env("LINEATE_LOG_BYTES", LOG_BYTES).env("LINEATE_LOG", watch::LOG_FILTER);
+            if self.plan.seed % 3 == 2 {
+                command.env("LINEATE_CACHE_BYTES", TINY_CACHE);
+            }
             self.cluster.start(node)?;
         }
         let client = nodes::client(&self.cluster).await?;

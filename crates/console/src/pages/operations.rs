@@ -65,6 +65,9 @@ fn nodes(status: &StatusReply) -> Section {
             (None, true) if member.missing_files > 0 => {
                 Cell::badge(&format!("lacks {}", words::counted(member.missing_files, "file")), Tone::Warning)
             }
+            (None, true) if !member.memory_warning.is_empty() => {
+                Cell::badge("needs memory", Tone::Warning).below(&member.memory_warning)
+            }
             (None, true) => Cell::badge("well", Tone::Good),
         };
         let known = |cell: Cell| if member.problem.is_none() { cell } else { Cell::default() };

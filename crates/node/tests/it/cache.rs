@@ -1,8 +1,15 @@
 //! Tests which operations cause cache misses.
 
-use lineate_types::limits;
+use std::sync::Arc;
 
-use crate::store::{compact, folded, happened, line, load, look, look_at, open, push, seal, values, view};
+use lineate_node::{Node, api::Status};
+use lineate_types::{TimestampUs, limits};
+use serde_json::json;
+
+use crate::store::{
+    compact, erase, folded, happened, line, load, load_request, look, look_at, open, open_with, push, seal,
+    tester, values, view, withdraw,
+};
 
 fn ids(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("key-{number}")).collect()
@@ -131,5 +138,93 @@ async fn past_answers_do_not_depend_on_sealing_or_compaction() {
         (0, 0),
         "the hot table is not asked"
     );
+    node.shutdown().await.expect("stops");
+}
+
+/// Looks up keys, some at a time, and returns how many of them missed.
+async fn misses_of(node: &Node, ids: &[String]) -> u64 {
+    let before = node.lookups().cache_stats().misses;
+    for some in ids.chunks(25) {
+        look(node, some).await;
+    }
+    node.lookups().cache_stats().misses - before
+}
+
+/// Loads a row for each id, and returns the commit time and the notices.
+async fn load_at(node: &Node, ids: &[String], time: TimestampUs) -> (TimestampUs, Vec<String>) {
+    let line =
+        |id| format!("{}\n", json!({"id": id, "happened": time.to_string(), "value": 1, "label": "text"}));
+    let request = load_request(node, ids.iter().map(line).collect()).await;
+    let report = node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+    folded(node).await;
+    (report.commit_time, report.notices.into_iter().map(|notice| notice.message).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_a_withdrawal_or_an_erasure_are_read_anew_before_their_next_lookup() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), limits::CACHE_BYTES).await;
+    let ids = ids(4);
+    load(&node, ids[..3].iter().map(|id| line(id, 7)).collect()).await;
+    let (wrong, _) = load_at(&node, &ids[2..], happened(9)).await;
+    assert_eq!(values(&look(&node, &ids).await), [Some(7), Some(7), Some(1), Some(1)]);
+    withdraw(&node, wrong).await;
+    erase(&node, &ids[0]).await;
+    folded(&node).await;
+    assert_eq!(values(&look(&node, &ids).await), [None, Some(7), Some(7), None]);
+    let stats = node.lookups().cache_stats();
+    assert_eq!((stats.misses, stats.entries), (0, 4), "a table that was filled again would have two entries");
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn active_keys_stay_in_a_full_cache_while_others_come_and_go() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), 128 * 1_024).await;
+    let ids = ids(3_000);
+    assert_eq!(node.lookups().memory_warning(), None);
+    let (_, notices) = load_at(&node, &ids, happened(1)).await;
+    let warning = node.lookups().memory_warning().expect("they do not fit");
+    assert!(warning.contains("raise `cache_bytes`") && notices.contains(&warning), "{notices:?}");
+    let (active, others) = ids.split_at(150);
+    assert!(misses_of(&node, active).await > 50);
+    let mut misses = 0;
+    for once in others.chunks(100) {
+        misses_of(&node, once).await;
+        misses += misses_of(&node, active).await;
+    }
+    assert!(node.lookups().cache_stats().evictions > 2_000);
+    assert!(misses <= 150 * 29 / 50, "{misses} misses");
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn live_rows_displace_expired_ones_which_still_have_their_status() {
+    const DAY: i64 = 86_400_000_000;
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open_with(directory.path(), 128 * 1_024, limits::LOG_BYTES).await.expect("the store opens");
+    let definitions = json!({
+        "project": "p",
+        "entities": [{"name": "thing", "keys": [{"name": "id", "type": "string"}]}],
+        "views": [{
+            "name": "counters", "entity": "thing", "event_time": "happened", "ttl": "2d",
+            "features": [{"name": "value", "type": "int64"}, {"name": "label", "type": "string"}]
+        }],
+        "services": [{"name": "s", "features": ["counters.value"]}]
+    });
+    let definitions = serde_json::from_value(definitions).expect("valid definitions");
+    node.definitions().apply(&tester(), &definitions, false).await.expect("applies");
+    let (ids, now) = (ids(2_400), node.time().now());
+    let (expired, live) = ids.split_at(2_000);
+    let (loaded, pushed) = live.split_at(200);
+    for (ids, time) in [(expired, now.0 - 3 * DAY), (loaded, now.0 - DAY)] {
+        let (_, notices) = load_at(&node, ids, TimestampUs(time)).await;
+        assert!(!notices.iter().any(|notice| notice.contains("cache_bytes")), "{notices:?}");
+    }
+    let line = |id| format!("{}\n", json!({"id": id, "happened": now.to_string(), "value": 1}));
+    push(&node, &view(&node), pushed.iter().map(line).collect()).await;
+    assert_eq!(misses_of(&node, live).await, 0);
+    assert_eq!(node.lookups().memory_warning(), None);
+    assert_eq!(look(&node, expired).await.statuses, [vec![Status::Expired; expired.len()]]);
     node.shutdown().await.expect("stops");
 }

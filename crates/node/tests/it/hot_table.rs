@@ -1,7 +1,7 @@
 //! Compares lookups of now, which the hot table answers, with lookups of the same time in the past, which read runs and segments. The
-//! histories are random, and have values of many types, late rows, rows with future times, and tombstones.
+//! histories are random, and have values of many types, late rows, rows with future times, tombstones, withdrawals and erasures.
 
-use std::{cell::Cell, path::Path};
+use std::{cell::Cell, path::Path, sync::Arc};
 
 use lineate_node::{Node, api::LookupReply};
 use lineate_state::catalog::authored::Definitions;
@@ -9,7 +9,10 @@ use lineate_types::{TimestampUs, limits};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::{Value, json};
 
-use crate::store::{compact, folded, line, load, look, look_at, open, open_with, push, seal, tester, view};
+use crate::store::{
+    compact, erase, folded, line, load_request, look, look_at, open, open_with, push, push_as, seal, tester,
+    view, withdraw,
+};
 
 const KEYS: usize = 4;
 
@@ -26,6 +29,9 @@ struct Draft {
 enum Step {
     Push(Vec<Draft>),
     Load(Vec<Draft>),
+    /// Withdraws one of the last commits.
+    Withdraw(usize),
+    Erase(usize),
     Look,
     Fill,
     Seal,
@@ -66,7 +72,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let rows = || vec(draft.clone(), 1..6);
     let step = prop_oneof![
         5 => rows().prop_map(Step::Push),
-        1 => rows().prop_map(Step::Load),
+        2 => rows().prop_map(Step::Load),
+        2 => (0..3_usize).prop_map(Step::Withdraw),
+        1 => (0..KEYS).prop_map(Step::Erase),
         6 => Just(Step::Look),
         1 => Just(Step::Fill),
         1 => Just(Step::Seal),
@@ -91,6 +99,8 @@ struct Run<'a> {
     /// `None` only during a restart, because the last handle must be dropped to unlock the directory.
     node: Option<Node>,
     additional: usize,
+    /// The commit times of the writes that are not withdrawn.
+    commits: Vec<TimestampUs>,
 }
 
 impl Run<'_> {
@@ -132,8 +142,31 @@ impl Run<'_> {
 
     async fn take(&mut self, case: usize, step: &Step) {
         match step {
-            Step::Push(rows) => push(self.node(), &view(self.node()), self.lines(case, rows)).await,
-            Step::Load(rows) => load(self.node(), self.lines(case, rows)).await,
+            Step::Push(rows) => {
+                let written =
+                    push_as(self.node(), &tester(), &view(self.node()), self.lines(case, rows), None).await;
+                let written = written.expect("is written");
+                self.commits.extend((written.rows > 0).then_some(written.commit_time));
+            }
+            Step::Load(rows) => {
+                let request = load_request(self.node(), self.lines(case, rows)).await;
+                let loaded =
+                    self.node().writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+                self.commits.extend((loaded.rows > 0).then_some(loaded.commit_time));
+            }
+            Step::Withdraw(back) => {
+                if let Some(position) = self.commits.len().checked_sub(back + 1) {
+                    let commit = self.commits.remove(position);
+                    withdraw(self.node(), commit).await;
+                    self.look(case).await;
+                }
+            }
+            Step::Erase(key) => {
+                erase(self.node(), &format!("case{case}-{key}")).await;
+                // Their rows may be gone.
+                self.commits.clear();
+                self.look(case).await;
+            }
             Step::Look => self.look(case).await,
             Step::Fill => folded(self.node()).await,
             Step::Seal => seal(self.node()).await,
@@ -155,7 +188,7 @@ impl Run<'_> {
 fn check(cache_bytes: usize, cases: u32) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     let directory = tempfile::tempdir().expect("a directory");
-    let mut run = Run { path: directory.path(), cache_bytes, node: None, additional: 0 };
+    let mut run = Run { path: directory.path(), cache_bytes, node: None, additional: 0, commits: Vec::new() };
     runtime.block_on(run.open());
     let run = std::cell::RefCell::new(run);
     let mut runner = TestRunner::new(ProptestConfig { cases, max_shrink_iters: 50, ..Default::default() });

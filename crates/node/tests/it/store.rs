@@ -12,11 +12,15 @@ use arrow::{
 };
 use lineate_harness::eventually_async;
 use lineate_node::{
-    CompactionBounds, DiskSpace, Error, InputRows, Node, SystemClock, SystemDisk, Written,
-    api::{LoadFile, LoadRequest, LookupReply, LookupRequest, Options},
+    Cancellation, CompactionBounds, DiskSpace, Error, InputRows, Node, SystemClock, SystemDisk,
+    WithdrawRequest, Written,
+    api::{EntityKeys, LoadFile, LoadRequest, LookupReply, LookupRequest, OnProgress, Options},
 };
-use lineate_state::catalog::authored::Definitions;
-use lineate_types::{Hash, Name, PastTime, Principal, SessionPosition, TimestampUs, ViewDefinition, limits};
+use lineate_state::{catalog::authored::Definitions, command::WithdrawnRows};
+use lineate_types::{
+    EntityKey, Hash, KeyValue, Name, PastTime, Principal, Requester, SessionPosition, TimestampUs,
+    ViewDefinition, limits,
+};
 
 pub(crate) fn tester() -> Principal {
     Principal("local:tester".into())
@@ -128,6 +132,28 @@ pub(crate) async fn load_request(node: &Node, lines: String) -> LoadRequest {
         run: None,
         reading: Default::default(),
     }
+}
+
+/// Withdraws the load or the push with a commit time.
+pub(crate) async fn withdraw(node: &Node, commit: TimestampUs) {
+    let load = node.meta().read().loads().find(|(_, load)| load.commit_time == commit).map(|(id, _)| id);
+    let pushed = WithdrawnRows::Pushed { views: vec![view(node).id], first: commit, last: commit };
+    let request = WithdrawRequest { rows: load.map_or(pushed, WithdrawnRows::Load), reason: String::new() };
+    node.writes().withdraw(&tester(), &request).await.expect("withdraws");
+}
+
+/// Erases the rows of an id.
+pub(crate) async fn erase(node: &Node, id: &str) {
+    let entity = ("p".parse().expect("a name"), "thing".parse().expect("a name"));
+    let keys: EntityKeys =
+        [(entity, [EntityKey::encode(&[KeyValue::String(id)]).expect("short")].into())].into();
+    let eraser = node.erasures().row_eraser().clone();
+    let erasing = |cancellation: Cancellation| async move {
+        let (_turn, progress): (_, OnProgress) = (eraser.turn().await, Arc::new(|_| ()));
+        let erasure = eraser.begin(&Requester::from(&tester()), &keys, "order").await?;
+        eraser.finish(eraser.erase_from_segments(erasure, Some(&keys), &progress, &cancellation).await?).await
+    };
+    node.tasks().work::<_, Error, _>(erasing).await.expect("erases");
 }
 
 pub(crate) async fn seal(node: &Node) {

@@ -1,18 +1,19 @@
 //! Fills the hot tables in the background: with all existing rows when a service first reads a history, or when the store is
 //! opened, and with each bulk load. In a large cluster, only with the keys of the ranges of buckets that this node holds. When these
-//! change, entries are removed, or added from the existing rows.
+//! change, entries are removed, or added from the existing rows. The same task works off withdrawals and erasures ([`super::forget`]).
 //!
-//! Newer sources come first, and rows that cannot win any more are not read. The order does not matter for the result.
+//! Small tables and newer sources come first, and rows that cannot win any more are not read. The order does not matter for the answers.
 
-use std::{collections::BTreeSet, future::pending, ops::Range, sync::Arc};
+use std::{cell::Cell, cmp::Reverse, collections::BTreeSet, future::pending, ops::Range, sync::Arc};
 
 use arrow::array::ArrayRef;
 use lineate_replica::{Error, Result, blobs::Placement};
 use lineate_segment::{
     matcher::Visibility,
     run::{RowSource, RunKeys},
+    segment::SegmentInfo,
 };
-use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, limits};
+use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, Withdrawals, limits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +22,7 @@ use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader},
     skyline::{FOREVER, Skyline},
-    table::{EventTable, HotHistory, Source, Table},
+    table::{Change, ChangeKind, EventTable, Floors, HotHistory, KEPT, Origin, Source, Table, ranges_of},
 };
 
 /// The approximate number of rows whose keys and times are read at a time.
@@ -38,12 +39,22 @@ struct WantedRow<'k> {
     hash: u64,
 }
 
-/// What is merged into a table.
-struct Filling<'a> {
-    table: &'a Table,
-    /// The ranges whose keys are merged.
-    ranges: BucketRanges,
-    stop: &'a CancellationToken,
+/// The work on some changes of a table.
+pub(super) struct Filling<'a> {
+    pub(super) table: &'a Table,
+    /// The ranges whose keys are visited.
+    pub(super) ranges: BucketRanges,
+    /// The clock of the last change.
+    pub(super) clock: u64,
+    /// If set, the keys with rows in these spans are read anew. Otherwise rows are merged.
+    withdrawn: Option<&'a Withdrawals>,
+    /// From when on the merged rows determine the winners.
+    valid_from: Cell<TimestampUs>,
+    /// Which segments cannot change the table, as far as that is known.
+    floors: Cell<Option<Floors>>,
+    /// The rows of the segments since the floors were computed.
+    rows_since_floors: Cell<u64>,
+    pub(super) stop: &'a CancellationToken,
 }
 
 /// Follows which nodes hold which files; `None` if the store is not a cluster.
@@ -68,7 +79,8 @@ impl Online {
         let mut placement = self.replica.blobs.watch_placement();
         loop {
             let ranges = self.follow(&mut placement);
-            while let Some(table) = self.hot().next_to_fill(ranges) {
+            let mut tables = Vec::new();
+            while let Some(table) = self.next_to_fill(&mut tables, ranges) {
                 let (online, filled, stopping) = (self.clone(), table.clone(), stop.clone());
                 let filling = tokio::task::spawn_blocking(move || online.fill(&filled, ranges, &stopping));
                 let outcome = filling.await.map_err(Error::from).flatten();
@@ -85,12 +97,11 @@ impl Online {
                             tracing::warn!(%history, %error, "lookups read the rows of a history from segments")
                         }
                     }
-                    table.fail();
+                    table.end(true);
                 }
             }
             self.nodes.set_filled(ranges);
             self.caches.set_filled();
-            self.forget_all_erased().await;
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.caches.changed.notified() => {}
@@ -108,43 +119,91 @@ impl Online {
         }
     }
 
-    /// Merges all sources that a table lacks for some ranges, which are to be those of the table. Returns early if the node stops.
-    fn fill(&self, table: &Table, ranges: BucketRanges, stop: &CancellationToken) -> Result<()> {
-        let filling = Filling { table, ranges, stop };
-        match table {
-            Table::Rows(history) => self.fill_rows(history, filling),
-            Table::Events(events) => self.fill_events(events, filling),
+    /// Returns the next table that needs work. `round` has the others of this round. Small ones go first, because a large one may take all
+    /// the memory, and a long time.
+    fn next_to_fill(&self, round: &mut Vec<Table>, ranges: BucketRanges) -> Option<Table> {
+        if round.is_empty() {
+            *round = self.hot().to_fill(ranges);
+            round.sort_by_cached_key(|table| {
+                let is_new = table.coverage(|coverage| coverage.is_new());
+                let rows = self.replica.rows();
+                let sealed =
+                    rows.history(table.read_history()).into_iter().flat_map(|rows| rows.sealed.values());
+                Reverse((is_new, sealed.map(|sealed| sealed.segment.segment_bytes).sum::<u64>()))
+            });
         }
+        round.pop()
     }
 
-    fn fill_rows(&self, history: &HotHistory, filling: Filling<'_>) -> Result<()> {
-        let ranges = filling.ranges;
-        let is_outdated = history.read().is_outdated();
+    /// Works off the next changes of a table, which is to have some ranges. Returns early if the node stops.
+    fn fill(&self, table: &Table, ranges: BucketRanges, stop: &CancellationToken) -> Result<()> {
+        // No service reads it any more.
+        if !self.hot().has(table) {
+            return Ok(());
+        }
+        match table {
+            Table::Rows(history) => self.prepare_rows(history, ranges),
+            Table::Events(events) => self.prepare_events(events, ranges)?,
+        }
+        let changes = table.coverage(|coverage| coverage.next_changes());
+        let Some(last) = changes.last() else { return Ok(()) };
+        let filling = Filling {
+            table,
+            ranges,
+            clock: last.clock,
+            withdrawn: None,
+            valid_from: Cell::new(TimestampUs::MIN),
+            floors: Cell::new(None),
+            rows_since_floors: Cell::new(0),
+            stop,
+        };
+        let forgotten = match &last.kind {
+            ChangeKind::Existing(_) | ChangeKind::Loaded { .. } => return self.merge(&changes, filling),
+            ChangeKind::Withdrawn(spans) => {
+                self.forget_withdrawn(&Filling { withdrawn: Some(spans), ..filling }, spans)
+            }
+            ChangeKind::Erased(replacement) => self.forget_erased(&filling, replacement),
+            ChangeKind::Removed => {
+                self.forget_removed(table);
+                Ok(())
+            }
+        };
+        match forgotten {
+            _ if stop.is_cancelled() => {}
+            Ok(()) => table.change_coverage(|coverage| {
+                coverage.finish(|change| change.clock == last.clock, TimestampUs::MIN)
+            }),
+            Err(error) => {
+                let history = table.read_history();
+                tracing::info!(%history, %error, "the hot table of a history is rebuilt, because its changed keys are unknown");
+                table.end(false);
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins a table if it is outdated, and gives it some ranges.
+    fn prepare_rows(&self, history: &HotHistory, ranges: BucketRanges) {
+        let is_outdated = history.read().coverage().is_outdated();
         if is_outdated {
             let rows = self.replica.rows();
             history.write().begin(rows.history(history.id), ranges);
         } else {
             self.set_ranges(history, ranges);
         }
-        let (sources, began) = (history.read().waiting().to_vec(), self.present().at);
-        let filling = Filling { ranges: history.read().missing_ranges(), ..filling };
-        self.merge_sources(&filling, &sources, || history.read().is_full_and_empty())?;
-        if !filling.stop.is_cancelled() {
-            history.write().merged(sources.len(), began.max(self.present().at));
-        }
-        Ok(())
     }
 
-    fn fill_events(&self, table: &EventTable, filling: Filling<'_>) -> Result<()> {
+    /// The same for a table of events.
+    fn prepare_events(&self, table: &EventTable, ranges: BucketRanges) -> Result<()> {
         table.compile()?;
-        let (now, ranges) = (self.present().at, filling.ranges);
+        let now = self.present().at;
         let before = {
             let rows = self.replica.rows();
             let (history, mut trees) = (rows.history(table.read_history), table.write());
             let before = trees.coverage().ranges();
             match trees.coverage().is_outdated() {
                 true => trees.begin(history, ranges, now),
-                false => trees.set_ranges(history, ranges),
+                false => trees.coverage_mut().set_ranges(history, ranges),
             }
             before
         };
@@ -152,51 +211,55 @@ impl Online {
             let shards = table.read().shards();
             (0..shards).for_each(|shard| table.write().remove_other_ranges(shard));
         }
-        let sources = table.read().coverage().waiting().to_vec();
-        let filling = Filling { ranges: table.read().coverage().missing_ranges(), ..filling };
-        self.merge_sources(&filling, &sources, || !table.read().coverage().has_begun())?;
-        if !filling.stop.is_cancelled() {
-            table.write().merged(sources.len());
-        }
         Ok(())
     }
 
-    /// Merges runs, and then segments until the table takes nothing more.
-    fn merge_sources(
-        &self,
-        filling: &Filling<'_>,
-        sources: &[Source],
-        is_done: impl Fn() -> bool,
-    ) -> Result<()> {
+    /// Merges the rows that some changes add.
+    fn merge(&self, changes: &[Arc<Change>], filling: Filling<'_>) -> Result<()> {
+        let changed = changes.iter().fold(BucketRanges::NONE, |all, change| all.with(change.ranges));
+        let filling = Filling { ranges: filling.ranges.common(changed), ..filling };
+        let sources: Vec<Source> = changes.iter().flat_map(|change| change.sources()).collect();
+        self.visit_sources(&filling, &sources)?;
+        filling.finish(|_| true);
+        Ok(())
+    }
+
+    /// Visits runs, and then segments, unless the table ends.
+    pub(super) fn visit_sources(&self, filling: &Filling<'_>, sources: &[Source]) -> Result<()> {
         let mut segments = BTreeSet::new();
         for source in sources {
             match source {
-                Source::Run(run) => self.merge_source(filling, &run.sort()?, run.rows() as u64)?,
+                Source::Run(run) => self.visit_source(filling, &run.sort()?, run.rows() as u64)?,
                 Source::Segment(number) => {
                     segments.insert(*number);
                 }
             }
         }
-        let mut merged = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         while let Some(number) = segments.pop_last() {
-            if is_done() {
+            if !filling.table.coverage(|coverage| coverage.has_begun()) {
                 break;
             }
-            self.merge_segment(filling, number, &mut segments, &merged)?;
-            merged.insert(number);
+            if self.visit_segment(filling, number, &mut segments, &visited)? {
+                // Lookups of its range need not wait for the rest of its load.
+                filling.finish(
+                    |kind| matches!(kind, ChangeKind::Loaded { number: loaded, .. } if *loaded == number),
+                );
+            }
+            visited.insert(number);
         }
         Ok(())
     }
 
     /// Changes the ranges of a table, and removes the entries of others.
     fn set_ranges(&self, history: &HotHistory, ranges: BucketRanges) {
-        let before = history.read().ranges();
+        let before = history.read().coverage().ranges();
         if before == ranges {
             return;
         }
         {
             let rows = self.replica.rows();
-            history.write().set_ranges(rows.history(history.id), ranges);
+            history.write().coverage_mut().set_ranges(rows.history(history.id), ranges);
         }
         if before.without(ranges).is_empty() {
             return;
@@ -210,63 +273,101 @@ impl Online {
         }
     }
 
-    /// Merges a segment. If it was replaced, adds those that were written later to `segments`, since its rows are in one of them.
-    fn merge_segment(
+    /// Visits a segment. If it was replaced, returns false, and adds those that were written later to `segments`, since its rows are in one
+    /// of them.
+    fn visit_segment(
         &self,
         filling: &Filling<'_>,
         number: u64,
         segments: &mut BTreeSet<u64>,
-        merged: &BTreeSet<u64>,
-    ) -> Result<()> {
+        visited: &BTreeSet<u64>,
+    ) -> Result<bool> {
         let history = filling.table.read_history();
         // Protects the segment from removal until it is open.
         let pin = self.replica.blobs.pin();
         let info = {
             let rows = self.replica.rows();
-            let Some(of_history) = rows.history(history) else { return Ok(()) };
+            let Some(of_history) = rows.history(history) else { return Ok(true) };
             let Some(sealed) = of_history.sealed.get(&number) else {
                 let later = of_history.sealed.range(number..).map(|(number, _)| *number);
-                segments.extend(later.filter(|number| !merged.contains(number)));
-                return Ok(());
+                segments.extend(later.filter(|number| !visited.contains(number)));
+                return Ok(false);
             };
             sealed.segment.clone()
         };
-        if info.bucket_range().is_some_and(|range| !filling.ranges.contains(range)) {
-            return Ok(());
-        }
-        if matches!(filling.table, Table::Events(table) if info.event_times.max < table.read().oldest_needed())
-        {
-            return Ok(());
+        if self.can_skip(filling, &info) {
+            return Ok(true);
         }
         let Some(segment) = self.replica.blobs.open_unless_lost(&info)? else {
+            if filling.withdrawn.is_some() {
+                return Err(Error::NotFound(format!("segment {} is lost", info.segment)));
+            }
             if !self.is_catching_up() {
                 tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
             }
-            let ranges = info.first_bucket.range()..=info.last_bucket.range();
-            filling.table.lose(BucketRange::all().filter(|range| ranges.contains(range)).collect());
-            return Ok(());
+            filling.table.change_coverage(|coverage| coverage.lose(ranges_of(&info)));
+            return Ok(true);
         };
         drop(pin);
-        self.merge_source(filling, segment.as_ref(), info.rows)
+        self.visit_source(filling, segment.as_ref(), info.rows)?;
+        Ok(true)
     }
 
-    /// Merges a run or a segment, some buckets at a time.
-    fn merge_source(&self, filling: &Filling<'_>, source: &dyn RowSource, rows: u64) -> Result<()> {
-        let steps = rows.div_ceil(ROWS_AT_ONCE).clamp(1, limits::BUCKETS.into());
-        // At least one, and at most all of them.
-        let buckets = (u64::from(limits::BUCKETS) / steps) as u16;
+    /// Whether a segment cannot change a table.
+    fn can_skip(&self, filling: &Filling<'_>, info: &SegmentInfo) -> bool {
+        let (ranges, latest) = (ranges_of(info).common(filling.ranges), info.event_times.max);
+        if ranges.is_empty() {
+            return true;
+        }
+        let history = match (filling.table, filling.withdrawn) {
+            (_, Some(spans)) => return !info.has_withdrawn(spans),
+            (Table::Events(table), None) => return latest < table.read().oldest_needed(),
+            (Table::Rows(history), None) => history,
+        };
+        let (entries, shards, mut floors) = {
+            let table = history.read();
+            if table.is_full_and_empty() {
+                table.lacks(latest);
+                return true;
+            }
+            (table.entries() as u64, table.shards(), table.floors_without_entry())
+        };
+        // Computing the floors visits every entry, so it is only worth it after as many rows.
+        let rows = filling.rows_since_floors.get() + info.rows;
+        filling.rows_since_floors.set(rows);
+        if let Some(floors) = floors.as_mut().filter(|_| rows >= entries) {
+            let now = self.present().at;
+            (0..shards).for_each(|shard| history.read().lower_floors(floors, shard, filling.clock, now));
+            filling.answers_from(now.saturating_sub(KEPT));
+            filling.floors.set(Some(*floors));
+            filling.rows_since_floors.set(0);
+        }
+        let is_below = |floors: Floors| {
+            BucketRange::all().zip(floors).all(|(range, floor)| !ranges.contains(range) || latest < floor)
+        };
+        filling.floors.get().is_some_and(is_below)
+    }
+
+    /// Visits a run or a segment, some buckets at a time.
+    fn visit_source(&self, filling: &Filling<'_>, source: &dyn RowSource, rows: u64) -> Result<()> {
         for part in filling.ranges.buckets() {
-            for start in part.clone().step_by(buckets.into()) {
+            let share = rows * part.len() as u64 / u64::from(limits::BUCKETS);
+            for buckets in bucket_steps(part, share) {
                 if filling.stop.is_cancelled() {
                     return Ok(());
                 }
-                let end = start.saturating_add(buckets).min(part.end);
-                let keys = source.keys_in(start..end)?;
+                let keys = source.keys_in(buckets.clone())?;
                 // There may be more keys than asked for.
-                let asked = keys.keys().first_of_bucket(start)..keys.keys().first_of_bucket(end);
-                match filling.table {
-                    Table::Rows(history) => self.merge_keys(history, source, &keys, asked)?,
-                    Table::Events(table) => self.merge_events(table, source, &keys, asked, None)?,
+                let asked =
+                    keys.keys().first_of_bucket(buckets.start)..keys.keys().first_of_bucket(buckets.end);
+                match (filling.table, filling.withdrawn) {
+                    (_, Some(spans)) => self.forget_withdrawn_keys(filling, spans, &keys, asked),
+                    (Table::Rows(history), None) => {
+                        self.merge_keys(history, filling, source, &keys, asked)?
+                    }
+                    (Table::Events(table), None) => {
+                        self.merge_events(table, source, &keys, asked, Origin::Change(filling.clock))?;
+                    }
                 }
             }
         }
@@ -277,6 +378,7 @@ impl Online {
     fn merge_keys(
         &self,
         history: &HotHistory,
+        filling: &Filling<'_>,
         source: &dyn RowSource,
         keys: &RunKeys,
         positions: Range<usize>,
@@ -289,7 +391,7 @@ impl Online {
         while !rest.is_empty() {
             let some = rest.start..rest.end.min(rest.start + KEYS_AT_ONCE);
             rest.start = some.end;
-            self.find_wanted(history, keys, some, &now, &mut wanted, &mut ends);
+            wanted.extend(self.find_wanted(history, filling, keys, some, &now, &mut ends));
             if wanted.len() < rows_at_once && !rest.is_empty() {
                 continue;
             }
@@ -297,7 +399,7 @@ impl Online {
                 let (deleted, mut live): (Vec<&WantedRow<'_>>, Vec<&WantedRow<'_>>) =
                     part.iter().partition(|row| row.header.deleted);
                 let tombstones = deleted.iter().map(|row| (PackedRow::tombstone(&row.header), row.hash));
-                history.add(tombstones, now.at);
+                self.hot().add_rows(history, tombstones, Some(filling.clock), now.at);
                 if live.is_empty() {
                     continue;
                 }
@@ -308,7 +410,8 @@ impl Online {
                 let columns: Vec<Option<&ArrayRef>> = batch.columns().iter().map(Some).collect();
                 let headers: Vec<_> = live.iter().enumerate().map(|(at, row)| (at, row.header)).collect();
                 let packed = layout.pack(&columns, &headers)?;
-                history.add(packed.into_iter().zip(live.iter().map(|row| row.hash)), now.at);
+                let hashed = packed.into_iter().zip(live.iter().map(|row| row.hash));
+                self.hot().add_rows(history, hashed, Some(filling.clock), now.at);
             }
             wanted.clear();
         }
@@ -323,12 +426,12 @@ impl Online {
     fn find_wanted<'k>(
         &self,
         history: &HotHistory,
+        filling: &Filling<'_>,
         keys: &'k RunKeys,
         positions: Range<usize>,
         now: &Moment,
-        wanted: &mut Vec<WantedRow<'k>>,
         ends: &mut Vec<(&'k [u8], u64, TimestampUs)>,
-    ) {
+    ) -> Vec<WantedRow<'k>> {
         let visibility =
             Visibility { withdrawals: history.withdrawn(), ..history.visibility(now.corrections.clone()) };
         let mut rows = Vec::new();
@@ -342,13 +445,38 @@ impl Online {
                 let header = RowHeader::new(key.bytes, row.rank, row.deleted, history.order, &visibility);
                 WantedRow { row: row.place, header, hash }
             }));
+            filling.answers_from(skyline.from.max(now.at.saturating_sub(KEPT)));
             if skyline.until < FOREVER {
                 ends.push((key.bytes, hash, skyline.until));
             }
         }
         let table = history.read();
-        wanted.extend(rows.into_iter().filter(|row| table.would_take(&row.header, row.hash, now.at)));
+        rows.retain(|row| table.would_take(&row.header, row.hash, filling.clock, now.at));
+        rows
     }
+}
+
+impl Filling<'_> {
+    /// Notes that rows are left out which can have won before a time.
+    fn answers_from(&self, time: TimestampUs) {
+        self.valid_from.set(self.valid_from.get().max(time));
+    }
+
+    /// Notes that some of the changes that add rows are merged, unless the work was interrupted.
+    fn finish(&self, is_merged: impl Fn(&ChangeKind) -> bool) {
+        if self.withdrawn.is_none() && !self.stop.is_cancelled() {
+            let is_done = |change: &Change| change.clock <= self.clock && is_merged(&change.kind);
+            self.table.change_coverage(|coverage| coverage.finish(is_done, self.valid_from.get()));
+        }
+    }
+}
+
+/// Divides some buckets with so many rows into parts whose keys are read at a time.
+pub(super) fn bucket_steps(buckets: Range<u16>, rows: u64) -> impl Iterator<Item = Range<u16>> {
+    let steps = usize::try_from(rows.div_ceil(ROWS_AT_ONCE)).unwrap_or(usize::MAX).max(1);
+    // At least one, and at most all of them.
+    let (step, end) = ((buckets.len() / steps).max(1) as u16, buckets.end);
+    buckets.step_by(step.into()).map(move |start| start..start.saturating_add(step).min(end))
 }
 
 /// Waits until the placement of files changes.

@@ -1,50 +1,115 @@
-//! Removes erased rows from the hot tables (`docs/design/erasure-and-backup.md#erasing-rows`).
+//! Takes withdrawn and erased rows out of the hot tables (`docs/design/lookups.md#changes`).
 //!
-//! A node knows an erased key only by its tag, so it computes the tags of all keys in a table. It does this after every source is merged,
-//! because a source can be a copy of rows from before the erasure.
+//! An entry has dropped the rows that win again, so the keys that a change has touched are read anew. They are found in the changed
+//! segments, so the work does not depend on the size of the table.
 
-use lineate_replica::{Error, Result};
+use std::ops::Range;
 
-use super::Online;
-use crate::table::HotHistory;
+use foldhash::HashMap;
+use lineate_replica::Result;
+use lineate_segment::run::{KeyRef, RowSource, RunKeys};
+use lineate_types::{Bucket, BucketRange, TimestampUs, Withdrawals, limits};
+
+use super::{
+    Online,
+    fill::{Filling, bucket_steps},
+    touched::has_row_in,
+};
+use crate::{
+    moment::Moment,
+    table::{Replacement, Source, Table, ranges_of},
+};
 
 impl Online {
-    /// Removes what was erased from all tables.
-    pub(super) async fn forget_all_erased(&self) {
-        while let Some(history) = self.hot().next_to_forget() {
-            let (online, forgetting) = (self.clone(), history.clone());
-            let forgotten = tokio::task::spawn_blocking(move || online.forget_erased(&forgetting)).await;
-            if let Err(error) = forgotten.map_err(Error::from).flatten() {
-                tracing::warn!(history = %history.id, %error, "the hot table of a history is rebuilt");
-                history.write().end(false);
-                self.caches.changed.notify_one();
+    /// Reads the keys with rows in some spans of commit times anew.
+    pub(super) fn forget_withdrawn(&self, filling: &Filling<'_>, spans: &Withdrawals) -> Result<()> {
+        let mut sources = Vec::new();
+        if let Some(history) = self.replica.rows().history(filling.table.read_history()) {
+            for (_, run) in history.unsealed() {
+                if !spans.touching(run.summary.first_commit, run.summary.last_commit).is_empty() {
+                    sources.push(Source::Run(run.rows.unsorted()));
+                }
+            }
+            let segments = history.sealed.iter().filter(|(_, sealed)| sealed.segment.has_withdrawn(spans));
+            sources.extend(segments.map(|(number, _)| Source::Segment(*number)));
+        }
+        self.visit_sources(filling, &sources)
+    }
+
+    /// Does so for some keys of a run or a segment.
+    pub(super) fn forget_withdrawn_keys(
+        &self,
+        filling: &Filling<'_>,
+        spans: &Withdrawals,
+        keys: &RunKeys,
+        positions: Range<usize>,
+    ) {
+        let touched = positions.filter(|position| has_row_in(keys, *position, spans));
+        let mut touched: Vec<KeyRef<'_>> = touched.filter_map(|position| keys.keys().get(position)).collect();
+        if let Table::Rows(history) = filling.table {
+            touched.retain(|key| history.read().has_withdrawn(key.bytes, self.hot().hash(key.bytes)));
+        }
+        self.read_again(filling, &touched);
+    }
+
+    /// Reads the keys anew that have lost rows by an erasure.
+    pub(super) fn forget_erased(&self, filling: &Filling<'_>, replacement: &Replacement) -> Result<()> {
+        for range in BucketRange::all().filter(|range| filling.ranges.contains(*range)) {
+            let before = replacement.before.iter().map(|info| (info, 1));
+            let all = before.chain(replacement.after.iter().map(|info| (info, -1)));
+            let segments: Vec<_> = all.filter(|(info, _)| ranges_of(info).contains(range)).collect();
+            let rows = segments.iter().map(|(info, _)| info.share_of(&range.buckets()).len() as u64).sum();
+            for buckets in bucket_steps(range.buckets(), rows) {
+                if filling.stop.is_cancelled() {
+                    return Ok(());
+                }
+                let mut lost: HashMap<Vec<u8>, i64> = HashMap::default();
+                for (info, sign) in &segments {
+                    let keys = self.replica.blobs.open_segment(info)?.keys_in(buckets.clone())?;
+                    let table = keys.keys();
+                    for position in table.first_of_bucket(buckets.start)..table.first_of_bucket(buckets.end) {
+                        let Some(key) = table.get(position) else { continue };
+                        *lost.entry(key.bytes.to_vec()).or_default() +=
+                            sign * keys.rows_of(position).len() as i64;
+                    }
+                }
+                let touched = lost.iter().filter(|(_, rows)| **rows != 0);
+                let mut touched: Vec<_> =
+                    touched.map(|(bytes, _)| KeyRef { bucket: Bucket::of_key(bytes), bytes }).collect();
+                touched.sort_unstable();
+                self.read_again(filling, &touched);
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops the rows that a retention has removed, one shard at a time.
+    pub(super) fn forget_removed(&self, table: &Table) {
+        match table {
+            Table::Rows(history) => {
+                let shards = history.read().shards();
+                (0..shards).for_each(|shard| history.write().drop_removed(shard));
+            }
+            Table::Events(table) => {
+                let (shards, now) = (table.read().shards(), self.present().at);
+                (0..shards).for_each(|shard| table.write().expire(shard, now));
             }
         }
     }
 
-    /// Drops the rows of all keys that were ever erased. The next lookup of such a key reads what it has now.
-    fn forget_erased(&self, history: &HotHistory) -> Result<()> {
-        let (erased, shards) = {
-            let table = history.read();
-            (table.last_erased(), table.shards())
-        };
-        let view = self.replica.rows().newest_view(history.id).map(|view| view.definition.clone());
-        if let Some(view) = view {
-            // The keys of the table do not tell which rows were erased because of a foreign key, so it is rebuilt.
-            if !self.replica.foreign_keys(&view).is_empty() {
-                history.write().end(false);
-                self.caches.changed.notify_one();
-                return Ok(());
-            }
-            let keys = self.replica.read_erased_keys()?.of_entity(&view.project, &view.entity);
-            for shard in 0..shards {
-                let gone = history.read().keys_in(shard, |key| keys.get(key).is_some());
-                for key in gone {
-                    history.write().forget(&key, self.hot().hash(&key));
-                }
+    /// Drops the rows of those of some ascending keys that have an entry from before the change, and reads what they have now.
+    fn read_again(&self, filling: &Filling<'_>, keys: &[KeyRef<'_>]) {
+        for some in keys.chunks(limits::LOAD_KEYS).take_while(|_| !filling.stop.is_cancelled()) {
+            // With all withdrawals, also if the clock of this node is behind.
+            let moment = Moment { as_of: TimestampUs::MAX, ..self.present() };
+            let read = match filling.table {
+                Table::Rows(history) => self.read_rows_again(history, some, filling.clock, &moment),
+                Table::Events(table) => self.read_events_again(table, some, filling.clock, &moment),
+            };
+            if let Err(error) = read {
+                // They are unknown now, so their next lookup reads them.
+                tracing::debug!(history = %filling.table.read_history(), %error, "failed to read changed keys");
             }
         }
-        history.write().forgot(erased);
-        Ok(())
     }
 }

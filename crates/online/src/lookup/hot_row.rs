@@ -43,10 +43,6 @@ impl Online {
         }
         let row = {
             let table = history.read();
-            // Queries never return erased rows, but the table drops them a little later.
-            if table.has_erased() {
-                return Ok(None);
-            }
             match table.find(key.as_bytes(), self.hot().hash(key.as_bytes()), at) {
                 CachedRow::Row(row) => Some(row.clone()),
                 CachedRow::Nothing => None,

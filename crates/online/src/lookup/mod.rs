@@ -4,12 +4,14 @@
 
 mod events;
 mod fill;
+mod fit;
 mod forget;
 mod hot_row;
 mod nodes;
 mod size;
 mod steps;
 mod stored_rows;
+mod touched;
 
 use std::{
     sync::{
@@ -88,6 +90,10 @@ pub struct Online {
     nodes: Arc<Nodes>,
 }
 
+/// Has garbage removed when it is dropped.
+#[derive(Debug)]
+struct Collecting(Arc<Notify>);
+
 #[derive(Default)]
 struct Counts {
     hits: AtomicU64,
@@ -140,6 +146,10 @@ impl Online {
     /// `peers` are the other nodes, if the store is a cluster.
     pub fn new(replica: Replica, caches: Arc<LookupCaches>, peers: Option<Arc<dyn Peers>>) -> Self {
         let loads = Arc::new(Semaphore::new(limits::LOOKUP_LOADS));
+        let (blobs, changed) = (replica.blobs.clone(), replica.changed.clone());
+        caches.hot.keep_files_with(Box::new(move |files| {
+            Box::new((blobs.keep(Arc::new(files)), Collecting(changed.clone())))
+        }));
         Self { replica, caches, loads, counts: Arc::default(), nodes: Arc::new(Nodes::new(peers)) }
     }
 
@@ -353,7 +363,7 @@ impl Online {
 
     /// Whether erased rows can still be in the hot table.
     pub fn has_erased_rows(&self) -> bool {
-        self.hot().next_to_forget().is_some()
+        self.hot().has_erased()
     }
 
     #[inline]
@@ -500,7 +510,7 @@ impl Online {
             Table::Events(table) => {
                 for (position, (key, hash)) in keys.iter().enumerate() {
                     // A key with a null has no bytes, and no aggregates.
-                    let row = if key.is_empty() { None } else { table.find(key, *hash, moment.at) };
+                    let row = if key.is_empty() { None } else { table.find(key, *hash, moment.at, None) };
                     if row.is_none() && !key.is_empty() {
                         unknown.push(position);
                     }
@@ -518,10 +528,13 @@ impl Online {
         &self,
         table: &Table,
         keys: &[(&[u8], u64)],
-        found: KnownRows,
+        mut found: KnownRows,
         moment: &Moment,
         size: &Size,
     ) -> Result<RowCopies> {
+        if moment.is_now && !found.unknown.is_empty() {
+            self.find_untouched(table, keys, &mut found, moment, size)?;
+        }
         let KnownRows { mut rows, mut unknown } = found;
         if moment.is_now {
             self.counts.misses.fetch_add(unknown.len() as u64, Ordering::Relaxed);
@@ -551,6 +564,12 @@ impl Online {
             }
         }
         Ok(rows)
+    }
+}
+
+impl Drop for Collecting {
+    fn drop(&mut self) {
+        self.0.notify_one();
     }
 }
 

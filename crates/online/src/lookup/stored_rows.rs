@@ -3,8 +3,10 @@
 //! Every row committed at or below the time of the lookup is in a run that is read first, or in a segment that is read afterwards. Some
 //! may be in both, which changes nothing. What is read is added to the hot table. Rows that are written meanwhile reach the entries
 //! that were reserved before.
+//!
+//! Segments with later event times are searched first, and a key is not searched for in those that cannot have its winner.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use arrow::array::{ArrayRef, RecordBatch};
 use lineate_replica::{Error, Result};
@@ -17,11 +19,11 @@ use lineate_segment::{
 use lineate_state::rows::{History, StreamRun};
 use lineate_types::{Bucket, TimestampUs, limits};
 
-use super::{Online, Size};
+use super::{Online, Size, touched::keys_in};
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader, RowLayout},
-    skyline::{Contender, FOREVER, Skyline},
+    skyline::{Contender, FOREVER, LOOKBACK, Skyline},
     table::{HotHistory, KeyRows, Winner},
 };
 
@@ -77,8 +79,7 @@ impl Online {
             let (some, rest) = unread.split_at(at_once.min(unread.len()));
             let rows = self.read_distinct(history, some, visibility, moment)?;
             rows.iter().try_for_each(|row| size.add(row.as_ref()))?;
-            let longest = rows.iter().flatten().map(PackedRow::bytes).fold(1, usize::max);
-            (unread, at_once) = (rest, (READ_BYTES / longest).clamp(FIRST_KEYS, limits::LOAD_KEYS));
+            (unread, at_once) = (rest, keys_after(&rows));
             found.extend(rows.into_iter().map(|row| (row, false)));
         }
         let row = |key: &WantedKey<'_>| -> Result<Option<PackedRow>> {
@@ -94,6 +95,29 @@ impl Online {
         wanted.iter().map(row).collect()
     }
 
+    /// Reads those of some ascending keys anew that have an entry from before the change with a clock.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged. The rows of the keys are unknown then.
+    pub(super) fn read_rows_again(
+        &self,
+        history: &HotHistory,
+        keys: &[KeyRef<'_>],
+        change: u64,
+        moment: &Moment,
+    ) -> Result<()> {
+        let wanted = keys.iter().map(|key| WantedKey { key: *key, hash: self.hot().hash(key.bytes) });
+        let forgotten = wanted.filter(|wanted| history.write().forget(wanted.key.bytes, wanted.hash, change));
+        let (forgotten, visibility): (Vec<_>, _) =
+            (forgotten.collect(), history.visibility(moment.corrections.clone()));
+        let (mut unread, mut at_once) = (forgotten.as_slice(), FIRST_KEYS);
+        while !unread.is_empty() {
+            let (some, rest) = unread.split_at(at_once.min(unread.len()));
+            (unread, at_once) = (rest, keys_after(&self.read_distinct(history, some, &visibility, moment)?));
+        }
+        Ok(())
+    }
+
     /// Reads the rows of distinct keys in ascending order.
     fn read_distinct(
         &self,
@@ -102,18 +126,21 @@ impl Online {
         visibility: &Visibility,
         moment: &Moment,
     ) -> Result<Vec<Option<PackedRow>>> {
-        let reservation = moment.is_now.then(|| {
-            self.hot().make_room_for_keys(keys.len());
-            let keys = keys.iter().map(|wanted| (wanted.key.bytes, wanted.hash));
-            history.write().reserve(keys, moment.at)
-        });
-        // After the reservation, which a later withdrawal makes void.
-        let withdrawn = history.withdrawn();
+        let (reservation, withdrawn) = if moment.is_now {
+            self.hot().make_room_for_keys(keys.len(), moment.at);
+            // Under one lock, because the reservation tells which withdrawals an entry was read without.
+            let mut table = history.write();
+            let reservation =
+                table.reserve(keys.iter().map(|wanted| (wanted.key.bytes, wanted.hash)), moment.at);
+            (Some(reservation), table.coverage().withdrawn().rows.clone())
+        } else {
+            (None, history.withdrawn())
+        };
         let visibility = Visibility { withdrawals: withdrawn.until(moment.as_of), ..visibility.clone() };
         let visibility = &if moment.is_now { visibility } else { visibility.at_time(moment.at) };
         let refs: Vec<KeyRef<'_>> = keys.iter().map(|wanted| wanted.key).collect();
         let pin = self.replica.blobs.pin();
-        let (reading, found, segments) = {
+        let (reading, found, mut segments) = {
             let rows = self.replica.rows();
             let of_history = rows.history(history.id);
             // After locking the rows, so that the layout has the columns of all of them.
@@ -124,15 +151,20 @@ impl Online {
             let in_memory = rows_in_memory(of_history, &refs, &reading)?;
             (reading, in_memory, segments)
         };
+        segments.retain(|info| !info.is_withdrawn(&visibility.withdrawals));
+        segments.sort_by_key(|info| Reverse(info.event_times.max));
         // Keys of neighbouring buckets are read together, so that only some of the segments must be open at a time.
         let parts = segments.len().div_ceil(self.replica.blobs.segments_at_once()).max(1);
         let part_of = |key: &KeyRef<'_>| usize::from(key.bucket.0) * parts / usize::from(limits::BUCKETS);
         let mut sealed = Vec::with_capacity(keys.len());
         for part in refs.chunk_by(|one, next| part_of(one) == part_of(next)) {
-            let infos = segments.iter().filter(|info| may_have(info, part));
-            let opened =
-                infos.map(|info| self.replica.blobs.open_segment(info)).collect::<Result<Vec<_>>>()?;
-            sealed.extend(rows_in_segments(&opened, part, &reading)?);
+            let in_memory = found.iter().skip(sealed.len()).take(part.len());
+            let floors = in_memory.map(|(rows, _)| match rows.at(reading.earliest()) {
+                Winner::Row(row) => row.event_time(),
+                Winner::Nothing | Winner::Unknown => TimestampUs::MIN,
+            });
+            let searched = self.search_segments(&segments, part, floors.collect(), &reading)?;
+            sealed.extend(rows_in_segments(&searched, part, &reading)?);
         }
         drop(pin);
         let found: Vec<KeyRows> = found
@@ -160,6 +192,39 @@ impl Online {
         Ok(rows)
     }
 
+    /// Finds the keys and times of some ascending keys in the segments that can have their winners. The segments descend by their latest
+    /// event time. A row with an event time below the floor of its key is outranked by one that is visible all along.
+    fn search_segments(
+        &self,
+        segments: &[SegmentInfo],
+        keys: &[KeyRef<'_>],
+        mut floors: Vec<TimestampUs>,
+        reading: &Reading<'_>,
+    ) -> Result<Vec<Searched>> {
+        let mut searched = Vec::new();
+        for info in segments {
+            let (first, keys) = keys_in(info, keys);
+            let open = keys.iter().zip(floors.iter_mut().skip(first));
+            let open: Vec<_> = open.filter(|(_, floor)| **floor <= info.event_times.max).collect();
+            if open.is_empty() {
+                continue;
+            }
+            let segment = self.replica.blobs.open_segment(info)?;
+            let held = segment.keys_of(open.iter().map(|(key, _)| **key))?;
+            for (key, floor) in open {
+                let rows =
+                    held.keys().find(*key).into_iter().flat_map(|position| held.rows_of(position).rev());
+                let visible = rows.map(|index| held.rank(index)).find(|rank| {
+                    let visibility = reading.visibility;
+                    visibility.includes(rank.commit_time) && visibility.visible_at(rank) <= reading.earliest()
+                });
+                *floor = visible.map_or(*floor, |rank| rank.event_time.max(*floor));
+            }
+            searched.push((segment, held));
+        }
+        Ok(searched)
+    }
+
     /// Adds rows to the hot table, as far as there is room.
     fn keep(
         &self,
@@ -170,11 +235,17 @@ impl Online {
         moment: &Moment,
     ) {
         for (wanted, rows) in keys.iter().zip(found) {
-            if self.hot().make_room(rows.bytes()) {
+            if self.hot().make_room(rows.bytes(), moment.at) {
                 history.write().merge(rows, wanted.hash, reservation, moment.at);
             }
         }
     }
+}
+
+/// How many keys are read next, after some that had these rows.
+fn keys_after(rows: &[Option<PackedRow>]) -> usize {
+    let longest = rows.iter().flatten().map(PackedRow::bytes).fold(1, usize::max);
+    (READ_BYTES / longest).clamp(FIRST_KEYS, limits::LOAD_KEYS)
 }
 
 /// Whether a segment may have rows of some keys, which ascend.
@@ -182,6 +253,9 @@ pub(super) fn may_have(info: &SegmentInfo, keys: &[KeyRef<'_>]) -> bool {
     let first = keys.partition_point(|key| key.bucket < info.first_bucket);
     keys.get(first).is_some_and(|key| key.bucket <= info.last_bucket)
 }
+
+/// A segment, and the keys and times that were read from it.
+type Searched = (Arc<Segment>, Arc<RunKeys>);
 
 /// The rows of a key, and the time from which on they determine the winner.
 type RowsFrom = (KeyRows, TimestampUs);
@@ -230,18 +304,13 @@ fn rows_in_memory(
 
 /// Reads the rows of distinct keys in segments. The keys must be in ascending order.
 fn rows_in_segments(
-    segments: &[Arc<Segment>],
+    segments: &[Searched],
     keys: &[KeyRef<'_>],
     reading: &Reading<'_>,
 ) -> Result<Vec<RowsFrom>> {
-    let mut runs: Vec<Arc<RunKeys>> = Vec::with_capacity(segments.len());
-    for segment in segments {
-        let buckets = segment.info().first_bucket..=segment.info().last_bucket;
-        runs.push(segment.keys_of(keys.iter().filter(|key| buckets.contains(&key.bucket)).copied())?);
-    }
     let skyline = |key: &KeyRef<'_>| {
         reading.skyline(|from, most| {
-            let parts = runs.iter().enumerate().filter_map(|(number, run)| {
+            let parts = segments.iter().enumerate().filter_map(|(number, (_, run))| {
                 let position = run.keys().find(*key)?;
                 let rows = Skyline::of_run(run, position, reading.order, reading.visibility, from, most);
                 Some(rows.map(|row| (number, row)))
@@ -256,13 +325,18 @@ fn rows_in_segments(
     };
     let skylines: Vec<Skyline<Place>> = keys.iter().map(skyline).collect();
     let gather = |segment: usize, rows: &[u32]| match segments.get(segment) {
-        Some(segment) => Ok(segment.gather(rows, reading.layout.schema())?),
+        Some((segment, _)) => Ok(segment.gather(rows, reading.layout.schema())?),
         None => Err(Error::Internal(format!("there is no segment {segment}"))),
     };
     reading.pack(keys, skylines, segments.len(), gather)
 }
 
 impl Reading<'_> {
+    /// The earliest time for which the winner is read.
+    fn earliest(&self) -> TimestampUs {
+        if self.moment.is_now { self.moment.at.saturating_sub(LOOKBACK) } else { self.moment.at }
+    }
+
     /// The rows of a key that are needed. If a past time is requested, that is the winning row.
     fn skyline(&self, of_runs: impl Fn(TimestampUs, usize) -> Skyline<Place>) -> Skyline<Place> {
         match self.moment.is_now {

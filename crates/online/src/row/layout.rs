@@ -119,7 +119,7 @@ impl RowLayout {
         &self.cells
     }
 
-    pub(super) fn cell_bytes(&self) -> usize {
+    pub(crate) fn cell_bytes(&self) -> usize {
         self.bytes
     }
 }

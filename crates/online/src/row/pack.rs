@@ -51,7 +51,7 @@ impl RowLayout {
                 }
             }
         }
-        Ok(drafts.into_iter().map(|draft| PackedRow(draft.bytes.into())).collect())
+        Ok(drafts.into_iter().map(Draft::finish).collect())
     }
 }
 
@@ -146,6 +146,12 @@ impl Draft {
         let bytes = header.begin(cell_bytes);
         let varying = bytes.len();
         Self { row, is_deleted: header.deleted, cells: varying - cell_bytes, varying, bytes }
+    }
+
+    /// Returns the row in a block of its exact size. The allocator does not shrink one that has grown for values of varying length.
+    fn finish(self) -> PackedRow {
+        let is_exact = self.bytes.len() == self.bytes.capacity();
+        PackedRow(if is_exact { self.bytes.into() } else { self.bytes.as_slice().into() })
     }
 
     pub(super) fn set_null(&mut self, cell: &Cell) {

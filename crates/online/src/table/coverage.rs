@@ -1,21 +1,24 @@
 //! Which rows of a history its table includes.
 //!
-//! A table begins empty, with a list of all existing runs and segments: the *sources*. They are merged into it in the background. Rows that
-//! are written from then on are offered to the table when they are applied, so sealing and compaction change nothing for it. A bulk load
-//! adds a source.
+//! A table begins empty, and all existing runs and segments are merged into it in the background. Rows that are written from then on are
+//! offered to the table when they are applied, so sealing and compaction change nothing for it. Loads, withdrawals and erasures wait in a
+//! queue of [changes](super::change), and drop no entry.
 //!
-//! While sources wait, an entry is only valid if it was read after the last one was added. Otherwise, it may lack rows. A load does not
-//! drop the entries, because those of keys that it does not touch are valid again once it is merged.
+//! While a change waits, an entry of its ranges is only valid if it was read after the last change, or if the lookup has checked that no
+//! waiting change touches its key. Existing rows touch every key.
 //!
 //! If a segment is lost, the table cannot answer for the ranges of its keys, except for entries that lookups have read since.
 //!
 //! In a large cluster, a table only has entries for the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`). When
-//! it is to have more ranges, all runs and segments become sources again, for their keys only.
+//! it is to have more ranges, all runs and segments are merged again, for their keys only.
 
-use lineate_segment::run::UnsortedRun;
+use std::{collections::BTreeMap, sync::Arc};
+
+use lineate_segment::segment::{SegmentInfo, TimeRange};
 use lineate_state::rows::{ErasedRows, History, OldRowsRemoval};
 use lineate_types::{BucketRanges, TimestampUs, Withdrawals};
 
+use super::change::{Change, ChangeKind, KeepFiles, Replacement, Source, ranges_of};
 use crate::row::PackedRow;
 
 /// Which rows a table includes.
@@ -26,21 +29,25 @@ pub(crate) struct Coverage {
     is_complete: bool,
     /// The ranges whose keys have entries.
     ranges: BucketRanges,
-    /// Sources that are not merged yet, oldest first.
-    waiting: Vec<Source>,
-    /// The ranges of which they have rows that are missing. Without sources, this means nothing.
-    waiting_for: BucketRanges,
+    /// The changes that are not worked off yet, oldest first.
+    waiting: Vec<Arc<Change>>,
     /// The ranges with keys of lost segments.
     lost: BucketRanges,
+    /// These, and those whose existing rows are not merged.
+    unmerged: BucketRanges,
+    /// These, and those of all other waiting changes.
+    doubted: BucketRanges,
+    /// The segments of the history, because an erasure does not say which ones it has replaced.
+    manifest: BTreeMap<u64, SegmentInfo>,
     /// The number of the next segment in the manifest.
     next_sealed: u64,
-    /// Counts reservations and new sources.
+    /// Counts reservations and changes.
     clock: u64,
-    /// When the last source was added.
-    newest_source: u64,
-    /// When the table began.
-    began: u64,
-    /// Sources only provide the rows that can win from the time of their merge on.
+    /// When the last change came that can make entries wrong.
+    newest_change: u64,
+    /// When the table began, or had its last erasure.
+    admits_after: u64,
+    /// Sources only provide the rows that can win from about the time of their merge on.
     valid_from: TimestampUs,
     /// The last removal of old rows that the history had.
     last_removal: Option<OldRowsRemoval>,
@@ -48,18 +55,24 @@ pub(crate) struct Coverage {
     removal: Option<OldRowsRemoval>,
     /// The last erasure of rows that the history had.
     last_erased: Option<ErasedRows>,
-    /// Whether it was since the table began, so that erased rows can still be in the table.
-    has_erased: bool,
     withdrawn: Withdrawn,
+    /// When the last withdrawal was noted.
+    withdrawn_clock: u64,
+    /// The time of the withdrawal before it.
+    withdrawn_earlier: TimestampUs,
 }
 
 /// The rows that a table leaves out.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Withdrawn {
     pub(crate) rows: Withdrawals,
-    /// The time of the last withdrawal. Some of the rows count before it, so the table does not answer for earlier times.
+    /// The time of the last withdrawal. Some of the rows count before it, so what was read without them does not answer for earlier times.
     pub(super) since: TimestampUs,
 }
+
+/// Says that the changes which waited at some moment do not touch a key. It has the clock of that moment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Untouched(u64);
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -68,51 +81,24 @@ enum State {
     Outdated,
     /// Like `Outdated`, because a source could not be read.
     Failed,
-    /// The table has the rows of all merged sources, and gets new rows when they are applied.
+    /// The table gets new rows when they are applied, but has not merged those that existed when it began.
+    New,
+    /// It has merged them.
     Active,
-}
-
-/// Rows that are not in the table yet.
-#[derive(Debug, Clone)]
-pub(crate) enum Source {
-    /// A run in memory.
-    Run(UnsortedRun),
-    /// The number of a segment in the manifest.
-    Segment(u64),
-}
-
-impl Source {
-    /// Returns all runs and segments of a history.
-    fn all_of(history: Option<&History>) -> Vec<Self> {
-        let runs = history.into_iter().flat_map(|history| history.unsealed());
-        let runs = runs.map(|(_, run)| Self::Run(run.rows.unsorted()));
-        let segments = history.into_iter().flat_map(|history| history.sealed.keys().copied());
-        runs.chain(segments.map(Self::Segment)).collect()
-    }
 }
 
 impl Coverage {
     /// Starts an empty table for the keys of some ranges.
     pub(super) fn begin(&mut self, history: Option<&History>, ranges: BucketRanges) {
-        self.clock += 1;
-        *self = Self {
-            state: State::Active,
-            is_complete: true,
-            ranges,
-            waiting: Source::all_of(history),
-            waiting_for: BucketRanges::ALL,
-            lost: BucketRanges::NONE,
-            next_sealed: history.map_or(0, History::next_sealed),
-            clock: self.clock,
-            newest_source: self.clock,
-            began: self.clock,
-            valid_from: TimestampUs::MAX,
-            last_removal: history.and_then(|history| history.removal),
-            removal: None,
-            last_erased: history.and_then(|history| history.erased),
-            has_erased: false,
-            withdrawn: std::mem::take(&mut self.withdrawn),
-        };
+        self.end(false);
+        let sealed = history.into_iter().flat_map(|history| &history.sealed);
+        self.manifest = sealed.map(|(number, sealed)| (*number, sealed.segment.clone())).collect();
+        self.next_sealed = history.map_or(0, History::next_sealed);
+        self.last_removal = history.and_then(|history| history.removal);
+        self.last_erased = history.and_then(|history| history.erased);
+        (self.state, self.is_complete, self.ranges) = (State::New, true, ranges);
+        self.add_existing(history, BucketRanges::ALL);
+        self.admits_after = self.clock;
     }
 
     /// The ranges whose keys have entries.
@@ -120,26 +106,17 @@ impl Coverage {
         self.ranges
     }
 
-    /// Changes the ranges whose keys have entries. Those of other ranges stay valid until the next sources are merged, and must be removed
-    /// before.
-    pub(super) fn set_ranges(&mut self, history: Option<&History>, ranges: BucketRanges) {
-        if self.state != State::Active {
+    /// Changes the ranges whose keys have entries. All rows that are not in `history` yet must be offered later. Entries of other ranges
+    /// stay valid until the next change is worked off, and must be removed before.
+    pub(crate) fn set_ranges(&mut self, history: Option<&History>, ranges: BucketRanges) {
+        if !self.has_begun() {
             return;
         }
         let added = ranges.without(self.ranges);
         self.ranges = ranges;
         if !added.is_empty() {
-            self.waiting_for = if self.waiting.is_empty() { added } else { self.waiting_for.with(added) };
-            self.waiting.extend(Source::all_of(history));
-            // A lookup may still be reading a key that was removed with its range. It can lack rows that were written since.
-            self.clock += 1;
-            self.newest_source = self.clock;
+            self.add_existing(history, added);
         }
-    }
-
-    /// The ranges whose rows must be merged from the waiting sources.
-    pub(crate) fn missing_ranges(&self) -> BucketRanges {
-        self.waiting_for.common(self.ranges)
     }
 
     /// Ends the table, which must be cleared.
@@ -158,9 +135,27 @@ impl Coverage {
         &self.withdrawn
     }
 
-    /// Leaves out other rows from now on. The table must be ended.
-    pub(super) fn set_withdrawn(&mut self, withdrawn: Withdrawn) {
-        self.withdrawn = withdrawn;
+    /// Leaves out more rows from now on. `ranges` are those whose entries cannot tell by themselves whether they have some.
+    pub(super) fn withdraw(&mut self, withdrawn: Withdrawn, ranges: BucketRanges) {
+        let earlier = std::mem::replace(&mut self.withdrawn, withdrawn);
+        if !self.has_begun() {
+            self.state = State::Outdated;
+            return;
+        }
+        if self.waiting.iter().any(|change| change.adds_rows()) {
+            // They are merged without the withdrawn rows.
+            self.valid_from = self.valid_from.max(self.withdrawn.since);
+        }
+        let new = self.withdrawn.rows.spans().iter().flat_map(|span| earlier.rows.rest_of(*span));
+        let new = Withdrawals::default().with(new);
+        self.add(ranges, ChangeKind::Withdrawn(new));
+        (self.withdrawn_clock, self.withdrawn_earlier) = (self.clock, earlier.since);
+    }
+
+    /// Whether a row is withdrawn.
+    #[inline]
+    pub(super) fn is_withdrawn(&self, row: &PackedRow) -> bool {
+        !self.withdrawn.rows.is_empty() && self.withdrawn.rows.has(row.commit_time()) && !row.is_nothing()
     }
 
     /// Whether old rows were removed, and it is unknown which ones. A removal states the latest time before which
@@ -172,45 +167,52 @@ impl Coverage {
         history.removal != self.last_removal && !self.last_removal.is_none_or(is_earlier)
     }
 
-    /// Follows a change of the history. Returns whether there is background work.
-    pub(super) fn follow(&mut self, history: &History) -> bool {
-        if self.state != State::Active {
+    /// Follows what one command has changed in the history. Returns whether there is background work.
+    pub(super) fn follow(&mut self, history: &History, keep: Option<&KeepFiles>) -> bool {
+        if !self.has_begun() {
             self.state = State::Outdated;
             return true;
         }
+        let waiting = self.waiting.len();
         if history.removal != self.last_removal {
             (self.last_removal, self.removal) = (history.removal, history.removal);
+            self.add(BucketRanges::NONE, ChangeKind::Removed);
+        }
+        let mut added = Vec::new();
+        for (number, sealed) in history.sealed.range(self.next_sealed..) {
+            let info = &sealed.segment;
+            if sealed.load.is_some() {
+                let any_time = TimeRange { min: TimestampUs::MIN, max: TimestampUs::MAX };
+                let commits = info.commit_times().unwrap_or(any_time);
+                self.add(ranges_of(info), ChangeKind::Loaded { number: *number, commits });
+            }
+            self.manifest.insert(*number, info.clone());
+            added.push(info.clone());
+        }
+        self.next_sealed = history.next_sealed();
+        let mut dropped = Vec::new();
+        if self.manifest.len() != history.sealed.len() {
+            let gone = self.manifest.extract_if(.., |number, _| !history.sealed.contains_key(number));
+            dropped.extend(gone.map(|(_, info)| info));
         }
         if history.erased != self.last_erased {
-            (self.last_erased, self.has_erased) = (history.erased, true);
+            self.last_erased = history.erased;
+            let ranges = dropped.iter().fold(BucketRanges::NONE, |all, info| all.with(ranges_of(info)));
+            self.add(ranges, ChangeKind::Erased(Replacement::new(dropped, added, keep)));
+            self.admits_after = self.clock;
         }
-        let new = history.sealed.range(self.next_sealed..);
-        let loaded = new.filter(|(_, sealed)| sealed.load.is_some());
-        let waiting = self.waiting.len();
-        self.waiting.extend(loaded.map(|(number, _)| Source::Segment(*number)));
-        self.next_sealed = history.next_sealed();
-        let has_more = self.waiting.len() > waiting;
-        if has_more {
-            self.waiting_for = BucketRanges::ALL;
-            self.clock += 1;
-            self.newest_source = self.clock;
-        }
-        has_more || self.has_erased
+        self.waiting.len() > waiting
     }
 
-    /// Whether erased rows can still be in the table.
+    /// Whether rows that were erased or removed can still be in the table.
     pub(super) fn has_erased(&self) -> bool {
-        self.has_erased
+        self.waiting.iter().any(|change| matches!(change.kind, ChangeKind::Erased(_) | ChangeKind::Removed))
     }
 
-    /// The last erasure of rows that the history had.
-    pub(super) fn last_erased(&self) -> Option<ErasedRows> {
-        self.last_erased
-    }
-
-    /// Notes that the table has no rows of an erasure. There may be a later one.
-    pub(super) fn forgot(&mut self, erased: Option<ErasedRows>) {
-        self.has_erased &= erased != self.last_erased;
+    /// Whether an entry can have erased rows. `since` is the reservation with which it was read, or 0.
+    pub(super) fn may_have_erased(&self, since: u64) -> bool {
+        let is_erasure = |change: &Arc<Change>| matches!(change.kind, ChangeKind::Erased(_));
+        since < self.admits_after && self.waiting.iter().any(is_erasure)
     }
 
     /// Whether the table must be rebuilt.
@@ -219,34 +221,62 @@ impl Coverage {
     }
 
     /// Whether the rows that existed when the table began are not merged yet.
-    pub(super) fn is_new(&self) -> bool {
-        self.is_outdated() || (self.has_begun() && self.valid_from == TimestampUs::MAX)
+    pub(crate) fn is_new(&self) -> bool {
+        matches!(self.state, State::Outdated | State::New)
     }
 
     pub(crate) fn has_begun(&self) -> bool {
-        self.state == State::Active
+        matches!(self.state, State::New | State::Active)
     }
 
-    /// The sources that are not merged yet.
-    pub(crate) fn waiting(&self) -> &[Source] {
-        &self.waiting
+    /// Whether there is background work, if the table is to have these ranges.
+    pub(super) fn needs_work(&self, ranges: BucketRanges) -> bool {
+        self.is_outdated() || !self.waiting.is_empty() || (self.has_begun() && self.ranges != ranges)
     }
 
-    /// Notes that the oldest sources are merged, at `now`. Sources that were merged earlier may need a later time, if the clock was set
-    /// back since.
-    pub(super) fn merged(&mut self, sources: usize, now: TimestampUs) {
-        self.waiting.drain(..sources.min(self.waiting.len()));
-        self.valid_from = if self.is_new() { now } else { now.max(self.valid_from) };
+    /// The number of runs, segments and other changes that wait.
+    pub(super) fn backlog(&self) -> usize {
+        let sources = self.waiting.iter().map(|change| match &change.kind {
+            ChangeKind::Existing(sources) => sources.len().max(1),
+            _ => 1,
+        });
+        usize::from(self.is_outdated()) + sources.sum::<usize>()
+    }
+
+    /// The changes to work off next: the oldest one, and if it adds rows, those that follow it and do so, too.
+    pub(crate) fn next_changes(&self) -> Vec<Arc<Change>> {
+        let adding = self.waiting.iter().take_while(|change| change.adds_rows()).count();
+        self.waiting.iter().take(adding.max(1)).cloned().collect()
+    }
+
+    /// Notes that some changes are worked off. Their rows determine the winners from a time on.
+    pub(crate) fn finish(&mut self, is_done: impl Fn(&Change) -> bool, valid_from: TimestampUs) {
+        for change in self.waiting.extract_if(.., |change| is_done(change)) {
+            if matches!(change.kind, ChangeKind::Existing(_)) {
+                self.state = State::Active;
+            }
+        }
+        self.valid_from = self.valid_from.max(valid_from);
+        self.find_doubted();
+    }
+
+    /// The changes that a lookup can check its keys against, and the proof for those that they do not touch.
+    pub(crate) fn doubts(&self) -> (Vec<Arc<Change>>, Untouched) {
+        let can_be_checked = |change: &&Arc<Change>| {
+            !matches!(change.kind, ChangeKind::Existing(_)) && !change.ranges.is_empty()
+        };
+        (self.waiting.iter().filter(can_be_checked).cloned().collect(), Untouched(self.clock))
+    }
+
+    /// The ranges for whose keys such a check can help.
+    pub(crate) fn merged_ranges(&self) -> BucketRanges {
+        self.ranges.without(self.unmerged)
     }
 
     /// Notes that a segment with keys of these ranges is lost.
-    pub(super) fn lose(&mut self, ranges: BucketRanges) {
+    pub(crate) fn lose(&mut self, ranges: BucketRanges) {
         self.lost = self.lost.with(ranges);
-    }
-
-    /// The ranges whose keys can have rows that are not merged.
-    fn incomplete_ranges(&self) -> BucketRanges {
-        if self.waiting.is_empty() { self.lost } else { self.lost.with(self.waiting_for) }
+        self.find_doubted();
     }
 
     /// Returns a number for entries that are about to be read.
@@ -255,30 +285,43 @@ impl Coverage {
         self.clock
     }
 
-    /// Whether rows that were read since a reservation may be added. Times of day may have changed since the table began.
+    /// Whether rows that were read since a reservation may be added. They may be erased since, or times of day may have changed.
     pub(super) fn admits(&self, reservation: u64) -> bool {
-        self.state == State::Active && reservation > self.began
+        self.has_begun() && reservation > self.admits_after
     }
 
-    /// Whether an entry includes all sources. `since` is the reservation with which it was read, or 0.
-    pub(super) fn is_covered<'k>(&self, since: u64, at: TimestampUs, key: impl FnOnce() -> &'k [u8]) -> bool {
-        let incomplete = self.incomplete_ranges();
-        let is_merged = || at >= self.valid_from && (incomplete.is_empty() || !incomplete.has_key(key()));
-        at >= self.withdrawn.since && (since >= self.newest_source || is_merged())
+    /// Whether an entry has followed all changes. `since` is the reservation with which it was read, or 0.
+    #[inline]
+    pub(super) fn is_covered<'k>(
+        &self,
+        since: u64,
+        at: TimestampUs,
+        untouched: Option<Untouched>,
+        key: impl FnOnce() -> &'k [u8],
+    ) -> bool {
+        if at < self.withdrawn.since && (since > self.withdrawn_clock || at < self.withdrawn_earlier) {
+            return false;
+        }
+        // A load that came after the check is not visible at `at`, and an erasure is concurrent with the lookup.
+        let is_checked = untouched.is_some_and(|Untouched(clock)| clock >= self.withdrawn_clock);
+        let unknown = if is_checked { self.unmerged } else { self.doubted };
+        since >= self.newest_change
+            || (at >= self.valid_from && (unknown.is_empty() || !unknown.has_key(key())))
     }
 
-    /// Whether a key of these ranges without an entry gets one when rows are offered.
-    pub(super) fn takes_new_keys(&self) -> bool {
+    /// Whether every key with rows has an entry, and a new key gets one when rows are offered.
+    pub(super) fn is_complete(&self) -> bool {
         self.is_complete
     }
 
     /// Whether a key without an entry has no rows that are visible at a time.
-    pub(super) fn knows_without_entry(&self, key: &[u8], at: TimestampUs) -> bool {
-        let is_merged = || !self.incomplete_ranges().has_key(key);
-        self.is_complete
-            && at >= self.valid_from.max(self.withdrawn.since)
-            && is_merged()
-            && self.ranges.has_key(key)
+    pub(super) fn knows_without_entry(
+        &self,
+        key: &[u8],
+        at: TimestampUs,
+        untouched: Option<Untouched>,
+    ) -> bool {
+        self.is_complete && self.is_covered(0, at, untouched, || key) && self.ranges.has_key(key)
     }
 
     /// Notes that there are keys with rows but without an entry. The table does not search for them when there is room again: it gets those
@@ -297,5 +340,33 @@ impl Coverage {
         let is_gone =
             |removal: OldRowsRemoval| row.event_time() < removal.before && row.commit_time() <= removal.up_to;
         self.removal.is_some_and(is_gone) && !row.is_nothing()
+    }
+
+    /// Notes that the rows of a history must be merged for some ranges. A lookup may still be reading a key that was removed with its range,
+    /// and can lack rows that were written since. So this counts as a change.
+    fn add_existing(&mut self, history: Option<&History>, ranges: BucketRanges) {
+        // They are merged without the withdrawn rows.
+        self.valid_from = self.valid_from.max(self.withdrawn.since);
+        self.add(ranges, ChangeKind::Existing(Source::all_of(history)));
+        self.unmerged = self.unmerged.with(ranges);
+    }
+
+    fn add(&mut self, ranges: BucketRanges, kind: ChangeKind) {
+        self.clock += 1;
+        if !ranges.is_empty() {
+            self.newest_change = self.clock;
+        }
+        self.doubted = self.doubted.with(ranges);
+        self.waiting.push(Arc::new(Change { clock: self.clock, ranges, kind }));
+    }
+
+    fn find_doubted(&mut self) {
+        (self.unmerged, self.doubted) = (self.lost, self.lost);
+        for change in &self.waiting {
+            self.doubted = self.doubted.with(change.ranges);
+            if matches!(change.kind, ChangeKind::Existing(_)) {
+                self.unmerged = self.unmerged.with(change.ranges);
+            }
+        }
     }
 }

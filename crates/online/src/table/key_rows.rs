@@ -43,7 +43,7 @@ pub(crate) enum Winner<'a> {
 
 /// How long a replaced row is kept for lookups that read their time before it was replaced. Later ones read segments. A node of a
 /// cluster that may answer a little late renews its read point ten times a second.
-pub(super) const KEPT: DurationUs = DurationUs(250_000);
+pub(crate) const KEPT: DurationUs = DurationUs(250_000);
 
 /// The end if there is none. All times are below it.
 const FOREVER: TimestampUs = TimestampUs::MAX;
@@ -213,10 +213,24 @@ impl KeyRows {
         }
     }
 
+    /// Whether any row has a property.
+    pub(super) fn any(&self, has: impl Fn(&PackedRow) -> bool) -> bool {
+        self.others.iter().flat_map(|others| &others.rows).chain([&self.last]).any(has)
+    }
+
+    /// Whether the key has no rows.
+    pub(super) fn is_nothing(&self) -> bool {
+        self.last.is_nothing() && self.others.is_none()
+    }
+
+    /// No row that was offered has a later event time.
+    pub(super) fn latest_event(&self) -> TimestampUs {
+        if self.until() < FOREVER { FOREVER } else { self.last.event_time() }
+    }
+
     /// Removes rows. If none is left, the key has no rows.
     pub(crate) fn retain(&mut self, keep: impl Fn(&PackedRow) -> bool) {
-        let others = self.others.iter().flat_map(|others| &others.rows);
-        if others.chain([&self.last]).all(&keep) {
+        if !self.any(|row| !keep(row)) {
             return;
         }
         let nothing = PackedRow::nothing(self.key());

@@ -1,7 +1,7 @@
 //! The hot table: the rows that lookups of now need, in memory, for every history that a service reads.
 //!
 //! The apply thread offers it each row that it links, before the read point reaches the row's commit time. A background task merges the
-//! older rows, and bulk loads ([`coverage`]). A row that was replaced remains until no reader needs it ([`key_rows`]). In a large cluster,
+//! older rows, and follows loads, withdrawals and erasures ([`coverage`]). A row that was replaced remains until no reader needs it ([`key_rows`]). In a large cluster,
 //! the tables of a node only have the keys of some ranges of buckets (`docs/design/lookups.md#rows-on-other-nodes`).
 //!
 //! Packing rows when they are written slows large pushes to a history with a table, but the first lookup of a key need not read segments.
@@ -10,12 +10,15 @@
 //! - an answer is the winner among all rows that are visible at its time, or `Unknown`. What is unknown is read from runs and
 //!   segments;
 //! - memory is bounded. If there is more data, keys that are not looked up are evicted;
-//! - lock order: the rows of the state, then the tables of histories, in the order of their ids. No thread locks two tables for writing,
+//! - nothing that takes as long as a table is large happens on the apply thread, or under one hold of its lock;
+//! - lock order: the rows of the state, the hand of [`eviction`], then the tables of histories, in the order of their ids. No thread locks two tables for writing,
 //!   or waits for another lock while it holds one for writing.
 
 mod budget;
+mod change;
 mod coverage;
 mod events;
+mod eviction;
 mod hot_rows;
 mod id;
 mod key_rows;
@@ -26,8 +29,8 @@ use std::{
     hash::BuildHasher,
     ops::Range,
     sync::{
-        Arc, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        Arc, OnceLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
 };
 
@@ -40,21 +43,26 @@ use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId, Withdrawals,
 };
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use self::{budget::Budget, coverage::Withdrawn, events::Evicted, lock::TableLock};
+use self::{
+    budget::Budget,
+    change::KeepFiles,
+    coverage::{Coverage, Withdrawn},
+    lock::TableLock,
+};
 use crate::{
     api::CacheStats,
     row::{PackedRow, RowHeader, RowLayout},
 };
 
-pub(crate) use coverage::Source;
+pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
 pub use events::bytes_per_event;
-pub(crate) use events::{EventTable, KeyedEvent, without_columns};
-pub(crate) use hot_rows::{CachedRow, HotRows};
+pub(crate) use events::{EventTable, KeyedEvent, Origin, without_columns};
+pub(crate) use hot_rows::{CachedRow, Floors, HotRows};
 pub(crate) use id::TableId;
-pub(crate) use key_rows::{KeyRows, Winner};
+pub(crate) use key_rows::{KEPT, KeyRows, Winner};
 
 /// The hot tables of a store.
 pub(crate) struct HotTable {
@@ -64,7 +72,10 @@ pub(crate) struct HotTable {
     /// The last value of [`Rows::generation`].
     generation: AtomicU64,
     /// The next shard to evict entries from, counted over all histories.
-    hand: AtomicUsize,
+    hand: Mutex<usize>,
+    /// Expired keys are not searched for before this time.
+    next_expiry: AtomicI64,
+    keep_files: OnceLock<KeepFiles>,
     shards: usize,
     /// Notified when there is background work.
     changed: Arc<Notify>,
@@ -135,7 +146,9 @@ impl HotTable {
             budget: Arc::new(Budget::new(capacity)),
             hashing: RandomState::default(),
             generation: AtomicU64::new(0),
-            hand: AtomicUsize::new(0),
+            hand: Mutex::new(0),
+            next_expiry: AtomicI64::new(TimestampUs::MIN.0),
+            keep_files: OnceLock::new(),
             shards: (capacity / SHARD_BYTES).clamp(fewest, most),
             changed,
             compile,
@@ -143,6 +156,11 @@ impl HotTable {
         table.follow_catalog(meta);
         table.follow_withdrawals(meta);
         table
+    }
+
+    /// Says how to keep the files that an erasure replaces, until the tables have found the keys that it touched.
+    pub(crate) fn keep_files_with(&self, keep: KeepFiles) {
+        self.keep_files.get_or_init(|| keep);
     }
 
     /// Observes a change of the catalog, before it becomes readable.
@@ -183,10 +201,25 @@ impl HotTable {
             }
         }
         drop(known);
+        self.follow_ttls(&stored);
         self.changed.notify_one();
     }
 
-    /// Observes withdrawals, before they become readable. A table that has their rows is filled again.
+    /// Tells each table when its rows have expired in all of these versions.
+    fn follow_ttls(&self, served: &[&ViewDefinition]) {
+        let mut ttls = BTreeMap::new();
+        for view in served {
+            let longest = ttls.entry(TableId::of(view)).or_insert(view.ttl);
+            *longest = longest.zip(view.ttl).map(|(one, other)| one.max(other));
+        }
+        for (id, ttl) in ttls {
+            if let Some(history) = self.history(id) {
+                history.write().set_ttl(ttl);
+            }
+        }
+    }
+
+    /// Observes withdrawals, before they become readable.
     pub(crate) fn follow_withdrawals(&self, meta: &Meta) {
         if meta.withdrawals().is_empty() {
             return;
@@ -198,7 +231,7 @@ impl HotTable {
         };
         for history in self.histories() {
             let withdrawn = withdrawn(history.id);
-            if *history.read().withdrawn() != withdrawn {
+            if *history.read().coverage().withdrawn() != withdrawn {
                 history.write().withdraw(withdrawn);
                 self.changed.notify_one();
             }
@@ -267,12 +300,12 @@ impl HotTable {
         let mut has_work = false;
         for history in self.histories() {
             if let Some(changed) = rows.history(history.id) {
-                has_work |= history.write().follow(changed);
+                has_work |= history.write().follow(changed, self.keep_files.get());
             }
         }
         for table in self.event_tables() {
             if let Some(changed) = rows.history(table.read_history) {
-                has_work |= table.write().follow(changed);
+                has_work |= table.write().follow(changed, self.keep_files.get());
             }
         }
         if has_work {
@@ -318,7 +351,7 @@ impl HotTable {
         corrections: &ClockCorrections,
     ) -> Result<()> {
         let history = &target.history;
-        let visibility = history.visibility(corrections.clone());
+        let (visibility, now) = (history.visibility(corrections.clone()), corrections.time_of(commit_time));
         let outside = || Error::Internal(format!("a write has no rows {rows:?}"));
         let keyed = part.rows.keyed_rows(rows.clone()).ok_or_else(outside)?;
         let (mut headers, mut hashes) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
@@ -326,7 +359,7 @@ impl HotTable {
             let table = history.read();
             for (position, row) in keyed.enumerate() {
                 let hash = self.hash(row.key);
-                if !table.takes(row.key, row.bucket, hash) {
+                if !table.takes(row.key, row.bucket, hash, row.event_time, now) {
                     continue;
                 }
                 let rank = Rank {
@@ -350,7 +383,7 @@ impl HotTable {
         let column = |position: &Option<usize>| position.and_then(|position| batch.columns().get(position));
         let columns: Vec<Option<&ArrayRef>> = target.columns.iter().map(column).collect();
         let packed = target.layout.pack(&columns, &headers)?;
-        history.add(packed.into_iter().zip(hashes), corrections.time_of(commit_time));
+        self.add_rows(history, packed.into_iter().zip(hashes), None, now);
         Ok(())
     }
 
@@ -383,30 +416,71 @@ impl HotTable {
             KeyedEvent { key: keyed.key, hash: self.hash(keyed.key), row }
         });
         let batch = table.batch(&part.rows.batch().slice(rows.start, rows.len()))?;
-        self.add_events(table, &batch, &events.collect::<Vec<_>>(), None);
+        self.add_events(
+            table,
+            &batch,
+            &events.collect::<Vec<_>>(),
+            Origin::Write,
+            corrections.time_of(commit_time),
+        );
         Ok(())
     }
 
-    /// Adds events of a batch to a table. Unlocks it regularly for lookups. `reservation` is that of the lookup that read them.
+    /// Adds rows that were written at `now`, or read then for the change with a clock. Unlocks the table regularly for lookups.
+    pub(crate) fn add_rows(
+        &self,
+        history: &HotHistory,
+        rows: impl Iterator<Item = HashedRow>,
+        change: Option<u64>,
+        now: TimestampUs,
+    ) {
+        let mut rows = rows.peekable();
+        while rows.peek().is_some() {
+            let some: Vec<HashedRow> = rows.by_ref().take(ROWS_AT_ONCE).collect();
+            let bytes = some.iter().map(|(row, _)| HotRows::KEY_BYTES + row.bytes()).sum();
+            if self.budget.missing(bytes) > 0 {
+                let expired_before = history.read().expired_before(now);
+                if some.iter().any(|(row, _)| row.event_time() >= expired_before) {
+                    self.evict_expired(bytes, now);
+                }
+            }
+            // More than are replaced, so that they never accumulate.
+            let to_drop = 2 * some.len();
+            if some.len() > 1 {
+                // Most of the time of an offer is waiting for memory. Lookups can go on meanwhile.
+                let table = history.read();
+                table.prefetch(some.iter().map(|(_, hash)| *hash));
+                table.prefetch_replaced(to_drop, now);
+            }
+            let mut table = history.write();
+            for (row, hash) in some {
+                table.offer(row, hash, change, now);
+            }
+            table.drop_replaced(to_drop, now);
+        }
+    }
+
+    /// Adds events of a batch to a table. Unlocks it regularly for lookups.
     pub(crate) fn add_events(
         &self,
         table: &EventTable,
         batch: &EventBatch,
         events: &[KeyedEvent<'_>],
-        reservation: Option<u64>,
+        origin: Origin,
+        now: TimestampUs,
     ) {
         for some in events.chunks(ROWS_AT_ONCE) {
-            let has_large = table.write().offer(batch, some, reservation);
-            if has_large {
-                self.make_room_for_events(table.bytes_of(some.len()));
+            let needs_room = table.write().offer(batch, some, origin);
+            if needs_room {
+                self.make_room_to_grow(0, now);
             }
         }
     }
 
     /// Restarts all tables, because times of day have changed.
     pub(crate) fn restart(&self) {
-        self.histories().iter().for_each(|history| history.write().end(false));
-        self.event_tables().iter().for_each(|table| table.write().end(false));
+        self.tables().iter().for_each(|table| table.end(false));
+        self.next_expiry.store(TimestampUs::MIN.0, Ordering::Relaxed);
         self.changed.notify_one();
     }
 
@@ -421,77 +495,45 @@ impl HotTable {
         self.history(id).map(Table::Rows).or_else(of_events)
     }
 
+    /// Whether a service still reads a table.
+    pub(crate) fn has(&self, table: &Table) -> bool {
+        match (self.table(table.id()), table) {
+            (Some(Table::Rows(known)), Table::Rows(history)) => Arc::ptr_eq(&known, history),
+            (Some(Table::Events(known)), Table::Events(table)) => Arc::ptr_eq(&known, table),
+            _ => false,
+        }
+    }
+
     /// The tables of all aggregates that services read.
     pub(crate) fn event_tables(&self) -> Vec<Arc<EventTable>> {
         self.known.read().events.values().cloned().collect()
     }
 
-    /// Returns a table that is outdated or incomplete, or does not have these ranges.
-    pub(crate) fn next_to_fill(&self, ranges: BucketRanges) -> Option<Table> {
-        let needs_work = |history: &Arc<HotHistory>| {
-            let rows = history.read();
-            rows.is_outdated() || !rows.waiting().is_empty() || rows.has_other_ranges(ranges)
-        };
-        let lacks_events = |table: &Arc<EventTable>| {
-            let trees = table.read();
-            let coverage = trees.coverage();
-            let has_other_ranges = coverage.has_begun() && coverage.ranges() != ranges;
-            coverage.is_outdated() || !coverage.waiting().is_empty() || has_other_ranges
-        };
-        let of_events = || self.event_tables().into_iter().find(lacks_events).map(Table::Events);
-        self.histories().into_iter().find(needs_work).map(Table::Rows).or_else(of_events)
+    /// Returns the tables that are outdated, have waiting changes, or do not have these ranges.
+    pub(crate) fn to_fill(&self, ranges: BucketRanges) -> Vec<Table> {
+        let mut tables = self.tables();
+        tables.retain(|table| table.coverage(|coverage| coverage.needs_work(ranges)));
+        tables
     }
 
-    /// Returns a history whose table can have erased rows.
-    pub(crate) fn next_to_forget(&self) -> Option<Arc<HotHistory>> {
-        self.histories().into_iter().find(|history| history.read().has_erased())
+    /// Whether rows that were erased or removed can still be in memory.
+    pub(crate) fn has_erased(&self) -> bool {
+        self.tables().iter().any(|table| table.coverage(Coverage::has_erased)) || self.budget.is_freeing()
     }
 
     /// Whether any table has not merged the rows that existed when it began.
     pub(crate) fn has_new_tables(&self) -> bool {
-        self.histories().iter().any(|history| history.read().is_new())
-            || self.event_tables().iter().any(|table| table.read().coverage().is_new())
+        self.tables().iter().any(|table| table.coverage(Coverage::is_new))
     }
 
-    /// Makes room for the entries of some keys, or at least for some of them.
-    pub(crate) fn make_room_for_keys(&self, keys: usize) {
-        self.make_room((keys * HotRows::KEY_BYTES).min(self.budget.largest()));
+    /// The limit of the memory of all tables.
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        self.budget.capacity()
     }
 
-    /// Evicts entries that were not looked up recently, until there is room. Returns false if there will never be.
-    pub(crate) fn make_room(&self, bytes: usize) -> bool {
-        self.budget.may_hold(bytes) && self.evict_for(bytes)
-    }
-
-    /// Like [`Self::make_room`], for events, which may take most of the memory.
-    pub(crate) fn make_room_for_events(&self, bytes: usize) -> bool {
-        bytes <= self.budget.largest_tree() && self.evict_for(bytes)
-    }
-
-    /// Evicts entries until there is room. Large trees go last, because they take longest to read again.
-    fn evict_for(&self, bytes: usize) -> bool {
-        let missing = || self.budget.missing(bytes);
-        if missing() == 0 {
-            return true;
-        }
-        let of_events = self.event_tables().into_iter().map(Table::Events);
-        let tables: Vec<Table> = self.histories().into_iter().map(Table::Rows).chain(of_events).collect();
-        for evicted in [Evicted::Small, Evicted::All] {
-            // The first round may only find entries that were used since the previous one.
-            for _ in 0..2 * tables.len() * self.shards {
-                let hand = self.hand.fetch_add(1, Ordering::Relaxed);
-                let shard = hand % self.shards;
-                match tables.get(hand / self.shards % tables.len()) {
-                    Some(Table::Rows(history)) => history.write().sweep(shard, missing()),
-                    Some(Table::Events(table)) => table.write().sweep(shard, missing(), evicted),
-                    None => {}
-                }
-                if missing() == 0 {
-                    return true;
-                }
-            }
-        }
-        false
+    /// The part of it that new entries can fill.
+    pub(crate) fn usable_bytes(&self) -> usize {
+        self.budget.usable()
     }
 
     /// How keys are hashed. This differs from process to process, so that clients cannot choose keys that collide.
@@ -507,14 +549,14 @@ impl HotTable {
     /// Adds the counters of all tables.
     pub(crate) fn count(&self, stats: &mut CacheStats) {
         self.budget.count(stats);
-        for history in self.histories() {
-            let rows = history.read();
-            stats.folding += u64::from(rows.is_new()) + rows.waiting().len() as u64;
-        }
-        for table in self.event_tables() {
-            let trees = table.read();
-            stats.folding += u64::from(trees.coverage().is_new()) + trees.coverage().waiting().len() as u64;
-        }
+        stats.folding +=
+            self.tables().iter().map(|table| table.coverage(Coverage::backlog) as u64).sum::<u64>();
+    }
+
+    /// All tables.
+    pub(crate) fn tables(&self) -> Vec<Table> {
+        let of_events = self.event_tables().into_iter().map(Table::Events);
+        self.histories().into_iter().map(Table::Rows).chain(of_events).collect()
     }
 
     fn histories(&self) -> Vec<Arc<HotHistory>> {
@@ -546,20 +588,45 @@ impl Table {
         }
     }
 
-    /// Notes that a segment with keys of these ranges is lost.
-    pub(crate) fn lose(&self, ranges: BucketRanges) {
+    /// Reads which rows it includes, while it is locked.
+    pub(crate) fn coverage<T>(&self, read: impl FnOnce(&Coverage) -> T) -> T {
         match self {
-            Self::Rows(history) => history.write().lose(ranges),
-            Self::Events(table) => table.write().lose(ranges),
+            Self::Rows(history) => read(history.read().coverage()),
+            Self::Events(table) => read(table.read().coverage()),
         }
     }
 
-    /// Ends the table, because it cannot be filled. It is tried again when the rows of the store change other than by writes.
-    pub(crate) fn fail(&self) {
+    /// Changes which rows it includes.
+    pub(crate) fn change_coverage(&self, change: impl FnOnce(&mut Coverage)) {
         match self {
-            Self::Rows(history) => history.write().end(true),
-            Self::Events(table) => table.write().end(true),
+            Self::Rows(history) => change(history.write().coverage_mut()),
+            Self::Events(table) => change(table.write().coverage_mut()),
         }
+    }
+
+    /// Ends the table. It is filled again at once, or if it has failed, when the rows of the store change other than by writes.
+    pub(crate) fn end(&self, has_failed: bool) {
+        match self {
+            Self::Rows(history) => history.write().end(has_failed),
+            Self::Events(table) => table.write().end(has_failed),
+        }
+    }
+
+    /// The size of its entries.
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Rows(history) => history.read().bytes(),
+            Self::Events(table) => table.read().bytes(),
+        }
+    }
+
+    /// Whether it had no room for keys that have not expired at `now`.
+    pub(crate) fn lacks_live_keys(&self, now: TimestampUs) -> bool {
+        self.coverage(|coverage| coverage.has_begun() && !coverage.is_complete())
+            && match self {
+                Self::Rows(history) => history.read().may_lack_live_rows(now),
+                Self::Events(_) => true,
+            }
     }
 }
 
@@ -583,6 +650,11 @@ impl HotHistory {
         self.layout.read().clone()
     }
 
+    /// The approximate memory of a key with a row, without its values of varying length.
+    pub(crate) fn least_key_bytes(&self) -> usize {
+        HotRows::KEY_BYTES + self.layout.read().cell_bytes()
+    }
+
     /// The visibility of rows in the table: mode `served`, without the TTL.
     pub(crate) fn visibility(&self, corrections: ClockCorrections) -> Visibility {
         Visibility {
@@ -597,28 +669,7 @@ impl HotHistory {
 
     /// The rows that the table leaves out. Locks it for reading.
     pub(crate) fn withdrawn(&self) -> Withdrawals {
-        self.read().withdrawn().rows.clone()
-    }
-
-    /// Adds rows that were written or read at `now`. Unlocks the table regularly for lookups.
-    pub(crate) fn add(&self, rows: impl Iterator<Item = HashedRow>, now: TimestampUs) {
-        let mut rows = rows.peekable();
-        while rows.peek().is_some() {
-            let some: Vec<HashedRow> = rows.by_ref().take(ROWS_AT_ONCE).collect();
-            // More than are replaced, so that they never accumulate.
-            let to_drop = 2 * some.len();
-            if some.len() > 1 {
-                // Most of the time of an offer is waiting for memory. Lookups can go on meanwhile.
-                let table = self.read();
-                table.prefetch(some.iter().map(|(_, hash)| *hash));
-                table.prefetch_replaced(to_drop, now);
-            }
-            let mut table = self.write();
-            for (row, hash) in some {
-                table.offer(row, hash, now);
-            }
-            table.drop_replaced(to_drop, now);
-        }
+        self.read().coverage().withdrawn().rows.clone()
     }
 }
 

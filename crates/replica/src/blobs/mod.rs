@@ -130,8 +130,10 @@ impl Blobs {
         self.collector.pin()
     }
 
-    /// Keeps files for a backup, even if nothing refers to them any more. Until this returns, a pin must protect them.
-    pub(crate) fn keep(&self, files: Arc<BTreeSet<Hash>>) -> KeptBlobs {
+    /// Keeps files for a backup or a hot table, even if nothing refers to them any more. Until this returns, a pin or the lock of the rows
+    /// must protect them. Internal.
+    #[doc(hidden)]
+    pub fn keep(&self, files: Arc<BTreeSet<Hash>>) -> KeptBlobs {
         self.collector.keep(files)
     }
 

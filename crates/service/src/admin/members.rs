@@ -59,6 +59,7 @@ pub async fn report(node: &Node) -> Result<ReportReply> {
             cached_bytes: cache.bytes,
             refuses_writes,
             certificate_warnings: Vec::new(),
+            memory_warning: node.lookups().memory_warning().unwrap_or_default(),
         })
     })
     .await
@@ -170,6 +171,7 @@ pub(crate) async fn members(app: &App) -> Result<Vec<Member>> {
                     cached_keys: report.cached_keys,
                     cached_bytes: report.cached_bytes,
                     certificate_warnings: report.certificate_warnings,
+                    memory_warning: report.memory_warning,
                     ..member
                 }
             }

@@ -59,6 +59,7 @@ pub async fn status(app: &App) -> Result<StatusReply> {
         moved_files: objects.files,
         moved_bytes: objects.bytes,
         certificate_warnings: app.certificate_warnings().await?,
+        memory_warning: app.node().lookups().memory_warning().unwrap_or_default(),
     })
 }
 

@@ -292,6 +292,7 @@ impl App {
         blocking(move || {
             let (mut health, tls) = (Health::of(app.node(), stopping), app.shared.tls.get());
             health.reasons.extend(certificates::warnings(tls));
+            health.reasons.extend(app.node().lookups().memory_warning());
             if health.reads() && certificates::has_expired(tls) {
                 health.state = State::NotReady;
             }

@@ -25,7 +25,8 @@ impl Report for StatusReply {
             }
             page.gap();
         } else {
-            for warning in &self.certificate_warnings {
+            let memory = Some(&self.memory_warning).filter(|warning| !warning.is_empty());
+            for warning in self.certificate_warnings.iter().chain(memory) {
                 page.styled(&format!("{} this server: {}", style("!").yellow(), plain(warning)));
             }
         }
@@ -68,6 +69,7 @@ impl Report for StatusReply {
             "ledger_entries": self.ledger_entries,
             "level": self.level,
             "certificate_warnings": self.certificate_warnings,
+            "memory_warning": number::text_or_null(&self.memory_warning),
             // For scripts of format 2, as in `init`.
             "shards": 1,
             "groups": self.log.iter().map(group_json).collect::<Vec<_>>(),
@@ -136,6 +138,7 @@ fn node_json(member: &Member) -> Value {
         "cached_bytes": member.cached_bytes,
         "faults": member.faults,
         "certificate_warnings": member.certificate_warnings,
+        "memory_warning": number::text_or_null(&member.memory_warning),
         "has_other_disk": member.has_other_disk,
         "hashed_index": member.hashed_index,
         "state_hash": number::text_or_null(&member.state_hash),
@@ -218,7 +221,8 @@ fn behind(Member { entries_behind, behind_us, .. }: &Member) -> String {
 fn warnings(level: u32, members: &[Member]) -> Vec<String> {
     let problems = members.iter().flat_map(|member| {
         let said = member.problem.iter().chain(&member.faults).chain(&member.certificate_warnings);
-        said.map(move |problem| format!("node {}: {problem}", member.node))
+        let memory = Some(&member.memory_warning).filter(|warning| !warning.is_empty());
+        said.chain(memory).map(move |problem| format!("node {}: {problem}", member.node))
     });
     let mut warnings: Vec<String> = problems.collect();
     warnings.extend(change(members));

@@ -155,6 +155,18 @@ impl LookupsHandle<'_> {
         self.node.inner.online.is_filling_tables()
     }
 
+    /// What to tell an operator if the rows that services read do not fit into memory. Internal.
+    #[doc(hidden)]
+    pub fn memory_warning(self) -> Option<String> {
+        self.node.inner.online.memory_warning()
+    }
+
+    /// Whether all rows that services read are in memory, except expired ones. Internal.
+    #[doc(hidden)]
+    pub fn has_all_in_memory(self) -> bool {
+        self.node.inner.online.has_all_in_memory()
+    }
+
     /// The size of the hot table, and the counters of lookups since the node was opened.
     pub fn cache_stats(self) -> CacheStats {
         self.node.inner.online.stats()

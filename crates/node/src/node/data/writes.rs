@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Cancellation;
 use lineate_state::{
     catalog::watches::holds_rows_of,
@@ -104,7 +105,18 @@ impl<'a> WritesHandle<'a> {
             )
             .await
         };
-        self.node.tasks().work(load).await
+        let mut report = self.node.tasks().work(load).await?;
+        if !report.already_loaded {
+            let warning = self.node.inner.online.memory_warning_of_load(report.commit_time);
+            report.notices.extend(warning.map(|message| Notice {
+                kind: NoticeKind::Unknown,
+                file: String::new(),
+                column: String::new(),
+                message,
+                rows: 0,
+            }));
+        }
+        Ok(report)
     }
 
     /// Returns what [`Self::ingest`] would do to each version that gets the rows, first the one that was asked for. Uses up the uploads,

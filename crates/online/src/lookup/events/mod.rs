@@ -11,7 +11,7 @@ use lineate_types::TimestampUs;
 use tokio::{task::yield_now, time::sleep};
 
 use super::Online;
-use crate::table::{EventTable, KeyedEvent, without_columns};
+use crate::table::{EventTable, KeyedEvent, Origin, without_columns};
 
 /// The most events whose values are read at a time.
 const EVENTS_AT_ONCE: usize = 16_384;
@@ -38,14 +38,14 @@ impl Online {
         }
     }
 
-    /// Offers the events of some keys of a source to a table, as far as it needs them. A lookup gives its last reservation.
+    /// Offers the events of some keys of a source to a table, as far as it needs them.
     pub(super) fn merge_events(
         &self,
         table: &EventTable,
         source: &dyn RowSource,
         keys: &RunKeys,
         positions: impl Iterator<Item = usize>,
-        reservation: Option<u64>,
+        origin: Origin,
     ) -> Result<()> {
         let visibility = table.visibility(self.present().corrections);
         let oldest = table.read().oldest_needed();
@@ -55,7 +55,7 @@ impl Online {
         for position in positions {
             let Some(key) = keys.keys().get(position).map(|key| key.bytes) else { continue };
             let (hash, needed) = (self.hot().hash(key), rows_from(keys, position, oldest));
-            if needed.is_empty() || !table.read().takes(key, hash) {
+            if needed.is_empty() || !table.read().takes(key, hash, origin) {
                 continue;
             }
             for index in needed.filter(|index| !withdrawn.has(keys.commit_time(*index))) {
@@ -69,13 +69,13 @@ impl Online {
                 events.push(KeyedEvent { key, hash, row });
                 rows.push(keys.row_number(position, index));
                 if rows.len() == at_once {
-                    self.offer_stored(table, source, &rows, &events, reservation)?;
+                    self.offer_stored(table, source, &rows, &events, origin)?;
                     rows.clear();
                     events.clear();
                 }
             }
         }
-        self.offer_stored(table, source, &rows, &events, reservation)
+        self.offer_stored(table, source, &rows, &events, origin)
     }
 
     /// Reads the values of events, given with their rows in a source, and offers them.
@@ -85,7 +85,7 @@ impl Online {
         source: &dyn RowSource,
         rows: &[u32],
         events: &[KeyedEvent<'_>],
-        reservation: Option<u64>,
+        origin: Origin,
     ) -> Result<()> {
         if rows.is_empty() {
             return Ok(());
@@ -94,7 +94,7 @@ impl Online {
             true => without_columns(rows.len())?,
             false => source.gather(rows, &table.columns)?,
         };
-        self.hot().add_events(table, &table.batch(&values)?, events, reservation);
+        self.hot().add_events(table, &table.batch(&values)?, events, origin, self.present().at);
         Ok(())
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     lookup::{Online, RowCopies, Size, stored_rows::may_have},
     moment::Moment,
     row::PackedRow,
-    table::EventTable,
+    table::{EventTable, Origin},
 };
 
 /// The most rows of a run that are sorted while the rows of the state are locked.
@@ -65,19 +65,56 @@ impl Online {
     ) -> Result<Vec<PackedRow>> {
         let mut reserved = Vec::new();
         if moment.is_now {
-            self.hot().make_room_for_keys(keys.len());
+            self.hot().make_room_for_keys(keys.len(), moment.at);
             let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
             reserved.extend(keys.iter().filter_map(|key| Some((*key, reserve(key)?))));
         }
+        self.read_reserved(table, keys, &reserved, moment, |runs| sweep(table, runs, keys, moment))
+    }
+
+    /// Gives those of some ascending keys that have a tree from before the change with a clock a new one.
+    ///
+    /// # Errors
+    /// Returns an error if a segment is missing or damaged. The keys have no trees then.
+    pub(in crate::lookup) fn read_events_again(
+        &self,
+        table: &EventTable,
+        keys: &[KeyRef<'_>],
+        change: u64,
+        moment: &Moment,
+    ) -> Result<()> {
+        let mut outcome = Ok(());
+        // One range of buckets at a time, so that only some of the segments are open.
+        for keys in keys.chunk_by(|one, next| one.bucket.range() == next.bucket.range()) {
+            let reserve =
+                |key: &KeyRef<'_>| table.write().reserve_again(key.bytes, self.hot().hash(key.bytes), change);
+            let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
+            let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
+            if !keys.is_empty() {
+                outcome = outcome.and(self.read_reserved(table, &keys, &reserved, moment, |_| Ok(())));
+            }
+        }
+        outcome
+    }
+
+    /// Calls `read` with the runs of some keys, keeps the events of those that are reserved, and ends their reservations.
+    fn read_reserved<T>(
+        &self,
+        table: &EventTable,
+        keys: &[KeyRef<'_>],
+        reserved: &[(KeyRef<'_>, u64)],
+        moment: &Moment,
+        read: impl FnOnce(&HistoryRuns) -> Result<T>,
+    ) -> Result<T> {
         let oldest = moment.at.saturating_sub(table.plan.windows().longest());
         let oldest = oldest.min(table.read().oldest_needed());
         let mut kept = Vec::new();
         let rows = self.event_runs(table, keys, oldest).and_then(|runs| {
-            let rows = sweep(table, &runs, keys, moment)?;
-            kept = self.keep_events(table, &runs, &reserved)?;
+            let rows = read(&runs)?;
+            kept = self.keep_events(table, &runs, reserved, moment.at)?;
             Ok(rows)
         });
-        for (key, reservation) in &reserved {
+        for (key, reservation) in reserved {
             let has_all = kept.binary_search(key).is_ok();
             table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
         }
@@ -121,6 +158,7 @@ impl Online {
         table: &EventTable,
         runs: &HistoryRuns,
         reserved: &[(KeyRef<'k>, u64)],
+        now: TimestampUs,
     ) -> Result<Vec<KeyRef<'k>>> {
         let Some((_, last_reservation)) = reserved.last() else { return Ok(Vec::new()) };
         let keys: Vec<KeyRef<'k>> = reserved.iter().map(|(key, _)| *key).collect();
@@ -134,7 +172,7 @@ impl Online {
         }
         let (mut fitting, mut bytes) = (Vec::new(), 0);
         for (key, events) in keys.into_iter().zip(events) {
-            if self.hot().make_room_for_events(bytes + table.bytes_of(events)) {
+            if self.hot().make_room_for_events(bytes + table.bytes_of(events), now) {
                 bytes += table.bytes_of(events);
                 fitting.push(key);
             }
@@ -142,7 +180,7 @@ impl Online {
         for run in runs.iter().filter(|_| !fitting.is_empty()) {
             let held = run.keys_for(&fitting, WantedTimes::All)?;
             let positions = fitting.iter().filter_map(|key| held.keys().find(*key));
-            self.merge_events(table, run.as_ref(), &held, positions, Some(*last_reservation))?;
+            self.merge_events(table, run.as_ref(), &held, positions, Origin::Read(*last_reservation))?;
         }
         Ok(fitting)
     }

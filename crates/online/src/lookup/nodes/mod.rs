@@ -89,6 +89,11 @@ impl Nodes {
         self.holders.read().here == BucketRanges::ALL
     }
 
+    /// The ranges whose rows the tables of this node have.
+    pub(super) fn filled_ranges(&self) -> BucketRanges {
+        self.holders.read().here
+    }
+
     fn holders(&self) -> Arc<Holders> {
         self.holders.read().clone()
     }

@@ -23,10 +23,10 @@ use lineate_types::{
 };
 
 use self::trees::EventTrees;
-use super::{budget::Budget, lock::TableLock};
+use super::{budget::Budget, coverage::Untouched, lock::TableLock};
 use crate::row::{PackedRow, RowHeader, RowLayout};
 
-pub(super) use trees::Evicted;
+pub(crate) use trees::Origin;
 
 /// The table of one version of a view of aggregates.
 pub(crate) struct EventTable {
@@ -154,10 +154,16 @@ impl EventTable {
     }
 
     /// Returns the aggregates of a key at a time, or `None` if the table does not know its events.
-    pub(crate) fn find(&self, key: &[u8], hash: u64, at: TimestampUs) -> Option<PackedRow> {
+    pub(crate) fn find(
+        &self,
+        key: &[u8],
+        hash: u64,
+        at: TimestampUs,
+        untouched: Option<Untouched>,
+    ) -> Option<PackedRow> {
         let (mut row, empty) = (self.layout.begin_aggregates(&header(key, at)), EventTree::default());
         let trees = self.read();
-        let tree = trees.find(key, hash, at, &empty)?;
+        let tree = trees.find(key, hash, at, untouched, &empty)?;
         // After a failure, the events are read from the history, which reports the error if it recurs.
         tree.read(&self.shape, at, |feature, value| row.set(feature, value)).ok()?;
         drop(trees);

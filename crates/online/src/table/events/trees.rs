@@ -14,20 +14,24 @@ use lineate_types::{BucketRanges, DurationUs, TimestampUs};
 
 use super::KeyedEvent;
 use crate::table::{
-    budget::Budget,
-    coverage::{Coverage, Withdrawn},
+    budget::{Budget, Share},
+    change::KeepFiles,
+    coverage::{Coverage, Untouched, Withdrawn},
+    eviction::{SPARED_ROUNDS, sweep},
 };
 
 /// The events of a history by key. Callers hash the keys.
 pub(crate) struct EventTrees {
     /// Hash tables that grow separately, so that none takes long.
     shards: Box<[HashTable<Entry>]>,
+    /// The slot of each at which eviction continues.
+    hands: Box<[usize]>,
     shape: Arc<Shape>,
     longest: DurationUs,
     /// Lookups of earlier times may need events that were dropped.
     answers_from: TimestampUs,
     coverage: Coverage,
-    budget: Arc<Budget>,
+    budget: Share,
 }
 
 struct Entry {
@@ -35,6 +39,8 @@ struct Entry {
     hash: u64,
     /// Whether it was found since the last sweep.
     is_used: AtomicBool,
+    /// How many sweeps in a row have spared it, although it was not found.
+    spared: u8,
     /// Whether it has all events of its key. If not, a lookup is reading them.
     is_loaded: bool,
     /// The reservation with which its events were read; 0 if they were only offered.
@@ -42,25 +48,44 @@ struct Entry {
     tree: EventTree,
 }
 
-/// Which entries a sweep may evict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::table) enum Evicted {
-    /// Those that are quickly read again.
-    Small,
-    All,
+/// Where offered events come from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Origin {
+    /// They were just written.
+    Write,
+    /// They belong to the change with this clock. Entries that were reserved later get them with all others, unless they no longer count.
+    Change(u64),
+    /// They were read after this reservation, and are only for entries that were reserved by then.
+    Read(u64),
 }
 
 /// The approximate memory of an entry without its key and its events, including empty slots in the table.
 const ENTRY_BYTES: usize = size_of::<Entry>() * 3 / 2;
-/// Entries of at least this size are evicted last.
+/// Entries of at least this size take long to read again, so eviction spares them for longer.
 const LARGE_BYTES: usize = 64 * 1024;
 /// How long events are kept after they left the longest window, for lookups whose read point lags.
 const MARGIN: DurationUs = DurationUs(10_000_000);
 
 impl EventTrees {
     pub(super) fn new(shards: usize, shape: Arc<Shape>, longest: DurationUs, budget: Arc<Budget>) -> Self {
-        let shards = (0..shards.max(1)).map(|_| HashTable::new()).collect();
-        Self { shards, shape, longest, answers_from: TimestampUs::MAX, coverage: Coverage::default(), budget }
+        Self {
+            shards: (0..shards.max(1)).map(|_| HashTable::new()).collect(),
+            hands: vec![0; shards.max(1)].into(),
+            shape,
+            longest,
+            answers_from: TimestampUs::MAX,
+            coverage: Coverage::default(),
+            budget: Share::of(budget),
+        }
+    }
+
+    pub(crate) fn coverage_mut(&mut self) -> &mut Coverage {
+        &mut self.coverage
+    }
+
+    /// The size of all entries.
+    pub(in crate::table) fn bytes(&self) -> usize {
+        self.budget.bytes()
     }
 
     /// Which rows of the history the table includes.
@@ -84,64 +109,77 @@ impl EventTrees {
         key: &[u8],
         hash: u64,
         at: TimestampUs,
+        untouched: Option<Untouched>,
         empty: &'t EventTree,
     ) -> Option<&'t EventTree> {
         if at < self.answers_from {
             return None;
         }
         let Some(entry) = self.entry(key, hash) else {
-            return self.coverage.knows_without_entry(key, at).then_some(empty);
+            return self.coverage.knows_without_entry(key, at, untouched).then_some(empty);
         };
         if !entry.is_used.load(Ordering::Relaxed) {
             entry.is_used.store(true, Ordering::Relaxed);
         }
-        (entry.is_loaded && self.coverage.is_covered(entry.since, at, || key)).then_some(&entry.tree)
+        (entry.is_loaded && self.coverage.is_covered(entry.since, at, untouched, || key))
+            .then_some(&entry.tree)
     }
 
     /// Whether events of a key are kept.
-    pub(crate) fn takes(&self, key: &[u8], hash: u64) -> bool {
-        self.entry(key, hash).is_some() || self.takes_new(key)
+    pub(crate) fn takes(&self, key: &[u8], hash: u64, origin: Origin) -> bool {
+        match (self.entry(key, hash), origin) {
+            (Some(_), Origin::Write) => true,
+            (Some(entry), Origin::Change(clock)) => entry.since < clock,
+            (Some(entry), Origin::Read(reservation)) => !entry.is_loaded && entry.since <= reservation,
+            (None, Origin::Read(_)) => false,
+            (None, _) => self.coverage.is_complete() && self.coverage.ranges().has_key(key),
+        }
     }
 
-    /// Adds events that were written, or that are merged. Returns whether a large entry has grown, for which others must make room.
-    ///
-    /// A lookup gives the reservation after which it read the events. If the table began again since, they may be erased, and are ignored.
+    /// Adds events. Returns whether an entry has grown for which others must make room.
     pub(in crate::table) fn offer(
         &mut self,
         batch: &EventBatch,
         events: &[KeyedEvent<'_>],
-        reservation: Option<u64>,
+        origin: Origin,
     ) -> bool {
-        if reservation.is_some_and(|reservation| !self.coverage.admits(reservation)) {
-            return false;
-        }
-        let (oldest, mut has_large) = (self.oldest_needed(), false);
+        let (oldest, mut needs_room) = (self.oldest_needed(), false);
         for event in events.iter().filter(|event| event.row.rank.event_time >= oldest) {
-            if self.entry(event.key, event.hash).is_none() {
-                if !self.takes_new(event.key) {
-                    continue;
-                }
-                if !self.insert(Entry::new(event.key, event.hash, true, 0)) {
-                    self.coverage.lacks_keys();
-                    continue;
-                }
+            let has_entry = self.entry(event.key, event.hash).is_some();
+            let is_taken =
+                (has_entry && matches!(origin, Origin::Write)) || self.takes(event.key, event.hash, origin);
+            if !is_taken {
+                continue;
             }
-            has_large |= self.add(batch, event) >= LARGE_BYTES;
+            if !has_entry && !self.insert(Entry::new(event.key, event.hash, true, 0)) {
+                self.coverage.lacks_keys();
+                continue;
+            }
+            needs_room |= self.add(batch, event);
         }
-        has_large
+        needs_room
     }
 
     /// Prepares to add a key whose events are about to be read. Events that are written from here on reach its entry. Returns `None`
     /// if there is no room, if the key belongs to other nodes, or if its events are being read or merged already.
     pub(crate) fn reserve(&mut self, key: &[u8], hash: u64) -> Option<u64> {
-        let coverage = &self.coverage;
-        let is_wanted =
-            coverage.has_begun() && coverage.waiting().is_empty() && coverage.ranges().has_key(key);
+        let is_wanted = self.coverage.has_begun() && self.coverage.ranges().has_key(key);
         if !is_wanted || self.entry(key, hash).is_some() {
             return None;
         }
         let reservation = self.coverage.reserve();
         self.insert(Entry::new(key, hash, false, reservation)).then_some(reservation)
+    }
+
+    /// Like [`Self::reserve`], for a key with an entry from before the change with a clock. Drops its events.
+    pub(crate) fn reserve_again(&mut self, key: &[u8], hash: u64, change: u64) -> Option<u64> {
+        let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
+        let entry = found.filter(|entry| entry.since < change)?;
+        let old = std::mem::replace(entry, Entry::new(key, hash, false, self.coverage.reserve()));
+        let bytes = old.bytes();
+        self.budget.resize(bytes, entry.bytes());
+        self.budget.free(old, bytes);
+        Some(entry.since)
     }
 
     /// Ends a reservation. If not all events were offered, its entry is removed. The entry may have been evicted meanwhile.
@@ -163,6 +201,8 @@ impl EventTrees {
     pub(crate) fn expire(&mut self, shard: usize, now: TimestampUs) {
         self.answers_from = self.answers_from.max(now.saturating_sub(MARGIN));
         let oldest = self.oldest_needed();
+        // Until then, only an entry tells that its key had events before they were withdrawn.
+        let keeps_empty = self.answers_from < self.coverage.withdrawn().since;
         let Self { shards, shape, coverage, budget, .. } = self;
         let Some(shard) = shards.get_mut(shard) else { return };
         shard.retain(|entry| {
@@ -170,7 +210,7 @@ impl EventTrees {
             entry.tree.expire(shape, oldest);
             budget.resize(before, entry.bytes());
             // In a table that lacks keys, only an entry tells that its key has no events.
-            let is_needed = !coverage.takes_new_keys() && *entry.is_used.get_mut();
+            let is_needed = keeps_empty || (!coverage.is_complete() && *entry.is_used.get_mut());
             let is_kept = !entry.tree.is_empty() || !entry.is_loaded || is_needed;
             if !is_kept {
                 budget.remove_entries(1, entry.bytes());
@@ -179,23 +219,24 @@ impl EventTrees {
         });
     }
 
-    /// Evicts entries of a shard that were not found since the last sweep, until `wanted` bytes are free.
-    pub(in crate::table) fn sweep(&mut self, shard: usize, wanted: usize, evicted: Evicted) {
-        let Some(shard) = self.shards.get_mut(shard) else { return };
-        let (mut entries, mut bytes) = (0, 0);
-        shard.retain(|entry| {
-            let is_spared = evicted == Evicted::Small && (entry.bytes() >= LARGE_BYTES || !entry.is_loaded);
-            if bytes >= wanted || is_spared || std::mem::take(entry.is_used.get_mut()) {
-                return true;
-            }
-            entries += 1;
-            bytes += entry.bytes();
-            false
-        });
-        if entries > 0 {
-            self.budget.evict(entries, bytes);
+    /// Evicts entries of a shard that were not found lately, until `wanted` bytes are free. Returns whether its hand has reached the end.
+    pub(in crate::table) fn sweep(&mut self, shard: usize, wanted: usize) -> bool {
+        let Some((shard, hand)) = self.shards.get_mut(shard).zip(self.hands.get_mut(shard)) else {
+            return true;
+        };
+        let evicts = |entry: &mut Entry| {
+            let is_used = std::mem::take(entry.is_used.get_mut());
+            entry.spared = if is_used { 0 } else { entry.spared + 1 };
+            let rounds = if entry.bytes() >= LARGE_BYTES || !entry.is_loaded { SPARED_ROUNDS } else { 0 };
+            (entry.spared > rounds).then(|| entry.bytes())
+        };
+        let swept = sweep(shard, hand, wanted, evicts, |entry| entry.hash);
+        if !swept.entries.is_empty() {
+            self.budget.evict(swept.entries.len(), swept.bytes);
+            self.budget.free(swept.entries, swept.bytes);
             self.coverage.lacks_keys();
         }
+        swept.is_at_end
     }
 
     /// Removes the entries of a hash table whose keys are not in the ranges of the table.
@@ -214,52 +255,26 @@ impl EventTrees {
         self.answers_from = now.saturating_sub(MARGIN);
     }
 
-    /// Changes the ranges whose keys have entries. Entries of other ranges must be removed before the next sources are merged.
-    pub(crate) fn set_ranges(&mut self, history: Option<&History>, ranges: BucketRanges) {
-        self.coverage.set_ranges(history, ranges);
-    }
-
-    /// Notes that the oldest sources are merged.
-    pub(crate) fn merged(&mut self, sources: usize) {
-        self.coverage.merged(sources, self.answers_from);
-    }
-
-    /// Notes that a segment with keys of these ranges is lost.
-    pub(crate) fn lose(&mut self, ranges: BucketRanges) {
-        self.coverage.lose(ranges);
-    }
-
     /// Ends the table. Until it is restarted, it answers nothing.
     pub(crate) fn end(&mut self, has_failed: bool) {
-        for entry in self.shards.iter_mut().flat_map(std::mem::take) {
-            self.budget.remove_entries(1, entry.bytes());
-        }
+        self.budget.clear(&mut self.shards);
         self.coverage.end(has_failed);
         self.answers_from = TimestampUs::MAX;
     }
 
-    /// Ends the table, so that it is filled again without these events.
+    /// Leaves out more events from now on. A tree does not tell whether it has some of them.
     pub(in crate::table) fn withdraw(&mut self, withdrawn: Withdrawn) {
-        self.end(false);
-        self.coverage.set_withdrawn(withdrawn);
+        self.coverage.withdraw(withdrawn, BucketRanges::ALL);
     }
 
     /// Follows a change of the history. Returns whether there is background work.
-    pub(in crate::table) fn follow(&mut self, history: &History) -> bool {
-        // An erased key can be in any column, so the keys of the table do not tell which events are gone.
-        if self.coverage.has_begun() && self.coverage.last_erased() != history.erased {
-            self.end(false);
-        }
-        let has_work = self.coverage.follow(history);
+    pub(in crate::table) fn follow(&mut self, history: &History, keep: Option<&KeepFiles>) -> bool {
+        let has_work = self.coverage.follow(history, keep);
         if let Some(removal) = history.removal.filter(|_| self.coverage.has_removal()) {
             // The trees may still have the removed events.
             self.answers_from = self.answers_from.max(removal.before.saturating_add(self.longest));
         }
         has_work
-    }
-
-    fn takes_new(&self, key: &[u8]) -> bool {
-        self.coverage.takes_new_keys() && self.coverage.ranges().has_key(key)
     }
 
     /// Adds an entry, if there is room.
@@ -272,23 +287,26 @@ impl EventTrees {
         has_room
     }
 
-    /// Adds an event to the entry of its key, and returns the size of the entry. Evicts it if it does not fit.
-    fn add(&mut self, batch: &EventBatch, event: &KeyedEvent<'_>) -> usize {
+    /// Adds an event to the entry of its key. If memory is short, others make room for an entry that is looked up or large, which the
+    /// result says. Any other one is evicted.
+    fn add(&mut self, batch: &EventBatch, event: &KeyedEvent<'_>) -> bool {
         let KeyedEvent { key, hash, row } = *event;
         let found = shard_of(&mut self.shards, hash).find_entry(hash, |entry| entry.is_of(key, hash));
-        let Ok(mut occupied) = found else { return 0 };
+        let Ok(mut occupied) = found else { return false };
         let entry = occupied.get_mut();
         let before = entry.bytes();
         entry.tree.offer(&self.shape, batch, row);
         let bytes = entry.bytes();
         self.budget.resize(before, bytes);
-        if !self.budget.is_exceeded() && bytes <= self.budget.largest_tree() {
-            return bytes;
+        let is_wanted = *entry.is_used.get_mut() || entry.since > 0 || bytes >= LARGE_BYTES;
+        let fits = if is_wanted { !self.budget.is_exceeded() } else { self.budget.missing(0) == 0 };
+        if fits && bytes <= self.budget.largest_tree() {
+            return is_wanted;
         }
-        drop(occupied.remove());
         self.budget.evict(1, bytes);
+        self.budget.free(occupied.remove().0, bytes);
         self.coverage.lacks_keys();
-        0
+        false
     }
 
     fn entry(&self, key: &[u8], hash: u64) -> Option<&Entry> {
@@ -299,7 +317,7 @@ impl EventTrees {
 impl Entry {
     fn new(key: &[u8], hash: u64, is_loaded: bool, since: u64) -> Self {
         let is_used = AtomicBool::new(!is_loaded);
-        Self { key: key.into(), hash, is_used, is_loaded, since, tree: EventTree::default() }
+        Self { key: key.into(), hash, is_used, spared: 0, is_loaded, since, tree: EventTree::default() }
     }
 
     fn is_of(&self, key: &[u8], hash: u64) -> bool {
@@ -352,12 +370,12 @@ mod tests {
             if begins_again {
                 trees.begin(None, BucketRanges::ALL, now);
             }
-            trees.merged(0);
-            trees.offer(&batch, &[event], Some(reservation));
+            trees.coverage.finish(|_| true, now);
+            trees.offer(&batch, &[event], Origin::Read(reservation));
             trees.release(event.key, event.hash, reservation, true);
             let empty = EventTree::default();
             assert_eq!(
-                trees.find(event.key, event.hash, now, &empty).expect("known").is_empty(),
+                trees.find(event.key, event.hash, now, None, &empty).expect("known").is_empty(),
                 begins_again
             );
         }

@@ -220,8 +220,8 @@ impl Bank {
         self.payments.retain(|row| row.merchant != Some(merchant));
     }
 
-    /// Compares a lookup of now, or of a past time in a mode.
-    pub(super) async fn check_lookup(&self, keys: &[Keys], past: Option<(i64, MatchMode)>) {
+    /// A lookup of now, or of a past time in a mode.
+    pub(super) fn request(&self, keys: &[Keys], past: Option<(i64, MatchMode)>) -> LookupRequest {
         let mut columns = vec![("card_id", cards(keys.iter().map(|keys| keys.card)))];
         if self.has_second_key {
             columns.push((
@@ -229,13 +229,17 @@ impl Bank {
                 Arc::new(Int64Array::from_iter(keys.iter().map(|keys| keys.merchant))),
             ));
         }
-        let request = LookupRequest {
+        LookupRequest {
             project: None,
             service: self.service().parse().expect("a name"),
             entities: RecordBatch::try_from_iter(columns).expect("a table"),
             at: past.map(|(time, mode)| PastTime { time: TimestampUs(time), mode: Some(mode) }),
-        };
-        let reply = self.node().lookups().lookup(&request).await.expect("answers");
+        }
+    }
+
+    /// Compares a lookup of now, or of a past time in a mode.
+    pub(super) async fn check_lookup(&self, keys: &[Keys], past: Option<(i64, MatchMode)>) {
+        let reply = self.node().lookups().lookup(&self.request(keys, past)).await.expect("answers");
         let (at, mode) = past.unwrap_or((reply.as_of.0, MatchMode::Served));
         let last_commit = self.payments.last().map_or(0, |row| row.commit);
         assert!(past.is_some() || at >= last_commit, "a lookup is older than an acknowledged write");

@@ -7,6 +7,8 @@ mod bank;
 mod brute;
 mod exact;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use lineate_types::{MatchMode, limits};
 
 use self::{
@@ -282,6 +284,84 @@ async fn lookups_equal_the_brute_force_if_keys_do_not_fit() {
         let (_, misses) = check_lookups(setup).await;
         assert!(misses > 0 || setup.cache_bytes > 8_000, "all keys fit: {setup:?}");
     }
+}
+
+/// A payment a minute before the start, with a card at the merchant of the same number.
+fn payment(key: u64, id: u64) -> Row {
+    let (time, merchant) = (START - MINUTE, Some(key.cast_signed()));
+    Row { card: key, time, id: Some(id), merchant, amount: Some(1.0), ..Row::default() }
+}
+
+fn keys_of(keys: impl IntoIterator<Item = u64>) -> Vec<Keys> {
+    keys.into_iter().map(|key| Keys { card: Some(key), merchant: Some(key.cast_signed()) }).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_loads_withdrawals_and_erasures_do_not_touch_never_miss() {
+    let setup =
+        Setup { seed: 0, identity: Identity::Id, has_created_time: false, cache_bytes: limits::CACHE_BYTES };
+    let mut bank = Bank::open(setup, COMMON_FUNCTIONS).await;
+    bank.add_second_key().await;
+    bank.pay((0..6).map(|key| payment(key, 0)).collect(), true).await;
+    for key in 0..6 {
+        bank.move_home(payment(key, 0)).await;
+    }
+    bank.fill().await;
+    // The last has no rows.
+    let (node, untouched) = (bank.node().clone(), bank.request(&keys_of([4, 5, 9_999]), None));
+    let expected = node.lookups().lookup(&untouched).await.expect("answers").features;
+    let (before, is_done) = (node.lookups().cache_stats().misses, AtomicBool::new(false));
+    let change = async {
+        bank.pay((0..4_000).map(|id| payment(10 + id % 2_000, id)).collect(), true).await;
+        let load = bank.payments.last().expect("paid").commit;
+        bank.pay(vec![Row { merchant: Some(1), ..payment(0, 1) }, payment(3, 1)], false).await;
+        bank.pay(vec![payment(3, 2)], false).await;
+        bank.move_home(Row { merchant: Some(2), ..payment(3, 0) }).await;
+        let (push, home) =
+            (bank.payments.last().expect("paid").commit, bank.homes.last().expect("moved").commit);
+        for (view, commit) in [("payments", load), ("payments", push), ("cards", home)] {
+            bank.withdraw(view, commit, commit).await;
+        }
+        // It also takes a payment from another card.
+        bank.erase_merchant(1).await;
+        bank.erase_card(2).await;
+        bank.fill().await;
+        is_done.store(true, Ordering::Relaxed);
+    };
+    let look = async {
+        while !is_done.load(Ordering::Relaxed) {
+            assert_eq!(node.lookups().lookup(&untouched).await.expect("answers").features, expected);
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(change, look);
+    // The keys that they touched are in memory again, too.
+    bank.check_lookup(&keys_of(0..12), None).await;
+    assert_eq!(node.lookups().cache_stats().misses, before);
+    drop(node);
+    bank.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn active_keys_stay_in_a_cache_that_holds_a_tenth_of_the_events() {
+    let setup = Setup { seed: 0, identity: Identity::Id, has_created_time: false, cache_bytes: 100_000 };
+    let mut bank = Bank::open(setup, COMMON_FUNCTIONS).await;
+    bank.pay((0..20_000).map(|id| payment(id % 1_000, id)).collect(), true).await;
+    bank.fill().await;
+    let (active, mut misses) = (keys_of(0..15), 0);
+    bank.check_lookup(&active, None).await;
+    for round in 0..20 {
+        let once = bank.request(&keys_of((100 + round * 10..).take(10)), None);
+        bank.node().lookups().lookup(&once).await.expect("answers");
+        bank.pay((0..1_000).step_by(5).map(|key| payment(key, 20_000 + round)).collect(), false).await;
+        let before = bank.node().lookups().cache_stats().misses;
+        bank.node().lookups().lookup(&bank.request(&active, None)).await.expect("answers");
+        misses += bank.node().lookups().cache_stats().misses - before;
+    }
+    bank.check_lookup(&active, None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert!(misses <= 15 * 20 / 50 && stats.evictions > 150, "{misses} misses of active keys: {stats:?}");
+    bank.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,82 @@
+//! Says when the rows that services read do not fit into memory.
+
+use lineate_segment::segment::{SegmentCommit, SegmentInfo};
+use lineate_types::{BucketRange, BucketRanges, HistoryId, TimestampUs};
+
+use super::Online;
+use crate::table::Table;
+
+const MIB: f64 = 1024.0 * 1024.0;
+
+impl Online {
+    /// What to tell an operator if keys that have not expired were left out of the hot table. Internal.
+    #[doc(hidden)]
+    pub fn memory_warning(&self) -> Option<String> {
+        let now = self.present().at;
+        self.hot().tables().iter().any(|table| table.lacks_live_keys(now)).then(|| self.advice())
+    }
+
+    /// Whether every table is filled, and has all keys that have not expired. Internal.
+    #[doc(hidden)]
+    pub fn has_all_in_memory(&self) -> bool {
+        let now = self.present().at;
+        let is_filled = |table: &Table| table.coverage(|coverage| coverage.has_begun() && !coverage.is_new());
+        self.hot().tables().iter().all(|table| is_filled(table) && !table.lacks_live_keys(now))
+    }
+
+    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their least size is estimated. Internal.
+    #[doc(hidden)]
+    pub fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
+        let (now, mut is_served, mut bytes) = (self.present().at, false, 0);
+        for table in self.hot().tables() {
+            let segments = self.segments_of_load(table.read_history(), commit_time);
+            if !segments.is_empty() && table.lacks_live_keys(now) {
+                return Some(self.advice());
+            }
+            is_served |= !segments.is_empty();
+            bytes += least_bytes(&table, &segments, self.nodes.filled_ranges(), now);
+        }
+        (is_served && bytes > self.hot().usable_bytes() as u64).then(|| self.advice())
+    }
+
+    fn segments_of_load(&self, history: HistoryId, commit_time: TimestampUs) -> Vec<SegmentInfo> {
+        let rows = self.replica.rows();
+        let sealed = rows.history(history).into_iter().flat_map(|history| history.sealed.values());
+        let segments = sealed.map(|sealed| &sealed.segment);
+        segments.filter(|info| info.commit == SegmentCommit::At(commit_time)).cloned().collect()
+    }
+
+    fn advice(&self) -> String {
+        format!(
+            "the rows that services read do not fit into the {:.1} MiB of `cache_bytes`, so keys that were not looked up lately are \
+             read from disk, which is much slower; raise `cache_bytes`, or serve fewer rows with a shorter `ttl` or shorter windows",
+            self.hot().capacity_bytes() as f64 / MIB
+        )
+    }
+}
+
+/// The least memory that a table needs for its live rows, once it has some ranges of some segments.
+fn least_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, now: TimestampUs) -> u64 {
+    let (oldest, held) = match table {
+        Table::Rows(history) => {
+            let oldest = history.read().expired_before(now);
+            // With a TTL, what it has may give way.
+            (oldest, if oldest == TimestampUs::MIN { table.bytes() } else { 0 })
+        }
+        Table::Events(events) => (now.saturating_sub(events.plan.windows().longest()), table.bytes()),
+    };
+    let of_range = |range: BucketRange| {
+        let live = segments.iter().filter(|info| info.event_times.min >= oldest);
+        let shares = live.map(|info| (info, info.share_of(&range.buckets()).len() as u64));
+        match table {
+            // The segments of a range can have the same keys.
+            Table::Rows(history) => {
+                let keys = shares.map(|(info, rows)| info.keys * rows / info.rows.max(1)).max();
+                keys.unwrap_or(0) * history.least_key_bytes() as u64
+            }
+            Table::Events(events) => shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64,
+        }
+    };
+    let loaded: u64 = BucketRange::all().filter(|range| ranges.contains(*range)).map(of_range).sum();
+    loaded.max(held as u64)
+}
