@@ -31,6 +31,13 @@ impl Graph {
         found.map(|found| self.node_at(found)).ok_or_else(|| unknown(node, String::new()))
     }
 
+    /// Returns all versions of a name, oldest first. Unlike [`Graph::resolve`], it does not compare an unknown name with all others.
+    /// Internal.
+    #[doc(hidden)]
+    pub fn versions_of(&self, kind: NodeKind, project: &Name, name: &Name) -> Vec<Node> {
+        self.titles.named(kind, project, name).iter().map(|(_, slot)| self.node_at(*slot)).collect()
+    }
+
     /// Returns the start of a walk: the id of a node or the hash of a file. From a file, the walk starts at all
     /// sources with this content.
     ///

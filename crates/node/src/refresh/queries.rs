@@ -47,10 +47,26 @@ pub async fn plan_queries_revising(
     let planning = move || {
         let (project, mut warnings) = (&file.project, BTreeMap::new());
         let plan_query = |catalog: &Catalog, name: &Name, sql: &str, revision: Revision| {
-            let views = catalog.views().filter(|view| view.project == *project).cloned().collect();
-            let derivation = Derivation::revised(views, node.time().now(), revision);
-            let planned =
-                runtime.block_on(engine.plan(Query::of_derived_view(project, sql, derivation.clone())));
+            let plan_with = |names: &BTreeSet<Name>| {
+                let mut views: Vec<ViewDefinition> =
+                    names.iter().flat_map(|name| catalog.view_versions(project, name)).cloned().collect();
+                views.sort_by_key(|view| view.id);
+                let derivation = Derivation::revised(views, node.time().now(), revision);
+                let query = Query::of_derived_view(project, sql, derivation.clone());
+                (runtime.block_on(engine.plan(query)), derivation)
+            };
+            // Copying all views for each query would take as long as the square of their number.
+            let mut names = possible_names(sql);
+            names.insert(name.clone());
+            let (planned, derivation) = loop {
+                let (planned, derivation) = plan_with(&names);
+                let named = derivation.found().named.clone();
+                if named.is_subset(&names) {
+                    break (planned, derivation);
+                }
+                // It spells a name in another way, such as with escapes.
+                names.extend(named);
+            };
             let mut doubts = derivation.warnings();
             // From the third revision on, these forms are right.
             doubts.retain(|doubt| revision <= Revision::SECOND || !doubt.starts_with(WRONG_VALUES));
@@ -70,6 +86,12 @@ pub async fn plan_queries_revising(
         Ok((planned, warnings))
     };
     spawn_blocking(planning).await?
+}
+
+/// The words of a query that can be names of views, without endings such as `__history`.
+fn possible_names(sql: &str) -> BTreeSet<Name> {
+    let words = sql.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
+    words.filter_map(|word| Name::new(word.split("__").next()?.to_ascii_lowercase()).ok()).collect()
 }
 
 fn query_plan(planned: &PlannedQuery, views: &[ViewDefinition], found: &FoundInputs) -> QueryPlan {

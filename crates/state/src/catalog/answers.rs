@@ -95,8 +95,7 @@ fn difference(catalog: &Catalog, was: &ServiceFeature, is: &ServiceFeature) -> V
         return lines;
     }
     if old.history != new.history {
-        let earlier =
-            catalog.views().filter(|view| view.history == new.history && view.version < new.version);
+        let earlier = catalog.views_in(new.history).filter(|view| view.version < new.version);
         lines.push(match earlier.max_by_key(|view| view.version) {
             _ if new.aggregates().is_some() => format!("{} has aggregates instead of rows", was.alias),
             Some(earlier) => format!("{} has the rows of {earlier} again", was.alias),

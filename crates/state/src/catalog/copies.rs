@@ -2,29 +2,38 @@
 //!
 //! A copy is an index: it has no name of its own and no records. It lives as long as a view of aggregates reads it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use lineate_types::{
     Computation, EventCopy, Feature, HistoryId, KeyColumn, Name, ServiceDefinition, TimestampUs,
     ViewDefinition,
 };
 
-use super::Catalog;
+use super::{
+    Catalog,
+    index::{Link, count_visit},
+};
 
 impl Catalog {
     /// All versions of all copies there ever were, oldest first.
     pub fn every_copy(&self) -> impl Iterator<Item = &ViewDefinition> {
-        self.copies.values()
+        self.copies.values().inspect(count_visit)
     }
 
     /// The newest version of each copy of a history that aggregates read.
     pub fn copies_of(&self, history: HistoryId) -> Vec<&ViewDefinition> {
-        self.live_copies().filter(|copy| copy.recorded_history() == history).collect()
+        let newest: BTreeMap<_, _> =
+            self.linked(Link::Original, history).map(|copy| (copy.history, copy)).collect();
+        newest.into_values().filter(|copy| self.is_read(copy)).collect()
     }
 
     /// The copies that lack the events that were committed before some time, each with that time.
     pub fn incomplete_copies(&self) -> impl Iterator<Item = (&ViewDefinition, TimestampUs)> {
-        self.live_copies().filter_map(|copy| Some((copy, *self.incomplete_copies.get(&copy.history)?)))
+        let copies = self
+            .incomplete_copies
+            .iter()
+            .filter_map(|(history, since)| Some((self.copy_in(*history)?, *since)));
+        copies.filter(|(copy, _)| self.is_read(copy))
     }
 
     /// Whether a service reads a copy that lacks events.
@@ -36,10 +45,9 @@ impl Catalog {
     #[doc(hidden)]
     pub fn view_with_rows<'c>(&'c self, view: &'c ViewDefinition) -> Option<&'c ViewDefinition> {
         let Some(aggregates) = view.aggregates() else { return Some(view) };
-        let is_read = |other: &&ViewDefinition| other.history == aggregates.read_history;
-        self.view_by_id(aggregates.events)
-            .filter(is_read)
-            .or_else(|| self.every_copy().filter(is_read).last())
+        let events =
+            self.view_by_id(aggregates.events).filter(|events| events.history == aggregates.read_history);
+        events.or_else(|| self.copy_in(aggregates.read_history))
     }
 
     /// Notes that a copy lacks the events that were committed before a time.
@@ -78,13 +86,13 @@ impl Catalog {
         }
     }
 
-    fn live_copies(&self) -> impl Iterator<Item = &ViewDefinition> {
-        let mut newest = BTreeMap::new();
-        if !self.copies.is_empty() {
-            let read: BTreeSet<HistoryId> = self.views().map(ViewDefinition::read_history).collect();
-            let live = self.every_copy().filter(|copy| read.contains(&copy.history));
-            newest.extend(live.map(|copy| (copy.history, copy)));
-        }
-        newest.into_values()
+    /// The newest version of the copy with a history.
+    pub(super) fn copy_in(&self, history: HistoryId) -> Option<&ViewDefinition> {
+        self.linked(Link::Own, history).rfind(|view| view.copy().is_some())
+    }
+
+    /// Whether a view that was not removed reads a copy.
+    fn is_read(&self, copy: &ViewDefinition) -> bool {
+        self.linked(Link::Read, copy.history).any(|view| !self.removed_views.contains(&view.id))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{HistoryId, Schedule, ServiceDefinition, ViewDefinition};
+use lineate_types::{HistoryId, Name, Schedule, ServiceDefinition, ViewDefinition};
 
 use super::Catalog;
 
@@ -28,39 +28,38 @@ impl Catalog {
     /// Whether a live service reads a history without a derived view between them.
     #[doc(hidden)]
     pub fn is_served_directly(&self, history: HistoryId) -> bool {
-        self.live_services()
-            .flat_map(|service| self.views_of(service))
-            .any(|view| view.recorded_history() == history)
+        !self.live_readers(self.recorded_in(history)).is_empty()
     }
 
     /// Says for each derived view that is computed from a history whether it still gets new rows once these go to another history. `added`
-    /// are the view versions of the plan that causes this.
+    /// are the views that get a new version in the plan that causes this.
     #[doc(hidden)]
-    pub fn effects_on_derived_views(&self, history: HistoryId, added: &[ViewDefinition]) -> Vec<String> {
-        let served: BTreeMap<_, _> = self
-            .live_services()
-            .flat_map(|service| self.inputs_of(service).map(move |view| (view.history, service)))
-            .collect();
-        let newest: BTreeMap<_, _> =
-            self.views().chain(added).map(|view| ((&view.project, &view.name), view.id)).collect();
-        let derived: BTreeMap<_, _> =
-            self.views().filter(|view| view.derived().is_some()).map(|view| (view.history, view)).collect();
+    pub fn effects_on_derived_views(&self, history: HistoryId, added: &BTreeSet<&Name>) -> Vec<String> {
+        let dependents = |history| self.with_dependents(self.every_view_in(history));
+        let reader = |history| self.live_readers(dependents(history)).pop();
+        let derived = dependents(history).into_iter().filter(|view| view.derived().is_some());
+        let derived: BTreeSet<HistoryId> = derived.map(|view| view.history).collect();
+        let of_input = reader(history);
         let effect = |view: &ViewDefinition| {
             let input = self.with_inputs(view).into_iter().find(|input| input.history == history)?;
-            let is_newest = newest.get(&(&view.project, &view.name)) == Some(&view.id);
-            match served.get(&view.history).or(served.get(&history).filter(|_| is_newest)) {
+            let is_newest = self.is_newest(view) && !added.contains(&view.name);
+            match reader(view.history).or(of_input.filter(|_| is_newest)) {
                 Some(service) => Some(format!("{view} is computed from {input}, which keeps getting rows while {service} reads it")),
                 None => is_newest.then(|| {
                     format!("{view} is computed from {input}, which gets no more rows; apply the definition of `{}` again", view.name)
                 }),
             }
         };
-        derived.into_values().filter_map(effect).collect()
+        derived
+            .into_iter()
+            .filter_map(|history| self.views_in(history).next_back())
+            .filter_map(effect)
+            .collect()
     }
 
     /// The schedule of the history of a derived view: that of its newest version.
     pub fn schedule_of(&self, history: HistoryId) -> Option<Schedule> {
-        self.views().filter(|view| view.history == history).last()?.derived()?.schedule
+        self.views_in(history).next_back()?.derived()?.schedule
     }
 
     /// The newest version of each history that the leader refreshes on a schedule. After a view got another query, that includes its

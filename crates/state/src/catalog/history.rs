@@ -3,11 +3,11 @@
 //! A version that only reads differently shares the history of the version before it. One that undoes an earlier change shares the
 //! history that the view had before that change. All others begin a history (`docs/design/definitions.md#versions-and-histories`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
 
-use super::{Catalog, authored};
+use super::{Catalog, authored, index::count_visit, watches::holds_rows_of};
 use crate::Error;
 
 /// A view whose newest version has another history once a plan is applied, so that its rows go elsewhere.
@@ -47,7 +47,7 @@ pub(super) fn keep_columns(
     authored: &authored::View,
     view: &mut ViewDefinition,
 ) -> Result<(), Error> {
-    let versions = catalog.every_view().filter(|other| other.history == base.history);
+    let versions = catalog.every_view_in(base.history);
     let mut taken: BTreeSet<Name> = versions
         .flat_map(|version| version.features.iter().map(|feature| &feature.column))
         .chain(fixed_columns(base))
@@ -202,20 +202,19 @@ pub(super) fn late_rename<'a>(
             return None;
         }
         let known = present.feature(name.as_str()).map(|(_, feature)| &feature.column);
-        let of_name =
-            |view: &&ViewDefinition| (&view.project, &view.name) == (&present.project, &present.name);
+        let versions = catalog.view_versions(&present.project, &present.name);
         let has_old_values = |view: &ViewDefinition| match known {
             Some(column) => view.feature(was.as_str()).is_some_and(|(_, old)| old.column == *column),
             // It was renamed before, and then removed.
             None => view.feature(name.as_str()).is_some(),
         };
-        if catalog.views().filter(of_name).any(has_old_values) {
+        if versions.iter().copied().any(has_old_values) {
             return None;
         }
         let has_old_name = |view: &&ViewDefinition| {
             view.feature(was.as_str()).is_some() && view.feature(name.as_str()).is_none()
         };
-        let from = catalog.views().filter(of_name).filter(has_old_name).last()?;
+        let from = versions.into_iter().rfind(has_old_name)?;
         Some(LateRename { was, name, from })
     })
 }
@@ -233,9 +232,48 @@ pub(super) fn begin(catalog: &Catalog, view: &mut ViewDefinition) {
     }
 }
 
+/// The versions of the views that a file does not have, oldest first. They are listed by their entity, and again for each feature that a
+/// new view of the file has, too.
+pub(super) struct OtherViews<'a>(BTreeMap<&'a Name, OfEntity<'a>>);
+
+#[derive(Default)]
+struct OfEntity<'a> {
+    all: Vec<&'a ViewDefinition>,
+    by_feature: BTreeMap<&'a Name, Vec<&'a ViewDefinition>>,
+}
+
+impl<'a> OtherViews<'a> {
+    pub(super) fn of(catalog: &'a Catalog, file: &authored::Definitions) -> Self {
+        let in_file: BTreeSet<&Name> = file.views.iter().map(|view| &view.name).collect();
+        let new =
+            file.views.iter().filter(|view| catalog.view_versions(&file.project, &view.name).is_empty());
+        let wanted: BTreeSet<&Name> =
+            new.flat_map(|view| &view.features).map(|feature| &feature.name).collect();
+        let others =
+            catalog.views().filter(|view| view.project == file.project && !in_file.contains(&view.name));
+        let mut entities = BTreeMap::<_, OfEntity<'a>>::new();
+        for view in others.filter(|view| holds_rows_of(view).is_none()) {
+            let of_entity = entities.entry(&view.entity).or_default();
+            of_entity.all.push(view);
+            for feature in view.features.iter().filter(|feature| wanted.contains(&feature.name)) {
+                of_entity.by_feature.entry(&feature.name).or_default().push(view);
+            }
+        }
+        Self(entities)
+    }
+
+    /// Those with the entity of a new view and with its rarest feature.
+    fn like(&self, view: &ViewDefinition) -> &[&'a ViewDefinition] {
+        let Some(OfEntity { all, by_feature }) = self.0.get(&view.entity) else { return &[] };
+        let having =
+            view.features.iter().map(|feature| by_feature.get(&feature.name).map_or(&[][..], Vec::as_slice));
+        having.min_by_key(|views| views.len()).unwrap_or(all)
+    }
+}
+
 /// If a new view may be an earlier one under another name, says how it gets the rows. The earlier one has all of its features, and is not
 /// in the file.
-pub(super) fn fill_after_rename(not_in_file: &[&ViewDefinition], view: &ViewDefinition) -> Option<String> {
+pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinition) -> Option<String> {
     let has = |other: &ViewDefinition, feature: &Feature| {
         other.feature(feature.name.as_str()).is_some_and(|(_, known)| known.data_type == feature.data_type)
     };
@@ -245,7 +283,7 @@ pub(super) fn fill_after_rename(not_in_file: &[&ViewDefinition], view: &ViewDefi
             && view.identity.is_none()
             && view.features.iter().all(|feature| has(other, feature))
     };
-    let old = &not_in_file.iter().copied().rfind(may_be)?.name;
+    let old = &not_in_file.like(view).iter().copied().inspect(count_visit).rfind(may_be)?.name;
     let new = &view.name;
     Some(format!(
         "{view} has no rows yet; if it is `{old}` under a new name, `lineate fill {new} --from {old}` loads its rows"

@@ -7,6 +7,7 @@ mod column_descriptions;
 mod copies;
 mod derived;
 mod history;
+mod index;
 mod on_demand;
 mod plan;
 mod retention;
@@ -29,6 +30,7 @@ use crate::Error;
 pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use history::{AlsoWritten, MovedWrites};
+use index::{Index, count_visit};
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
@@ -59,6 +61,7 @@ pub struct Catalog {
     incomplete_copies: BTreeMap<HistoryId, TimestampUs>,
     /// Rules, checks and monitors, by project and name.
     watches: BTreeMap<(Name, String), watches::DefinedWatch>,
+    index: Index,
 }
 
 /// A view version that gets the rows written to its view.
@@ -109,17 +112,17 @@ impl Catalog {
 
     /// All view versions there ever were, oldest first.
     pub fn every_view(&self) -> impl Iterator<Item = &ViewDefinition> {
-        self.views.values()
+        self.views.values().inspect(count_visit)
     }
 
     /// All service versions that were not removed, by project, name and version.
     pub fn services(&self) -> impl Iterator<Item = &ServiceDefinition> {
-        self.services.values().flatten().filter(|service| !self.is_removed(service))
+        self.every_service().filter(|service| !self.is_removed(service))
     }
 
     /// All service versions there ever were, by project, name and version.
     pub fn every_service(&self) -> impl Iterator<Item = &ServiceDefinition> {
-        self.services.values().flatten()
+        self.services.values().flatten().inspect(count_visit)
     }
 
     /// The histories that a view version reads.
@@ -135,7 +138,7 @@ impl Catalog {
 
     /// The view version with this id.
     pub fn view_by_id(&self, id: ViewId) -> Option<&ViewDefinition> {
-        self.views.get(&id).or_else(|| self.copies.get(&id))
+        self.views.get(&id).or_else(|| self.copies.get(&id)).inspect(count_visit)
     }
 
     /// Returns an entity.
@@ -143,10 +146,15 @@ impl Catalog {
     /// # Errors
     /// It does not exist. The error suggests the most similar name.
     pub fn entity(&self, project: &Name, name: &Name) -> Result<&EntityDefinition, Error> {
-        self.entities.get(&(project.clone(), name.clone())).ok_or_else(|| {
+        self.find_entity(project, name).ok_or_else(|| {
             let known = self.entities.keys().map(|(project, name)| (project, name));
             not_found("entity", project, name.as_str(), known)
         })
+    }
+
+    /// Like [`Self::entity`], without the search for a similar name.
+    fn find_entity(&self, project: &Name, name: &Name) -> Option<&EntityDefinition> {
+        self.entities.get(&(project.clone(), name.clone()))
     }
 
     /// Returns a version of a view: the newest one, unless `wanted` selects another.
@@ -236,8 +244,7 @@ impl Catalog {
             if receivers.iter().any(|receiver| receiver.view.history == view.history) {
                 continue;
             }
-            let reads = |service: &&ServiceDefinition| self.inputs_of(service).any(|read| read.id == view.id);
-            if let Some(service) = self.live_services().find(reads) {
+            if let Some(service) = self.live_readers(self.with_dependents([view])).into_iter().next() {
                 receivers.push(Receiver { view, read_by: Some(service) });
             }
         }
@@ -339,8 +346,8 @@ impl Catalog {
     /// The versions from which a view version can be filled: the newest one of each other history, newest first.
     pub(crate) fn sources_of(&self, to: &ViewDefinition) -> Vec<&ViewDefinition> {
         let mut seen = BTreeSet::new();
-        let earlier = self.views().filter(|from| from.name == to.name && is_source(from, to));
-        let mut versions: Vec<&ViewDefinition> = earlier.collect();
+        let mut versions = self.view_versions(&to.project, &to.name);
+        versions.retain(|from| is_source(from, to));
         versions.sort_unstable_by_key(|from| Reverse(from.version));
         versions.retain(|from| seen.insert(from.history));
         versions
@@ -350,13 +357,6 @@ impl Catalog {
     pub fn next_view(&self) -> ViewId {
         let last = self.views.keys().next_back().max(self.copies.keys().next_back());
         ViewId(last.map_or(1, |id| id.0 + 1))
-    }
-
-    /// The id for the next history.
-    pub fn next_history(&self) -> HistoryId {
-        HistoryId(
-            self.every_view().chain(self.every_copy()).map(|view| view.history.0 + 1).max().unwrap_or(1),
-        )
     }
 
     /// Checks that a project exists.
@@ -440,6 +440,7 @@ impl Catalog {
     }
 
     pub(crate) fn insert_view(&mut self, view: ViewDefinition) {
+        self.index.add_view(&view);
         if view.copy().is_some() {
             self.copies.insert(view.id, view);
             return;
@@ -450,6 +451,7 @@ impl Catalog {
     }
 
     pub(crate) fn insert_service(&mut self, service: ServiceDefinition) {
+        self.index.add_service(&service);
         self.services.entry((service.project.clone(), service.name.clone())).or_default().push(service);
     }
 }

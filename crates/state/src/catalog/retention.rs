@@ -26,14 +26,10 @@ impl Catalog {
     /// as a service can return them. `None` means forever.
     pub fn kept_for(&self, history: HistoryId) -> Option<DurationUs> {
         // A copy of events keeps what its original keeps.
-        let copy = self.every_copy().find(|copy| copy.history == history);
-        let history = copy.map_or(history, ViewDefinition::recorded_history);
-        let newest = self.views().filter(|view| view.history == history).max_by_key(|view| view.version)?;
-        let mut kept_for = newest.retention?;
-        for view in self.live_services().flat_map(|service| self.views_of(service)) {
-            if view.recorded_history() == history {
-                kept_for = kept_for.max(view.reach()?);
-            }
+        let history = self.copy_in(history).map_or(history, ViewDefinition::recorded_history);
+        let mut kept_for = self.views_in(history).max_by_key(|view| view.version)?.retention?;
+        for view in self.recorded_in(history).filter(|view| !self.live_readers([*view]).is_empty()) {
+            kept_for = kept_for.max(view.reach()?);
         }
         Some(kept_for)
     }
@@ -64,7 +60,7 @@ pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<Str
     let needs_longer = |read: &&ViewDefinition| {
         read.recorded_history() == view.history && read.reach().is_none_or(|reach| reach > retention)
     };
-    catalog.live_services().find_map(|service| {
+    catalog.live_readers(catalog.recorded_in(view.history)).into_iter().find_map(|service| {
         let read = catalog.views_of(service).find(needs_longer)?;
         let ttl = read.reach().map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
         Some(format!(
@@ -93,24 +89,32 @@ pub(super) fn shorter(
 pub(super) fn add_changed_answers(
     before: &Catalog,
     after: &Catalog,
-    shorter: &ShorterRetention,
+    shorter: &[ShorterRetention],
     changed: &mut Vec<ChangedAnswers>,
 ) {
+    let mut positions =
+        changed.iter().enumerate().map(|(position, known)| (known.from.clone(), position)).collect();
+    shorter.iter().for_each(|shorter| add_readers(before, after, shorter, changed, &mut positions));
+}
+
+/// Adds the services of one history. `positions` finds those in `changed` by their present version.
+fn add_readers(
+    before: &Catalog,
+    after: &Catalog,
+    shorter: &ShorterRetention,
+    changed: &mut Vec<ChangedAnswers>,
+    positions: &mut BTreeMap<String, usize>,
+) {
     let ShorterRetention { view, history, kept_for } = shorter;
-    let newest: BTreeMap<_, _> =
-        before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
     let queries = |read: &&ViewDefinition| {
         read.derived().is_some()
             && read.history != *history
             && before.with_inputs(read).iter().any(|input| input.history == *history)
     };
     let is_derived = |service: &ServiceDefinition| before.views_of(service).any(|read| queries(&read));
-    for service in before.live_services() {
-        let newer =
-            newest.get(&(&service.project, &service.name)).filter(|other| other.version != service.version);
-        if newer.is_some_and(|newer| is_derived(newer) || !is_derived(service))
-            || before.inputs_of(service).all(|read| read.recorded_history() != *history)
-        {
+    for service in before.live_readers(before.with_dependents(before.recorded_in(*history))) {
+        let newer = before.newest_live(service).filter(|other| other.version != service.version);
+        if newer.is_some_and(|newer| is_derived(newer) || !is_derived(service)) {
             continue;
         }
         let lacking = match before.views_of(service).find(queries) {
@@ -119,7 +123,7 @@ pub(super) fn add_changed_answers(
         };
         let difference = format!("rows of {view} older than {kept_for} are removed, so {lacking} lack them");
         let from = service.to_string();
-        if let Some(known) = changed.iter_mut().find(|known| known.from == from) {
+        if let Some(known) = positions.get(&from).and_then(|position| changed.get_mut(*position)) {
             known.differences.push(difference);
             known.histories.insert(*history);
             continue;
@@ -127,6 +131,7 @@ pub(super) fn add_changed_answers(
         let name = VersionedName { name: service.name.clone(), version: newer.map(|_| service.version) };
         let to = after.service(&service.project, &name).map_or_else(|_| from.clone(), ToString::to_string);
         let (differences, histories) = (vec![difference], [*history].into());
+        positions.insert(from.clone(), changed.len());
         changed.push(ChangedAnswers { from, to, differences, histories });
     }
 }

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_ledger::{Commitment, graph::At, record::Assertion};
+use lineate_ledger::{Commitment, record::Assertion};
 use lineate_replica::Replica;
 use lineate_state::{
     catalog::{COLUMN_DESCRIPTIONS, Change, ChangeKind, Note, described_columns},
     command::AssertionDraft,
 };
-use lineate_types::{Hash, Name, NodeKind, NodeRef, VersionedName};
+use lineate_types::{Hash, Name, NodeKind};
 
 /// The annotations of a view or service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -145,14 +145,8 @@ fn current_assertions(
 ) -> Vec<CurrentAssertion> {
     let meta = replica.meta();
     let ledger = meta.ledger();
-    let version = |version: Option<u32>| {
-        let name = VersionedName { name: name.clone(), version };
-        let node = NodeRef::Named { kind, project: Some(project.clone()), name };
-        ledger.graph().resolve(&node, None, At::Newest).ok()
-    };
-    let newest = version(None).and_then(|node| node.version).unwrap_or(0);
     let mut made: BTreeMap<u64, (Hash, Assertion)> = BTreeMap::new();
-    for about in (1..=newest).filter_map(|number| version(Some(number))) {
+    for about in ledger.graph().versions_of(kind, project, name) {
         let assertions = ledger.assertions_about(&about.id).unwrap_or_else(|error| {
             tracing::error!(%error, "annotations cannot be read");
             Vec::new()
@@ -193,13 +187,19 @@ pub(crate) fn assertions(
 
 /// Adds the changed annotations to the plan of their definitions.
 pub(crate) fn add_to_plan(changes: &mut [Change], updates: &[AnnotationUpdate]) {
+    let mut by_name = BTreeMap::<&Name, Vec<&AnnotationUpdate>>::new();
+    updates.iter().for_each(|update| by_name.entry(&update.name).or_default().push(update));
     for change in changes {
         let Some((kind, name)) = definition(change) else { continue };
         if change.kind == ChangeKind::New {
             continue;
         }
-        for line in
-            updates.iter().filter(|other| other.kind == kind && other.name == name).map(|other| &other.line)
+        for line in by_name
+            .get(&name)
+            .into_iter()
+            .flatten()
+            .filter(|other| other.kind == kind)
+            .map(|other| &other.line)
         {
             if change.kind == ChangeKind::Unchanged {
                 change.kind = ChangeKind::Changed;

@@ -22,7 +22,7 @@ const ROWS_AT_ONCE: usize = 16_384;
 /// # Errors
 /// A deletion would delete nothing any more, so that its event would count again. Or a segment is damaged.
 pub(super) fn check(replica: &Replica, catalog: &Catalog, view: &ViewDefinition) -> Result<()> {
-    let before = catalog.views().filter(|other| other.history == view.history).last();
+    let before = catalog.views_in(view.history).next_back();
     let Some((identity, before)) = view.identity.as_ref().zip(before) else { return Ok(()) };
     if before.identity == view.identity {
         return Ok(());

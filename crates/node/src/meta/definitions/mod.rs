@@ -7,7 +7,10 @@ mod new_copies;
 mod old_rows;
 mod serving_memory;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use lineate_replica::{Cancellation, Replica};
 use lineate_state::{
@@ -273,11 +276,12 @@ fn planned(
     let catalog = replica.meta().catalog().clone();
     let level = replica.meta().level();
     let mut plan = catalog.plan_revising(file, &engine::Engine(replica.expressions), revising)?;
+    let of_views = plan.changes.iter_mut().filter(|change| change.what == "view");
+    let mut of_views: BTreeMap<String, &mut Change> =
+        of_views.map(|change| (change.name.clone(), change)).collect();
     for view in &plan.resolved.views {
         identity::check(replica, &catalog, view)?;
-        let name = view.to_string();
-        let mut changes = plan.changes.iter_mut();
-        if let Some(change) = changes.find(|change| change.what == "view" && change.name == name) {
+        if let Some(change) = of_views.get_mut(&view.to_string()) {
             change.details.extend(serving_memory::describe(replica, view, cache_bytes));
         }
     }
@@ -285,14 +289,12 @@ fn planned(
     let rows = replica.rows();
     plan.changed_answers
         .retain(|service| service.histories.iter().any(|history| rows.history(*history).is_some()));
+    let added: BTreeSet<&Name> = plan.resolved.views.iter().map(|view| &view.name).collect();
     for moved in &plan.moved_writes {
-        let is_moved = |change: &&mut Change| change.what == "view" && change.name == moved.to;
-        if let Some(change) = plan.changes.iter_mut().find(is_moved) {
+        if let Some(change) = of_views.get_mut(&moved.to) {
             change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
             if rows.history(moved.from_history).is_some() {
-                change
-                    .breaks
-                    .extend(catalog.effects_on_derived_views(moved.from_history, &plan.resolved.views));
+                change.breaks.extend(catalog.effects_on_derived_views(moved.from_history, &added));
                 let is_read = moved.also.iter().any(|also| also.history == moved.from_history);
                 if level < Level::REVISIONS && is_read && !catalog.is_served_directly(moved.from_history) {
                     change.breaks.push(format!(

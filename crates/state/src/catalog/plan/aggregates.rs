@@ -135,7 +135,7 @@ impl Planner<'_> {
     fn events(&self, authored: &authored::View, of: &authored::Aggregates) -> Result<ViewDefinition, Error> {
         let wanted: VersionedName =
             of.events.parse().map_err(|cause: NameError| Error::Invalid(format!("events: {cause}")))?;
-        let is_computed = |other: &authored::View| other.name == wanted.name && other.computation.is_some();
+        let is_computed = self.in_file.get(&wanted.name).is_some_and(|other| other.computation.is_some());
         let not_events = || {
             Error::Invalid(format!(
                 "events: `{}` is computed by the store, and cannot be aggregated; name a view with `identity`, or combine \
@@ -143,7 +143,7 @@ impl Planner<'_> {
                 wanted.name
             ))
         };
-        if wanted.name == authored.name || self.file.views.iter().any(is_computed) {
+        if wanted.name == authored.name || is_computed {
             return Err(not_events());
         }
         let events = self.catalog.view(&self.project, &wanted)?;
@@ -197,7 +197,7 @@ impl Planner<'_> {
 
     /// The newest version with the history of a view. It has all of its columns.
     fn newest_of<'v>(&'v self, view: &'v ViewDefinition) -> &'v ViewDefinition {
-        self.catalog.every_view().filter(|other| other.history == view.history).last().unwrap_or(view)
+        self.catalog.every_view_in(view.history).next_back().unwrap_or(view)
     }
 
     /// What differs between two versions, a line each.

@@ -33,9 +33,7 @@ impl Planner<'_> {
     pub(super) fn derived(&mut self, authored: &authored::View, of: &authored::Derived) -> Result<(), Error> {
         let view = self.resolve_derived(authored, of)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
-        let same_name =
-            |other: &&ViewDefinition| (&other.project, &other.name) == (&view.project, &view.name);
-        let versions: Vec<&ViewDefinition> = self.catalog.views().filter(same_name).collect();
+        let versions = self.catalog.view_versions(&view.project, &view.name);
         let Some(present) = versions.last().copied() else {
             let inputs = self.input_names(&view);
             let summary = format!("{}, from {inputs}", summary(&view));

@@ -33,9 +33,9 @@ impl Planner<'_> {
             name: authored.name.clone(),
             keys: resolve_keys(&authored.keys).map_err(within)?,
         };
-        let kind = match self.catalog.entity(&self.project, &entity.name) {
-            Ok(present) if *present == entity => ChangeKind::Unchanged,
-            Ok(present) => {
+        let kind = match self.catalog.find_entity(&self.project, &entity.name) {
+            Some(present) if *present == entity => ChangeKind::Unchanged,
+            Some(present) => {
                 let name = &entity.name;
                 let is_used =
                     self.before.views().any(|view| (&view.project, &view.entity) == (&self.project, name));
@@ -49,7 +49,7 @@ impl Planner<'_> {
                     show_keys(&entity.keys)
                 ))));
             }
-            Err(_) => ChangeKind::New,
+            None => ChangeKind::New,
         };
         let mut details = vec![match entity.keys.is_empty() {
             true => "no keys".to_owned(),

@@ -26,11 +26,11 @@ use super::{
     answers::ChangedAnswers,
     authored,
     column_descriptions::{self, COLUMN_DESCRIPTIONS},
-    history::{self, MovedWrites},
+    history::{self, MovedWrites, OtherViews},
     on_demand::{self, CheckExpression},
     retention,
     revisions::{ExpressionEngine, OnlyCheck, Reviewer, Revising},
-    watches::{WatchChange, holds_rows_of},
+    watches::WatchChange,
 };
 use crate::{Error, level::Level};
 pub use queries::{PlanQuery, QueryOutcome};
@@ -214,9 +214,7 @@ impl Catalog {
         }
         let Planner { catalog, changes, mut changed_answers, resolved, notes, .. } = planner;
         let shorter_retentions = retention::shorter(self, &catalog, &resolved.views);
-        for shorter in &shorter_retentions {
-            retention::add_changed_answers(self, &catalog, shorter, &mut changed_answers);
-        }
+        retention::add_changed_answers(self, &catalog, &shorter_retentions, &mut changed_answers);
         Ok(Plan {
             catalog_version: self.version,
             moved_writes: history::moved_writes(self, &catalog, &resolved.views)?,
@@ -237,10 +235,12 @@ struct Planner<'a> {
     revising: Revising,
     size: size::Size,
     file: &'a authored::Definitions,
-    /// The versions of the other views of the project, oldest first.
-    not_in_file: Vec<&'a ViewDefinition>,
+    in_file: BTreeMap<&'a Name, &'a authored::View>,
+    not_in_file: OtherViews<'a>,
     project: Name,
     changes: Vec<Change>,
+    /// The positions of the views in `changes`, by their names there.
+    view_changes: BTreeMap<String, usize>,
     changed_answers: Vec<ChangedAnswers>,
     resolved: Resolved,
     notes: Vec<Note>,
@@ -261,7 +261,6 @@ impl<'a> Planner<'a> {
                 file.project
             )));
         }
-        let in_file: BTreeSet<&Name> = file.views.iter().map(|view| &view.name).collect();
         let mut planner = Self {
             catalog: before.clone(),
             before,
@@ -269,13 +268,11 @@ impl<'a> Planner<'a> {
             revising,
             size: size::Size::default(),
             file,
-            not_in_file: before
-                .views()
-                .filter(|view| view.project == file.project && !in_file.contains(&view.name))
-                .filter(|view| holds_rows_of(view).is_none())
-                .collect(),
+            in_file: file.views.iter().map(|view| (&view.name, view)).collect(),
+            not_in_file: OtherViews::of(before, file),
             project: file.project.clone(),
             changes: Vec::new(),
+            view_changes: BTreeMap::new(),
             changed_answers: Vec::new(),
             resolved: Resolved::default(),
             notes: Vec::new(),
@@ -372,6 +369,9 @@ impl Planner<'_> {
         details: Vec<String>,
         breaks: Vec<String>,
     ) {
+        if what == "view" {
+            self.view_changes.insert(name.clone(), self.changes.len());
+        }
         self.changes.push(Change { kind, what, name, details, breaks });
     }
 

@@ -2,7 +2,7 @@
 //!
 //! This comes before the plan of the file, which then needs no query engine. That plan checks that the inputs are still the same.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{Name, Revision};
 
@@ -53,18 +53,22 @@ impl Catalog {
         for view in file.views.iter().filter(|view| view.computation.is_none()) {
             planner.any_view(view)?;
         }
-        let (mut waiting, mut views): (Vec<View>, Vec<View>) =
+        let (derived, mut views): (Vec<View>, Vec<View>) =
             file.views.iter().cloned().partition(|view| view.derived().is_some());
+        let positions: BTreeMap<Name, usize> =
+            derived.iter().map(|view| view.name.clone()).zip(0..).collect();
+        let mut waiting: BTreeMap<usize, View> = derived.into_iter().enumerate().collect();
         // Each of these reads the next one.
         let mut path: Vec<View> = Vec::new();
-        while let Some(mut view) = path.pop().or_else(|| (!waiting.is_empty()).then(|| waiting.remove(0))) {
+        while let Some(mut view) = path.pop().or_else(|| waiting.pop_first().map(|(_, view)| view)) {
             let within = |error: Error| error.within(&format!("view `{}`: sql", view.name));
             let sql = view.derived().map_or("", |derived| &derived.sql);
             let QueryOutcome { named, plan } =
                 plan_query(&planner.catalog, &view.name, sql, planner.revision_of(&view.name));
-            check_named(file, &path, &view, &named).map_err(within)?;
-            if let Some(input) = waiting.iter().position(|other| named.contains(&other.name)) {
-                path.extend([view, waiting.remove(input)]);
+            check_named(&planner.in_file, &path, &view, &named).map_err(within)?;
+            let inputs: BTreeSet<&usize> = named.iter().filter_map(|name| positions.get(name)).collect();
+            if let Some(input) = inputs.into_iter().find_map(|position| waiting.remove(position)) {
+                path.extend([view, input]);
                 continue;
             }
             let plan = plan.map_err(within)?;
@@ -79,8 +83,13 @@ impl Catalog {
 }
 
 /// Checks that a view reads no aggregates of its file, and none of the views in `path`, which read it.
-fn check_named(file: &Definitions, path: &[View], view: &View, named: &BTreeSet<Name>) -> Result<(), Error> {
-    for other in file.views.iter().filter(|other| named.contains(&other.name)) {
+fn check_named(
+    in_file: &BTreeMap<&Name, &View>,
+    path: &[View],
+    view: &View,
+    named: &BTreeSet<Name>,
+) -> Result<(), Error> {
+    for other in named.iter().filter_map(|name| in_file.get(name)) {
         if let Some(Computation::Aggregates(aggregates)) = &other.computation {
             return Err(Error::Invalid(format!(
                 "`{}` has no rows, since aggregates are computed for a key and a time; read the events in `{}`",

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{
-    DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ServiceDefinition, ViewDefinition, limits,
-};
+use lineate_types::{DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ViewDefinition, limits};
 
 use super::{
     ChangeKind, Planner, check_limit, check_unique, summary,
@@ -165,15 +163,14 @@ impl Planner<'_> {
 
     /// Lists the services that keep using this view version if a newer one is added.
     pub(super) fn users_of(&self, view: &ViewDefinition) -> Vec<String> {
-        let uses =
-            |service: &&ServiceDefinition| service.features.iter().any(|feature| feature.view == view.id);
-        let newest: BTreeMap<_, _> =
-            self.before.live_services().map(|service| ((&service.project, &service.name), service)).collect();
-        let services =
-            newest.into_values().filter(uses).map(|service| format!("service {service} stays on {view}"));
-        let newest: BTreeMap<_, _> =
-            self.before.views().map(|view| ((&view.project, &view.name), view)).collect();
-        let computed = newest.into_values().filter(|other| other.inputs().contains(&view.id));
+        let before = self.before;
+        let mut services = before.live_readers([view]);
+        services.retain(|service| {
+            before.newest_live(service).is_some_and(|newest| newest.version == service.version)
+        });
+        let services = services.into_iter().map(|service| format!("service {service} stays on {view}"));
+        let computed = before.computed_from(view.id).filter(|other| before.is_newest(other));
+        let computed = computed.map(|other| (&other.name, other)).collect::<BTreeMap<_, _>>().into_values();
         services.chain(computed.map(|other| format!("view {other} stays on {view}"))).collect()
     }
 }

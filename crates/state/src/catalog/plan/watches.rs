@@ -109,10 +109,8 @@ impl Planner<'_> {
             .then(|| Watch::View(ViewWatch { view: view.name.clone(), rules, fresh }));
         let (kind, details) = self.set_watch(format!("view:{}", view.name), watch);
         if kind != ChangeKind::Unchanged || !warnings.is_empty() {
-            let shown = view.to_string();
-            for change in
-                self.changes.iter_mut().filter(|change| change.what == "view" && change.name == shown)
-            {
+            let position = self.view_changes.get(&view.to_string());
+            if let Some(change) = position.and_then(|position| self.changes.get_mut(*position)) {
                 change.details.extend(details.iter().chain(&warnings).cloned());
                 if kind != ChangeKind::Unchanged && change.kind == ChangeKind::Unchanged {
                     change.kind = ChangeKind::Changed;
@@ -120,7 +118,7 @@ impl Planner<'_> {
             }
         }
         // Held rows outlive their rules, and keep following the retention of the view.
-        let is_in_file = |held: &&ViewDefinition| self.file.views.iter().any(|other| other.name == held.name);
+        let is_in_file = |held: &&ViewDefinition| self.in_file.contains_key(&held.name);
         if holds || self.catalog.held_versions(&view).last().is_some_and(|held| !is_in_file(held)) {
             self.held_view(authored)?;
         }
@@ -184,7 +182,7 @@ impl Planner<'_> {
     fn held_view(&mut self, of: &authored::View) -> Result<(), Error> {
         let name = Name::new(format!("{}{HELD}", of.name))
             .map_err(|cause| Error::Invalid(format!("the view for its held rows: {cause}")))?;
-        let is_taken = self.file.views.iter().any(|other| other.name == name)
+        let is_taken = self.in_file.contains_key(&name)
             || self
                 .catalog
                 .view_versions(&self.project, &name)

@@ -29,10 +29,9 @@ impl Meta {
                 self.level()
             )));
         }
-        let lacks_events = |history: HistoryId| {
-            unfilled.contains(&history)
-                || self.catalog.incomplete_copies().any(|(copy, _)| copy.history == history)
-        };
+        let incomplete: BTreeSet<HistoryId> =
+            self.catalog.incomplete_copies().map(|(copy, _)| copy.history).collect();
+        let lacks_events = |history: HistoryId| unfilled.contains(&history) || incomplete.contains(&history);
         let read: BTreeSet<ViewId> = resolved
             .services
             .iter()

@@ -150,14 +150,13 @@ impl Meta {
     /// Checks assertions before the definitions are added, and returns their predicates. Everything is checked before
     /// anything is changed.
     fn check_assertions(&self, resolved: &Resolved, assertions: &[AssertionDraft]) -> Result<Vec<Name>> {
+        let services = resolved.services.iter().map(|new| (true, &new.project, &new.name));
+        let views = resolved.views.iter().map(|new| (false, &new.project, &new.name));
+        let new: BTreeSet<(bool, &Name, &Name)> = services.chain(views).collect();
         let check = |draft: &AssertionDraft| {
             let AssertionDraft { service, project, name, predicate, value, replaces } = draft;
             let wanted = VersionedName { name: name.clone(), version: None };
-            let is_new = match service {
-                true => resolved.services.iter().any(|new| new.project == *project && new.name == *name),
-                false => resolved.views.iter().any(|new| new.project == *project && new.name == *name),
-            };
-            if !is_new {
+            if !new.contains(&(*service, project, name)) {
                 match service {
                     true => self.catalog.service(project, &wanted).map(|_| ())?,
                     false => self.catalog.view(project, &wanted).map(|_| ())?,

@@ -124,7 +124,7 @@ pub(super) fn of_service(catalog: &Catalog, service: &ServiceDefinition) -> Hash
 
 /// The bytes that are hashed for a view version.
 pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) -> Vec<u8> {
-    let of_history = catalog.every_view().filter(|other| other.history == view.history);
+    let of_history = catalog.every_view_in(view.history);
     let form = ViewForm {
         project: &view.project,
         name: &view.name,
