@@ -51,6 +51,37 @@ def server(tmp_path_factory):
         yield served
 
 
+@pytest.mark.parametrize("indent", [None, 2])
+def test_nan_and_infinities_are_read_in_any_layout_of_rows(server, indent):
+    keys = [700 + 10 * (indent or 0) + number for number in range(4)]
+    rows = [sale(key, float(amount)) for key, amount in zip(keys, ["nan", "inf", "-inf", "nan"], strict=True)]
+    for body in (rows[:3], rows[3]):
+        assert ask(server.address, "/v1/push/sales", json.dumps(body, indent=indent).encode()).status == 200
+    answer = ask(server.address, "/v1/lookup/sales_model", {"entities": [{"customer_id": key} for key in keys]}).json
+    values = [entity["features"]["sales__amount"]["value"] for entity in answer["entities"]]
+    assert values == ["NaN", "Infinity", "-Infinity", "NaN"]
+    refused = ask(server.address, "/v1/push/sales", [sale("NaN Infinity")])
+    assert (refused.status, "NaN Infinity" in refused.json["message"]) == (400, True)
+
+
+def test_a_limit_that_a_repetition_would_exceed_too_is_not_503(server):
+    statement = "SELECT repeat(repeat('x', 1000), 9000 + value) FROM range(1)"
+    answer = ask(server.address, "/v1/sql", {"statement": statement})
+    assert (answer.status, answer.json["kind"]) == (422, "resource_exhausted")
+
+
+def test_every_object_of_the_document_can_have_fields(server):
+    """Generators of TypeScript allow no field in an object that names none."""
+
+    def closed(part):
+        if isinstance(part, dict) and part.get("type") == "object":
+            yield from [] if {"properties", "additionalProperties"} & set(part) else [part]
+        for inner in part.values() if isinstance(part, dict) else part if isinstance(part, list) else []:
+            yield from closed(inner)
+
+    assert list(closed(ask(server.address, "/openapi.json").json)) == []
+
+
 def test_lookup_has_the_values_of_the_command_with_all_their_digits(server):
     key, amount = 2**63 - 1, 0.9452706955539223
     assert ask(server.address, "/v1/push/shop/sales@v1", [sale(key, amount), sale(1, None)]).json["rows"] == 2

@@ -169,9 +169,11 @@ def test_large_lookups_at_once_share_the_memory(limited):
     ]
     with ThreadPoolExecutor(16) as threads:
         answers = list(threads.map(lambda request: post(limited, *request), requests * 8))
-    assert [text for status, text in answers if status != 503 or not re.search("too large|retry later", text)] == []
+    expected = {422: "its rows take", 503: "too large for now|retry later"}
+    assert [text for status, text in answers if status not in expected or not re.search(expected[status], text)] == []
     assert peak_mib(limited) < 2048
-    assert "its rows take" in post(limited, *requests[0])[1], "the memory was released"
+    status, text = post(limited, *requests[0])
+    assert (status, "its rows take" in text) == (422, True), "the memory was released"
     entities = json.loads(post(limited, "/v1/lookup/texts", {"entities": [{"id": 1}] * 3})[1])["entities"]
     assert [entity["features"]["texts__x"]["value"] for entity in entities] == ["x" * 400_000] * 3
 

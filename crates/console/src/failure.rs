@@ -3,7 +3,7 @@
 use axum::{body::Body, http::StatusCode};
 use bytes::Bytes;
 use lineate_proto::{status, v1::ErrorDetail};
-use lineate_service::{Error, bodies, http::http_status};
+use lineate_service::{Error, bodies, http::http_status_of};
 
 /// An error as clients get it. Pages show it, and the API returns it as JSON.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Failure {
     }
 
     pub(crate) fn status(&self) -> StatusCode {
-        http_status(status::kind_of_detail(&self.0))
+        http_status_of(&self.0)
     }
 }
 

@@ -65,6 +65,11 @@ impl Error {
         Self::Engine { kind: ErrorKind::ResourceExhausted, message }
     }
 
+    /// The machine has no threads or processes left for now.
+    pub(crate) fn unavailable(message: String) -> Self {
+        Self::Engine { kind: ErrorKind::Unavailable, message }
+    }
+
     /// A bug.
     pub(crate) fn internal(message: impl Into<String>) -> Self {
         Self::Engine { kind: ErrorKind::Internal, message: message.into() }

@@ -159,6 +159,9 @@ impl HasKind for Error {
 /// How long a client should wait before it repeats a lookup that was refused. By then, some of the others are answered.
 const OVERLOAD_PAUSE_US: u64 = 5_000;
 
+/// The key in the details of an error that says that a limit was exceeded, and that waiting does not help.
+pub(crate) const FINAL: &str = "final";
+
 impl Error {
     /// The error as clients get it.
     pub(crate) fn detail(&self) -> ErrorDetail {
@@ -171,7 +174,34 @@ impl Error {
         if matches!(self, Self::Gate(_)) {
             detail.details.insert(CODE.to_owned(), "gate".to_owned());
         }
+        if self.exceeds_fixed_limit() {
+            detail.details.insert(FINAL.to_owned(), "true".to_owned());
+        }
         detail
+    }
+
+    /// Whether the request itself is too large. Other errors of this kind pass: the server is busy, or its disk is full.
+    fn exceeds_fixed_limit(&self) -> bool {
+        let is_about_request = match (self, self.of_node()) {
+            (Self::Segment(error), _) | (_, Some(NodeError::Segment(error))) => {
+                matches!(error, lineate_segment::Error::LimitExceeded { .. })
+            }
+            (Self::Ledger(error), _) | (_, Some(NodeError::Ledger(error))) => {
+                matches!(error, lineate_ledger::Error::TooLarge { .. } | lineate_ledger::Error::GraphFull)
+            }
+            (Self::State(error), _) | (_, Some(NodeError::State(error))) => {
+                matches!(error, lineate_state::Error::ResourceExhausted(_))
+            }
+            (_, of_node) => matches!(
+                of_node,
+                Some(
+                    NodeError::TooManyEntities { .. }
+                        | NodeError::Query { .. }
+                        | NodeError::Refused(Refusal::Other { .. })
+                )
+            ),
+        };
+        is_about_request && self.kind() == ErrorKind::ResourceExhausted
     }
 
     /// The error of the node, if it is one.

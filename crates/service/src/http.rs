@@ -7,10 +7,10 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use lineate_proto::status;
+use lineate_proto::{status, v1::ErrorDetail};
 use lineate_types::{ErrorKind, HasKind};
 
-use crate::Error;
+use crate::{Error, error::FINAL};
 
 /// The header with which a server tells gRPC clients when to try again, in milliseconds.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
@@ -23,6 +23,15 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 /// The HTTP status of a refusal.
 pub fn http_status(kind: ErrorKind) -> StatusCode {
     StatusCode::from_u16(status::http_status(kind)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+/// Like [`http_status`], but a limit that the same request would exceed again is not 503, after which callers repeat it. Internal.
+#[doc(hidden)]
+pub fn http_status_of(detail: &ErrorDetail) -> StatusCode {
+    match detail.details.contains_key(FINAL) {
+        true => StatusCode::UNPROCESSABLE_ENTITY,
+        false => http_status(status::kind_of_detail(detail)),
+    }
 }
 
 /// An error that is the response to a request over HTTP.
@@ -47,7 +56,7 @@ impl IntoResponse for HttpError {
 /// The response to a request that is refused.
 pub fn refuse(is_grpc: bool, error: &Error) -> Response {
     if !is_grpc {
-        let mut response = (http_status(error.kind()), format!("{error}\n")).into_response();
+        let mut response = (http_status_of(&error.detail()), format!("{error}\n")).into_response();
         if error.kind() == ErrorKind::Unauthenticated {
             // Browsers ask for a password then, which is the token.
             let ask = HeaderValue::from_static("Basic realm=\"lineate\"");

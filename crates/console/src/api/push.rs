@@ -61,12 +61,16 @@ pub(super) async fn answer(
 
 /// The rows of a body, one a line. It can also be one object on several lines, or a list of objects.
 fn lines(body: Bytes) -> Result<Bytes> {
-    let rows: Vec<&RawValue> = match body.trim_ascii().first() {
-        None => Vec::new(),
-        Some(b'[') => serde_json::from_slice(&body).map_err(|cause| {
+    let text = body.trim_ascii();
+    let is_list = text.starts_with(b"[");
+    // A single line is a row as it is, also with NaN.
+    let masked = if is_list || text.contains(&b'\n') { with_numbers_for_nan(text) } else { text.to_vec() };
+    let rows: Vec<&RawValue> = match text {
+        [] => Vec::new(),
+        _ if is_list => serde_json::from_slice(&masked).map_err(|cause| {
             Failure::invalid(format!("the body begins like a list of rows, and is none: {cause}"))
         })?,
-        Some(_) => match serde_json::from_slice(&body) {
+        _ => match serde_json::from_slice(&masked) {
             Ok(row) => vec![row],
             Err(_) => return Ok(body),
         },
@@ -74,6 +78,26 @@ fn lines(body: Bytes) -> Result<Bytes> {
     if rows.is_empty() {
         return Err(Failure::invalid("there are no rows; send JSON objects, one a line or as a list"));
     }
-    // Within a string of JSON, the end of a line is escaped.
-    Ok(rows.iter().map(|row| row.get().replace(['\n', '\r'], " ") + "\n").collect::<String>().into())
+    let mut lines = Vec::with_capacity(text.len() + 1);
+    for row in rows.into_iter().map(RawValue::get) {
+        let sent = text.iter().skip(row.as_ptr().addr() - masked.as_ptr().addr()).take(row.len());
+        // Within a string of JSON, the end of a line is escaped.
+        lines.extend(sent.map(|byte| if matches!(byte, b'\n' | b'\r') { b' ' } else { *byte }));
+        lines.push(b'\n');
+    }
+    Ok(lines.into())
+}
+
+/// Python writes `NaN` and `Infinity`, which rows can have although JSON lacks them. In this copy, they are numbers of the same length, so
+/// that a parser finds where the rows begin and end.
+fn with_numbers_for_nan(text: &[u8]) -> Vec<u8> {
+    let mut masked = text.to_vec();
+    for (at, _) in text.iter().enumerate().filter(|(_, byte)| matches!(byte, b'N' | b'I')) {
+        for word in [&b"NaN"[..], b"Infinity"] {
+            if let Some(found) = masked.get_mut(at..at + word.len()).filter(|found| **found == *word) {
+                found.fill(b'1');
+            }
+        }
+    }
+    masked
 }

@@ -116,7 +116,7 @@ impl Executor {
             .max_blocking_threads(limits::SQL_QUERIES * limits::SQL_TABLES * setup.threads.get())
             .enable_time()
             .build()
-            .map_err(|cause| Error::exhausted(format!("cannot start the threads of a query: {cause}")))?;
+            .map_err(|cause| Error::unavailable(format!("cannot start the threads of a query: {cause}")))?;
         // No blob is written, so there is no directory for unfinished ones.
         let blobs = DirBlobs::open(&setup.blobs, &setup.blobs).map_err(lineate_node::Error::from)?;
         let settings = settings::of_process(&host, setup)?;

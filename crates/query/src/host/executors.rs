@@ -266,7 +266,7 @@ fn share(pool_bytes: usize, others: &[usize]) -> usize {
 }
 
 fn cannot_start(cause: io::Error) -> Error {
-    Error::exhausted(format!("cannot start a process for the query: {}", cause.kind()))
+    Error::unavailable(format!("cannot start a process for the query: {}", cause.kind()))
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

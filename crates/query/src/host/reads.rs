@@ -96,7 +96,7 @@ impl<'s, 'e> Reads<'s, 'e> {
         let read = Read { shared: self.shared, call, taken, in_flight: 0 };
         let reading = move || read.run(source.as_ref(), &part, labels);
         let begun = thread::Builder::new().name("sql-read".to_owned()).spawn_scoped(self.scope, reading);
-        begun.map_err(|cause| Error::exhausted(format!("cannot start a thread for the query: {cause}")))?;
+        begun.map_err(|cause| Error::unavailable(format!("cannot start a thread for the query: {cause}")))?;
         self.open.insert(call, Open { taken: sender, bytes });
         self.count();
         Ok(())
