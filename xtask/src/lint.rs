@@ -1,6 +1,8 @@
-//! The checks of Python and JavaScript: ruff, mypy and Biome. They cover every file that [`UNCHECKED`] does not list.
+//! The checks of Python, JavaScript and TypeScript: ruff, mypy and Biome. They cover every file that [`UNCHECKED`] does not list.
 //!
 //! The Python package is the exception: mypy checks all of it. Tests are linted, but need no types.
+//!
+//! The compilers of Go, Java and TypeScript need generated clients. So the tests of those examples run them, with their checks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,7 +46,7 @@ impl Files {
                     }
                 }
                 Some("ipynb") => files.python.push(path.clone()),
-                Some("js" | "mjs" | "cjs") => files.javascript.push(path.clone()),
+                Some("js" | "mjs" | "cjs" | "ts") => files.javascript.push(path.clone()),
                 _ => {}
             }
         }
@@ -116,15 +118,23 @@ mod tests {
 
     #[test]
     fn only_files_that_are_not_listed_are_checked() {
-        let paths =
-            ["old.py", "old.js", "new.py", "new.js", "python/lineate/new.py", "python/tests/test_new.py"];
+        let paths = [
+            "old.py",
+            "old.js",
+            "new.py",
+            "new.js",
+            "new.ts",
+            "python/lineate/new.py",
+            "python/tests/test_new.py",
+        ];
         let mut texts = paths.map(|path| (path, "")).to_vec();
         texts.push((UNCHECKED, "# A comment.\nold.py\nold.js\ngone.py\n"));
-        let Files { mut python, python_source, javascript, stale } = Files::of(&Tree::of(&texts));
+        let Files { mut python, python_source, mut javascript, stale } = Files::of(&Tree::of(&texts));
         python.sort();
+        javascript.sort();
         assert_eq!(python, ["new.py", "python/lineate/new.py", "python/tests/test_new.py"]);
         assert_eq!(python_source, ["new.py"]);
-        assert_eq!(javascript, ["new.js"]);
+        assert_eq!(javascript, ["new.js", "new.ts"]);
         assert_eq!(stale, ["gone.py"]);
     }
 }

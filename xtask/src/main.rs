@@ -19,7 +19,7 @@ This left out:
   SQL, Python, benchmarks, slow property tests, and most tests of commands and clusters   cargo xtask rest --install
   clippy and rustdoc                                                                      cargo xtask clippy doc
   the slowest faults in clusters                                                          cargo xtask long
-  Spark, JDBC and other large tools                                                       cargo xtask heavy -k 'not chronon'";
+  Spark and other large tools                                                             cargo xtask heavy -k 'not chronon'";
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();

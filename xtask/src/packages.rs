@@ -16,9 +16,11 @@ struct Package {
 const PACKAGES: &[Package] = &[
     Package { name: "chromium", program: "chromium", arguments: &["--version"] },
     Package { name: "curl", program: "curl", arguments: &["--version"] },
+    Package { name: "default-jdk-headless", program: "javac", arguments: &["--version"] },
     Package { name: "etcd-server", program: "etcd", arguments: &["--version"] },
     Package { name: "faketime", program: "faketime", arguments: &["--version"] },
     Package { name: "iproute2", program: "ip", arguments: &["-Version"] },
+    Package { name: "maven", program: "mvn", arguments: &["--version"] },
     Package { name: "nftables", program: "nft", arguments: &["--version"] },
     Package { name: "node-redis", program: "sh", arguments: &["-c", HAS_NODE_REDIS] },
     Package { name: "nodejs", program: "node", arguments: &["--version"] },

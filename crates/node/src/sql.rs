@@ -24,6 +24,9 @@ use crate::{Node, Result, api::Progress};
 pub const CATALOG: &str = "lineate";
 /// The schema with the tables about the store.
 pub const SYSTEM: &str = "system";
+/// The key in the metadata of a parameter that has no type, but is cast to a time. It takes a text or a time. Internal.
+#[doc(hidden)]
+pub const CAST_TO_TIME: &str = "lineate.cast_to_time";
 
 /// Says why a caller may not read a project, or the whole store if none is named. Returns `Ok` if it may.
 pub type MayRead = Arc<dyn Fn(Option<&Name>) -> std::result::Result<(), String> + Send + Sync>;

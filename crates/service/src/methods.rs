@@ -157,7 +157,9 @@ pub const FLIGHT_ACTIONS: &[&str] = &[
     "CancelFlightInfo",
     "CancelQuery",
     "ClosePreparedStatement",
+    "CloseSession",
     "CreatePreparedStatement",
+    "SetSessionOptions",
     "create_dataset",
 ];
 

@@ -1,6 +1,6 @@
 //! Statements that the query engine plans.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 
 use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
@@ -12,7 +12,9 @@ use datafusion::{
     execution::{SessionState, TaskContext},
     logical_expr::{Expr, LogicalPlan},
     physical_plan::ExecutionPlan,
+    sql::{parser::Statement, sqlparser::ast},
 };
+use lineate_node::sql::CAST_TO_TIME;
 
 use super::{
     catalog::Schemas, derivation, functions, separate_keys, session::Session, table::Table, wildcard,
@@ -32,6 +34,8 @@ pub(super) struct Planned {
     plan: LogicalPlan,
     /// How many values the statement needs.
     parameters: usize,
+    /// The parameters that are cast to a time, such as `$1`.
+    cast_to_time: BTreeSet<String>,
     /// What each column depends on, if it is the query of a derived view.
     pub(super) sources: Option<Vec<Sources>>,
 }
@@ -43,6 +47,7 @@ impl Planned {
     /// It is invalid or too large, does more than reading, or names a table that the caller may not read.
     pub(super) async fn new(session: Arc<Session>, mut state: SessionState, sql: &str) -> Result<Self> {
         let Parsed { mut statement, parameters } = statement::parse_in(sql, session.revision)?;
+        let cast_to_time = cast_to_time(&statement);
         state.config_mut().options_mut().catalog.default_schema.clone_from(&session.schema);
         state.register_catalog_list(Arc::new(Schemas(session.clone())));
         functions::register(&mut state, &session)?;
@@ -67,7 +72,7 @@ impl Planned {
         let plan = wildcard::plan(&state, statement).await?;
         plan_checks::check(&plan)?;
         let sources = session.is_derived.then(|| derivation::sources(&plan)).transpose()?;
-        Ok(Self { session, state, plan: with_written_names(plan)?, parameters, sources })
+        Ok(Self { session, state, plan: with_written_names(plan)?, parameters, cast_to_time, sources })
     }
 
     /// The columns of the result.
@@ -152,11 +157,32 @@ impl Planned {
         })?;
         let fields = (1..=self.parameters).map(|number| {
             let name = format!("${number}");
-            let field = known.remove(&name).flatten();
-            Field::new(name, field.map_or(DataType::Utf8, |field| field.data_type().clone()), true)
+            match known.remove(&name).flatten() {
+                Some(field) => Field::new(name, field.data_type().clone(), true),
+                None if self.cast_to_time.contains(&name) => Field::new(name, DataType::Utf8, true)
+                    .with_metadata([(CAST_TO_TIME.to_owned(), String::new())].into()),
+                None => Field::new(name, DataType::Utf8, true),
+            }
         });
         Ok(Arc::new(Schema::new(fields.collect::<Vec<_>>())))
     }
+}
+
+/// The parameters that a statement casts to a time.
+fn cast_to_time(statement: &Statement) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    if let Statement::Statement(statement) = statement {
+        let _: ControlFlow<()> = ast::visit_expressions(statement.as_ref(), |expression| {
+            if let ast::Expr::Cast { expr, data_type: ast::DataType::Timestamp(..), .. } = expression
+                && let ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) =
+                    expr.as_ref()
+            {
+                names.insert(name.clone());
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    names
 }
 
 /// The columns with which the rows of a plan are sent.

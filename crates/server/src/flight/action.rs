@@ -30,7 +30,7 @@ pub(crate) fn all() -> Vec<ActionType> {
 /// # Errors
 /// The action does not exist, its body is invalid, or the corresponding gRPC method returns an error.
 pub(super) async fn act(app: &App, request: Request<Action>) -> Result<Events<ActionResult>> {
-    let project = sql::project(request.metadata());
+    let (project, driver) = (sql::project(request.metadata()), sql::Driver::of(request.metadata()));
     let action = request.into_inner();
     let names: Vec<String> = all().into_iter().map(|action| action.r#type).collect();
     if action.r#type == CREATE_DATASET {
@@ -41,7 +41,7 @@ pub(super) async fn act(app: &App, request: Request<Action>) -> Result<Events<Ac
         let (unknown, known) = (action.r#type, names.join("`, `"));
         return Err(Error::Invalid(format!("unknown action `{unknown}`; there are `{known}`")));
     }
-    let result = sql::actions::act(app, &action, project).await?;
+    let result = sql::actions::act(app, &action, project, driver).await?;
     Ok(stream::iter(result.map(|body| Ok(ActionResult { body }))).boxed())
 }
 

@@ -66,11 +66,11 @@ pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
 /// # Errors
 /// The descriptor names none of them.
 pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Result<FlightInfo> {
-    let project = sql::project(request.metadata());
+    let (project, driver) = (sql::project(request.metadata()), sql::Driver::of(request.metadata()));
     let endpoints = Endpoints::for_caller(request.metadata());
     let descriptor = request.into_inner();
     if let Some(command) = sql::command(&descriptor.cmd)? {
-        return sql::info(app, command, project, descriptor).await;
+        return sql::info(app, command, project, driver, descriptor).await;
     }
     let descriptor = &descriptor;
     if let Some((columns, view)) = history::wanted(descriptor) {
@@ -88,7 +88,9 @@ pub(super) async fn schema(app: &App, request: Request<FlightDescriptor>) -> Res
     let (project, descriptor) = (sql::project(request.metadata()), request.get_ref());
     if let Some(command) = sql::command(&descriptor.cmd)? {
         return Ok(SchemaResult {
-            schema: sql::info(app, command, project, descriptor.clone()).await?.schema,
+            schema: sql::info(app, command, project, sql::Driver::of(request.metadata()), descriptor.clone())
+                .await?
+                .schema,
         });
     }
     if let Some((columns, view)) = history::wanted(descriptor) {

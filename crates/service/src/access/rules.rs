@@ -162,7 +162,9 @@ const RULES: &[(&str, Rule)] = &[
     ("CancelFlightInfo", READ),
     ("CancelQuery", READ),
     ("ClosePreparedStatement", READ),
+    ("CloseSession", READ),
     ("CreatePreparedStatement", READ),
+    ("SetSessionOptions", READ),
     ("create_dataset", WRITE),
 ];
 

@@ -1,4 +1,4 @@
-//! The actions of Flight SQL: preparing statements and cancelling queries.
+//! The actions of Flight SQL: preparing statements, cancelling queries, and sessions.
 
 use arrow::datatypes::Schema;
 use arrow_flight::{
@@ -14,12 +14,14 @@ use lineate_service::{App, Error, Result, messages::schema_message, sql};
 use prost::Message;
 use uuid::Uuid;
 
-use super::{command, statement, unpacked};
+use super::{Driver, command, session, statement, unpacked};
 
 const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 const CANCEL_QUERY: &str = "CancelQuery";
 const CLOSE: &str = "ClosePreparedStatement";
+const CLOSE_SESSION: &str = "CloseSession";
 const CREATE: &str = "CreatePreparedStatement";
+const SET_OPTIONS: &str = "SetSessionOptions";
 
 /// The part of a `FlightInfo` that names its query. It has no lists, whose decoded items take far more memory than their bytes.
 #[derive(Message)]
@@ -43,7 +45,7 @@ struct CancelRequest {
 }
 
 /// Every action.
-pub(in crate::flight) fn all() -> [ActionType; 4] {
+pub(in crate::flight) fn all() -> [ActionType; 6] {
     [
         (
             CANCEL_FLIGHT_INFO,
@@ -54,10 +56,15 @@ pub(in crate::flight) fn all() -> [ActionType; 4] {
             "cancels a query: takes an ActionCancelQueryRequest, returns an ActionCancelQueryResult",
         ),
         (CLOSE, "does nothing, since a prepared statement holds no resources on the server"),
+        (CLOSE_SESSION, "returns a CloseSessionResult; a session holds no resources on the server"),
         (
             CREATE,
             "prepares a statement: takes an ActionCreatePreparedStatementRequest, returns an \
              ActionCreatePreparedStatementResult",
+        ),
+        (
+            SET_OPTIONS,
+            "takes a SetSessionOptionsRequest with the only catalog, returns a SetSessionOptionsResult",
         ),
     ]
     .map(|(name, description)| ActionType { r#type: name.to_owned(), description: description.to_owned() })
@@ -67,13 +74,18 @@ pub(in crate::flight) fn all() -> [ActionType; 4] {
 ///
 /// # Errors
 /// The body of the action is invalid, or its statement is.
-pub(in crate::flight) async fn act(app: &App, action: &Action, project: String) -> Result<Option<Bytes>> {
+pub(in crate::flight) async fn act(
+    app: &App,
+    action: &Action,
+    project: String,
+    driver: Driver,
+) -> Result<Option<Bytes>> {
     let app = &app.for_action(&action.r#type)?;
     let result = match action.r#type.as_str() {
         CREATE => {
             let ActionCreatePreparedStatementRequest { query, .. } = unpacked(&action.body)?;
             let ticket = SqlTicket { statement: query, project, ..SqlTicket::default() };
-            prepare(app, &ticket).await?.as_any().encode_to_vec()
+            prepare(app, &ticket, driver).await?.as_any().encode_to_vec()
         }
         CANCEL_QUERY => {
             let ActionCancelQueryRequest { info } = unpacked(&action.body)?;
@@ -87,12 +99,18 @@ pub(in crate::flight) async fn act(app: &App, action: &Action, project: String) 
             let status = cancel(app, &request.info.ok_or_else(unknown_query)?).await? as i32;
             CancelFlightInfoResult { status }.encode_to_vec()
         }
+        SET_OPTIONS => session::set_options(&action.body)?,
+        CLOSE_SESSION => session::close(),
         _ => return Ok(None),
     };
     Ok(Some(result.into()))
 }
 
-async fn prepare(app: &App, ticket: &SqlTicket) -> Result<ActionCreatePreparedStatementResult> {
+async fn prepare(
+    app: &App,
+    ticket: &SqlTicket,
+    driver: Driver,
+) -> Result<ActionCreatePreparedStatementResult> {
     let planned = sql::plan(app, ticket).await?;
     let encoded = |schema: &Schema| -> Result<Bytes> {
         let IpcMessage(schema) = schema_message(schema)?;
@@ -100,8 +118,8 @@ async fn prepare(app: &App, ticket: &SqlTicket) -> Result<ActionCreatePreparedSt
     };
     Ok(ActionCreatePreparedStatementResult {
         prepared_statement_handle: ticket.encode_to_vec().into(),
-        dataset_schema: encoded(&planned.columns)?,
-        parameter_schema: encoded(&planned.parameters)?,
+        dataset_schema: encoded(&driver.columns(planned.columns))?,
+        parameter_schema: encoded(&driver.parameters(planned.parameters))?,
     })
 }
 

@@ -5,11 +5,13 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use arrow_flight::sql::{
-    Command, CommandGetSqlInfo, Nullable, Searchable, SqlInfo, SqlSupportedTransaction, XdbcDataType,
-    metadata::{SqlInfoData, SqlInfoDataBuilder, XdbcTypeInfo, XdbcTypeInfoData, XdbcTypeInfoDataBuilder},
+    Command, CommandGetSqlInfo, Nullable, Searchable, XdbcDataType,
+    metadata::{SqlInfoData, XdbcTypeInfo, XdbcTypeInfoData, XdbcTypeInfoDataBuilder},
 };
 use lineate_node::sql::{CATALOG, SYSTEM, SchemaInfo};
 use lineate_service::{App, Error, Result, sql};
+
+use super::{Driver, facts};
 
 /// The type of the tables of projects.
 const TABLE: &str = "TABLE";
@@ -69,7 +71,7 @@ pub(super) fn schema(command: &Command) -> Result<SchemaRef> {
 ///
 /// # Errors
 /// The command is not supported, or the leader of the cluster cannot be reached.
-pub(super) async fn batch(app: &App, command: Command) -> Result<RecordBatch> {
+pub(super) async fn batch(app: &App, command: Command, driver: Driver) -> Result<RecordBatch> {
     let batch = match command {
         Command::CommandGetCatalogs(command) => {
             let mut catalogs = command.into_builder();
@@ -88,7 +90,7 @@ pub(super) async fn batch(app: &App, command: Command) -> Result<RecordBatch> {
             for SchemaInfo { name, tables: of_schema } in sql::schemas(app, tables.include_schema()).await? {
                 let kind = if name == SYSTEM { SYSTEM_TABLE } else { TABLE };
                 for table in of_schema {
-                    let columns = table.columns.unwrap_or_else(|| Schema::empty().into());
+                    let columns = driver.columns(table.columns.unwrap_or_else(|| Schema::empty().into()));
                     tables.append(CATALOG, &name, &table.name, kind, &columns).map_err(unbuilt)?;
                 }
             }
@@ -125,19 +127,7 @@ fn keys(prefixes: &[&str], others: &[(&str, DataType, bool)]) -> SchemaRef {
 }
 
 fn facts() -> Result<SqlInfoData> {
-    let mut facts = SqlInfoDataBuilder::new();
-    facts.append(SqlInfo::FlightSqlServerName, "Lineate");
-    facts.append(SqlInfo::FlightSqlServerVersion, env!("CARGO_PKG_VERSION"));
-    facts.append(SqlInfo::FlightSqlServerArrowVersion, arrow::ARROW_VERSION);
-    facts.append(SqlInfo::FlightSqlServerReadOnly, false);
-    facts.append(SqlInfo::FlightSqlServerSql, true);
-    facts.append(SqlInfo::FlightSqlServerSubstrait, false);
-    facts.append(SqlInfo::FlightSqlServerTransaction, SqlSupportedTransaction::None as i32);
-    facts.append(SqlInfo::FlightSqlServerCancel, true);
-    facts.append(SqlInfo::FlightSqlServerBulkIngestion, true);
-    facts.append(SqlInfo::FlightSqlServerIngestTransactionsSupported, false);
-    facts.append(SqlInfo::SqlIdentifierQuoteChar, "\"");
-    facts.build().map_err(unbuilt)
+    facts::all().map_err(unbuilt)
 }
 
 fn types() -> Result<XdbcTypeInfoData> {

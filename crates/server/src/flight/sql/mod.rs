@@ -5,9 +5,12 @@
 //! planned at all.
 
 pub(super) mod actions;
+mod driver;
+mod facts;
 mod ingest;
 mod metadata;
 mod progress;
+mod session;
 mod statement;
 
 use std::sync::Arc;
@@ -29,6 +32,7 @@ use prost::Message;
 use tonic::metadata::MetadataMap;
 
 use super::get::encoded;
+pub(super) use driver::Driver;
 
 /// The common prefix of its message names.
 const PREFIX: &str = "type.googleapis.com/arrow.flight.protocol.sql.";
@@ -57,15 +61,16 @@ pub(super) async fn info(
     app: &App,
     command: Command,
     project: String,
+    driver: Driver,
     descriptor: FlightDescriptor,
 ) -> Result<FlightInfo> {
     let (schema, ticket, inputs) = match command {
         Command::CommandStatementQuery(query) => {
             let ticket = SqlTicket { statement: query.query, project, ..SqlTicket::default() };
-            statement::planned(app, ticket).await?
+            statement::planned(app, ticket, driver).await?
         }
         Command::CommandPreparedStatementQuery(prepared) => {
-            statement::planned(app, statement::ticket(&prepared.prepared_statement_handle)?).await?
+            statement::planned(app, statement::ticket(&prepared.prepared_statement_handle)?, driver).await?
         }
         command => (metadata::schema(&command)?, command.into_any(), QueryInputs::default()),
     };
@@ -79,16 +84,17 @@ pub(super) async fn info(
 /// # Errors
 /// The command is not supported, or its statement is invalid.
 pub(super) async fn rows(app: &App, command: Command, headers: &MetadataMap) -> Result<Events<FlightData>> {
+    let driver = Driver::of(headers);
     let handle = match command {
         Command::TicketStatementQuery(ticket) => ticket.statement_handle,
         Command::CommandPreparedStatementQuery(prepared) => prepared.prepared_statement_handle,
         command => {
-            let batch = metadata::batch(app, command).await?;
+            let batch = metadata::batch(app, command, driver).await?;
             return Ok(encoded(batch.into()));
         }
     };
     let scanned = Arc::new(ScannedRows::default());
-    let data = encoded(sql::rows(app, statement::ticket(&handle)?, scanned.clone()).await?);
+    let data = encoded(driver.rows(sql::rows(app, statement::ticket(&handle)?, scanned.clone()).await?));
     Ok(if headers.contains_key(QUERY_PROGRESS) { progress::between(data, scanned) } else { data })
 }
 

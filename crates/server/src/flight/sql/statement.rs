@@ -10,6 +10,8 @@ use lineate_service::{App, Error, Result, sql, streams::Incoming};
 use prost::Message;
 use uuid::Uuid;
 
+use super::Driver;
+
 /// The ticket or handle that a client sends back.
 ///
 /// # Errors
@@ -23,7 +25,11 @@ pub(super) fn ticket(bytes: &[u8]) -> Result<SqlTicket> {
 ///
 /// # Errors
 /// The statement is invalid, or the caller may not read its tables.
-pub(super) async fn planned(app: &App, statement: SqlTicket) -> Result<(SchemaRef, Any, QueryInputs)> {
+pub(super) async fn planned(
+    app: &App,
+    statement: SqlTicket,
+    driver: Driver,
+) -> Result<(SchemaRef, Any, QueryInputs)> {
     let PlannedQuery { columns, up_to, inputs, .. } = sql::plan(app, &statement).await?;
     let query = Uuid::new_v4().into_bytes().to_vec().into();
     let ticket = SqlTicket { up_to_us: Some(up_to.0), query, ..statement };
@@ -33,7 +39,11 @@ pub(super) async fn planned(app: &App, statement: SqlTicket) -> Result<(SchemaRe
         role: String::new(),
         up_to_us: up_to.map(|time| time.0),
     };
-    Ok((columns, ticket.as_any(), QueryInputs { inputs: inputs.into_iter().map(input).collect() }))
+    Ok((
+        driver.columns(columns),
+        ticket.as_any(),
+        QueryInputs { inputs: inputs.into_iter().map(input).collect() },
+    ))
 }
 
 /// A prepared statement with the parameters that a client sends.
