@@ -1,5 +1,7 @@
 //! Decodes incoming batches, which may be malicious.
 
+use std::sync::{Mutex, PoisonError};
+
 use arrow::{array::RecordBatch, datatypes::SchemaRef, ipc::root_as_message};
 use arrow_flight::{FlightData, FlightDescriptor};
 use bytes::Bytes;
@@ -16,7 +18,8 @@ const NOT_TAKEN: &str = "the node that forwards this stream could not take a mes
 
 /// A stream of batches. Its first message must have a descriptor.
 pub struct Incoming {
-    messages: Events<FlightData>,
+    /// Never locked. The mutex only makes this type `Sync`, which programs rely on.
+    messages: Mutex<Events<FlightData>>,
     first: Option<FlightData>,
     decoder: Option<IpcDecoder>,
 }
@@ -51,7 +54,7 @@ impl Incoming {
             .take()
             .ok_or_else(|| Error::Invalid("the first message has no descriptor".into()))?;
         let decoder = Some(IpcDecoder::new(limits.open_ended()));
-        Ok((descriptor, Self { messages, first: Some(first), decoder }))
+        Ok((descriptor, Self { messages: Mutex::new(messages), first: Some(first), decoder }))
     }
 
     /// The metadata before or in the first Arrow message; empty if there is none.
@@ -99,6 +102,7 @@ impl Incoming {
         descriptor: FlightDescriptor,
     ) -> impl Stream<Item = FlightData> + Send + 'static {
         let Self { messages, first, .. } = self;
+        let messages = messages.into_inner().unwrap_or_else(PoisonError::into_inner);
         let first = FlightData { flight_descriptor: Some(descriptor), ..first.unwrap_or_default() };
         let broken = |status: Status| {
             let may_retry = status.code() == tonic::Code::Unavailable;
@@ -137,7 +141,8 @@ impl Incoming {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
         }
-        match self.messages.next().await.transpose().map_err(|status| cut_short(&status))? {
+        let messages = self.messages.get_mut().unwrap_or_else(PoisonError::into_inner);
+        match messages.next().await.transpose().map_err(|status| cut_short(&status))? {
             Some(last) if last.data_header.is_empty() && last.app_metadata == NOT_TAKEN => {
                 Err(unavailable(&Status::unavailable(NOT_TAKEN)))
             }
@@ -193,6 +198,9 @@ mod tests {
     use lineate_types::{ErrorKind, HasKind};
 
     use super::*;
+
+    const fn can_be_shared<T: Send + Sync + Unpin>() {}
+    const _: () = can_be_shared::<Incoming>();
 
     #[tokio::test]
     async fn a_forwarded_stream_fails_as_it_did_where_it_arrived() {
