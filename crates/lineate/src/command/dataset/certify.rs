@@ -119,9 +119,7 @@ pub(crate) async fn run(
             return Err(refusal(with_cause(&obstacle, &view)));
         }
     }
-    if let Some(difference) = first_difference(client, &dataset).await? {
-        return Err(refusal(difference));
-    }
+    let were_rows_hashed = rehearse(client, &dataset).await?.map_err(refusal)?;
     if client.show_dataset(&dataset).await?.files != files {
         return Err(refusal("an erasure has changed it meanwhile".to_owned()));
     }
@@ -135,26 +133,37 @@ pub(crate) async fn run(
     lineate_os::rename_closed(part.path(), &directory).map_err(|source| unwritten(&directory, source))?;
     let was_clock_ahead = snapshot_us != evidence.snapshot().0 && reads_commit_times;
     let (views, elapsed) = (views.iter().map(title).collect(), started.elapsed());
-    let report =
-        Certified { dataset, directory, rows, views, corrected, not_recomputed, was_clock_ahead, elapsed };
+    let report = Certified {
+        dataset,
+        directory,
+        rows,
+        views,
+        corrected,
+        not_recomputed,
+        was_clock_ahead,
+        were_rows_hashed,
+        elapsed,
+    };
     output.report(&report)?;
     Ok(if report.passes() { Outcome::Done } else { Outcome::NotVerified })
 }
 
-/// Has the server do what the checker will do: hash the rows, and compute the values from them. Says what differs.
-async fn first_difference(client: &Client, dataset: &str) -> Result<Option<String>, Error> {
+/// Has the server do what the checker will do: hash the rows, and compute the values from them. Returns whether it has hashed them,
+/// which an older one cannot, or else what differs.
+async fn rehearse(client: &Client, dataset: &str) -> Result<Result<bool, String>, Error> {
     let mut bar = Bar::new();
     let hashed = client.check_row_hashes(dataset, |progress| bar.show(&progress)).await?;
+    let were_rows_hashed = hashed.is_some();
     if let Some(problem) = hashed.and_then(|hashed| hashed.problems.into_iter().next()) {
-        return Ok(Some(problem));
+        return Ok(Err(problem));
     }
     match client.verify_dataset(dataset, |progress| bar.show(&progress)).await {
-        Ok(report) if report.verified => Ok(None),
-        Ok(_) => Ok(Some(format!(
+        Ok(report) if report.verified => Ok(Ok(were_rows_hashed)),
+        Ok(_) => Ok(Err(format!(
             "its files or a repeated join differ from its record; `lineate dataset verify {dataset}` says how"
         ))),
         // It was made from rows that are gone.
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Some(format!("{error}; create it again"))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(format!("{error}; create it again"))),
         Err(error) => Err(error.into()),
     }
 }
@@ -282,6 +291,8 @@ struct Certified {
     not_recomputed: Vec<String>,
     /// Whether commit times that it can depend on were corrected.
     was_clock_ahead: bool,
+    /// Whether the server has compared the rows of the views with their hashes.
+    were_rows_hashed: bool,
     elapsed: Duration,
 }
 
@@ -309,6 +320,9 @@ impl Report for Certified {
                 "it lacks the store's corrections to SQL, so these columns are not recomputed: {columns}"
             ));
         }
+        if !self.were_rows_hashed {
+            page.note("this server is too old to compare the rows with their hashes, so only the script does: run it");
+        }
         if self.was_clock_ahead {
             page.note("it lacks the corrections of the store's clock, and reports values as wrong that depend on them");
         }
@@ -325,6 +339,7 @@ impl Report for Certified {
             "corrected_columns": corrected,
             "not_recomputed_columns": not_recomputed,
             "corrected_clock": was_clock_ahead,
+            "rows_hashed": self.were_rows_hashed,
         })
     }
 }
@@ -332,6 +347,27 @@ impl Report for Certified {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rows_that_an_older_server_has_not_hashed_are_mentioned() {
+        for were_rows_hashed in [true, false] {
+            let report = Certified {
+                dataset: "shop/churn@v1".to_owned(),
+                directory: "churn".into(),
+                rows: 4,
+                views: Vec::new(),
+                corrected: Vec::new(),
+                not_recomputed: Vec::new(),
+                was_clock_ahead: false,
+                were_rows_hashed,
+                elapsed: Duration::ZERO,
+            };
+            let mut page = Page::default();
+            report.text(&mut page);
+            assert_eq!(page.as_str().contains("too old to compare the rows"), !were_rows_hashed);
+            assert_eq!(report.json().get("rows_hashed"), Some(&json!(were_rows_hashed)));
+        }
+    }
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {
