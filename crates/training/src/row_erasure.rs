@@ -122,11 +122,7 @@ pub async fn plan_erasure_with_sql(
         let (queries, unsearched) = (titles(&counter, texts.into_keys()), titles(&counter, damaged));
         let report = ErasureReport { rows: found, queries, unsearched, ..ErasureReport::default() };
         let apart = keeping_apart(&counter, engine, &keys).await;
-        let reporting = tokio::task::spawn_blocking(move || -> Result<ErasureReport> {
-            let earlier = counter.erasures().row_eraser().erasures_of(&keys)?;
-            with_impact_and_earlier(&counter, &keys, &apart, report, earlier)
-        });
-        reporting.await?
+        tokio::task::spawn_blocking(move || with_impact(&counter, &keys, &apart, report)).await?
     };
     node.tasks().work(counting).await
 }
@@ -190,8 +186,7 @@ pub async fn erase_entities_with_sql(
                 unsearched: titles(&eraser, damaged),
                 ..ErasureReport::default()
             };
-            let earlier = eraser.erasures().row_eraser().earlier_of_keys(erasure);
-            let mut report = with_impact_and_earlier(&eraser, &keys, &apart, report, earlier)?;
+            let mut report = with_impact(&eraser, &keys, &apart, report)?;
             report.copies.extend(eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?);
             Ok::<_, Error>(report)
         });
@@ -418,39 +413,22 @@ async fn keeping_apart(
     }
 }
 
-/// Like [`with_impact`], and with the models and copies that earlier erasures of the keys have left. Their rows are gone, but what was computed from
-/// them is still there. Blocks.
-fn with_impact_and_earlier(
-    node: &Node,
-    keys: &EntityKeys,
-    apart: &BTreeSet<ViewId>,
-    report: ErasureReport,
-    earlier: Vec<u64>,
-) -> Result<ErasureReport> {
-    let mut report = with_impact(node, keys, apart, report);
-    let mut rows = report.rows.clone();
-    for erasure in earlier {
-        let RowsOfKeys { views, datasets, .. } = erased_by(node, erasure)?;
-        rows.views.extend(views);
-        rows.datasets.extend(datasets);
-    }
-    if rows != report.rows {
-        let all = with_impact(node, keys, apart, ErasureReport { rows, ..Default::default() });
-        (report.rows.models, report.copies, report.incomplete) =
-            (all.rows.models, all.copies, all.incomplete);
-    }
-    Ok(report)
-}
-
-/// Adds the models and the copies that depend on the rows of a report. Blocks.
+/// Adds the models and the copies that depend on the rows of a report, or on those that erasures of the keys have taken already. These rows
+/// are gone, but what was computed from them is still there. Blocks.
 fn with_impact(
     node: &Node,
     keys: &EntityKeys,
     apart: &BTreeSet<ViewId>,
     mut report: ErasureReport,
-) -> ErasureReport {
+) -> Result<ErasureReport> {
+    let mut rows = report.rows.clone();
+    for erasure in node.erasures().row_eraser().erasures_of(keys)? {
+        let RowsOfKeys { views, datasets, .. } = erased_by(node, erasure)?;
+        rows.views.extend(views);
+        rows.datasets.extend(datasets);
+    }
     let catalog = node.catalog();
-    let has_rows = |title: String| report.rows.views.iter().any(|found| found.view == title);
+    let has_rows = |title: String| rows.views.iter().any(|found| found.view == title);
     // Rows that a removal or a retention has taken cannot be searched, and what was computed from them stays.
     let is_whole =
         |history: &HistoryId| node.rows().read().history(*history).is_none_or(|rows| rows.removal.is_none());
@@ -467,7 +445,7 @@ fn with_impact(
     });
     let histories: BTreeSet<HistoryId> = views.map(|view| view.history).collect();
     let stored = datasets(node, TimestampUs::MAX);
-    let titles: BTreeSet<&String> = report.rows.datasets.iter().map(|found| &found.dataset).collect();
+    let titles: BTreeSet<&String> = rows.datasets.iter().map(|found| &found.dataset).collect();
     let losing: Vec<Hash> =
         stored.iter().filter(|set| titles.contains(&title(set))).map(|set| set.record).collect();
     let impact = impact::downstream(
@@ -536,7 +514,7 @@ fn with_impact(
     report.incomplete = impact.incomplete().map(|doubt| doubt.to_string()).or_else(|| {
         is_long.then(|| format!("only the first {NAMED_DATASETS} training sets that keep values are named"))
     });
-    report
+    Ok(report)
 }
 
 /// What the ledger says about an erasure.

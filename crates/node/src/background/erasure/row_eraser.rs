@@ -123,16 +123,6 @@ impl RowEraser {
         RowHashes::new(self.replica.clone(), self.compactor.clone())
     }
 
-    /// The erasures before this one that had one of its keys. Internal.
-    #[doc(hidden)]
-    pub fn earlier_of_keys(&self, erasure: u64) -> Vec<u64> {
-        let erasures = self.replica.rows().erasures().clone();
-        let Some(own) = erasures.get(erasure) else { return Vec::new() };
-        let earlier = (0..erasure).filter_map(|number| Some((number, erasures.get(number)?)));
-        let of_keys = earlier.filter(|(_, other)| own.keys.keys().any(|tag| other.keys.contains_key(tag)));
-        of_keys.map(|(number, _)| number).collect()
-    }
-
     /// The erasures that had one of some keys. Blocks. Internal.
     ///
     /// # Errors

@@ -151,12 +151,7 @@ impl RowHashes {
         progress: &OnProgress,
         stop: &Cancellation,
     ) -> Result<HashedRows> {
-        let (level, needed) = (self.replica.meta().level(), Level::REMAINING_ROWS);
-        if level < needed {
-            return Err(Error::State(lineate_state::Error::Conflict(format!(
-                "a hash of the remaining rows needs level {needed} of the store, which has level {level}; upgrade all nodes first"
-            ))));
-        }
+        self.replica.require_level(Level::REMAINING_ROWS).await?;
         let agent = self.replica.commands.agent(principal).await?;
         let _alone = self.compactor.lock().await;
         let mut records = {
