@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, SupportsIndex
 
 from . import _html, _picture, _svg, _wire
@@ -127,20 +127,33 @@ class Diff:
     differences: list[Difference]
     only_left: list[str]
     only_right: list[str]
+    caveats: list[str] = field(default_factory=list)
+    """Why the two may have read other data from the same records, such as an erasure in between."""
+    withdrawals: list[str] = field(default_factory=list)
+    """The compared records that are withdrawn, or were made from withdrawn rows."""
+    incomplete: str | None = None
+    """Why differences may be missing, if they may."""
 
     def __bool__(self) -> bool:
-        return bool(self.differences or self.only_left or self.only_right)
+        return bool(self.differences or self.only_left or self.only_right or self.caveats or self.incomplete)
+
+    def _remarks(self) -> list[tuple[str, str]]:
+        remarks = [("withdrawn rows", text) for text in self.withdrawals]
+        remarks += [("data may differ", text) for text in self.caveats]
+        return remarks + ([("incomplete", self.incomplete)] if self.incomplete else [])
 
     def __repr__(self) -> str:
         lines = [f"{one.name}: {one.what}: {one.left or '-'} -> {one.right or '-'}" for one in self.differences]
         lines += [f"only {self.left}: {title}" for title in self.only_left]
         lines += [f"only {self.right}: {title}" for title in self.only_right]
-        return "\n".join(lines) or f"{self.left} and {self.right} were made from the same"
+        lines += [] if self else [f"{self.left} and {self.right} were made from the same"]
+        return "\n".join(lines + [f"{what}: {text}" for what, text in self._remarks()])
 
     def _repr_html_(self) -> str:
         rows = [[one.name, one.what, one.left, one.right] for one in self.differences]
         rows += [["", "made from", title, ""] for title in self.only_left]
         rows += [["", "made from", "", title] for title in self.only_right]
+        rows += [[what, text, "", ""] for what, text in self._remarks()]
         return _html.table(["", "What", self.left, self.right], rows)
 
 
@@ -157,5 +170,14 @@ def diff(client: Client, left: str, right: str) -> Diff:
             differences.append(Difference(name, what, one.left, one.right))
         if changed.differences_left_out:
             differences.append(Difference(name, f"{changed.differences_left_out:,} more differences", "…", "…"))
-    titles = [[node.note or node.title for node in nodes] for nodes in (reply.only_left, reply.only_right)]
-    return Diff(reply.left.title, reply.right.title, differences, *titles)
+    only_left, only_right = ([one.note or one.title for one in nodes] for nodes in (reply.only_left, reply.only_right))
+    caveats, withdrawals = (
+        [f"{one.node.note or one.node.title}: {one.text}" for one in remarks]
+        for remarks in (reply.data.caveats, reply.data.withdrawals)
+    )
+    incomplete = reply.data.incomplete or None
+    if not reply.HasField("data") and (differences or only_left or only_right):
+        incomplete = "this server is too old to say whether both sides read the same rows from shared records"
+    return Diff(
+        reply.left.title, reply.right.title, differences, only_left, only_right, caveats, withdrawals, incomplete
+    )

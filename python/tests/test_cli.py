@@ -15,6 +15,7 @@ MODEL |= {"aliases", "commit_time", "artifact"}
 STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards", "groups"}
 
 DIFF = {"left", "right", "changed", "only_left", "only_right", "shared", "size", "root"}
+DIFF |= {"caveats", "withdrawals", "incomplete"}
 SERVICE = {"kind", "project", "name", "version", "keys", "request", "features", "record", "owner", "description", "tags"}
 
 NODE = {"id", "kind", "title", "rows", "note", "commit_time", "seq", "fields", "edges", "related", "related_left_out"}

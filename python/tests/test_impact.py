@@ -348,6 +348,48 @@ def test_a_comparison_has_the_rows_that_a_run_could_read(server):
     assert (of_kinds(found.only_left, "load"), of_kinds(found.only_right, "load")) == (set(), {late})
 
 
+def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
+    p = Project(server, "since", [PAY, TOTAL], {"s": "[total.most]", "direct": "[pay.amount]"})
+
+    def read(name: str) -> None:
+        p.store.refresh("total", at=day(10), again=True)
+        p.train("s", name)
+        p.run(f"{name}_query", p.store.sql("SELECT * FROM pay__history"))
+
+    def reasons(since: datetime) -> dict[str, str]:
+        report = p.program.json("recall", "view:pay", "--since", since.isoformat())
+        assert not report["datasets"]
+        return {names([one["node"]]).pop(): one["reason"] for one in report["possibly_changed"]}
+
+    p.load("pay", event(1, 1, 10))
+    read("missed")
+    p.load("pay", event(1, 2, 20))
+    read("before")
+    wrong = p.load("pay", event(2, 3, 900))
+    read("during")
+    p.train("direct")
+    since = p.store.get("s", {"id": 1}).as_of
+    p.store.withdraw(wrong, yes=True)
+    read("after")
+
+    found = reasons(since)
+    assert found.keys() == {"during", "during_query", "missed", "missed_query"}
+    assert all("with rows that were withdrawn since" in found[name] for name in ("during", "during_query"))
+    assert "a withdrawal may have uncovered" in found["missed"]
+
+
+def test_a_query_of_an_empty_version_has_read_no_pushes(server):
+    p = Project(server, "emptied", [PLAIN % ("pay", "")], {})
+    p.store.push("pay", [paid(1, 1, 5)])
+    p.store.apply(f"project: emptied\nviews: [{(PLAIN % ('pay', '')).replace('int64', 'float64')}]", yes=True)
+    p.run("empty", p.store.sql("SELECT * FROM pay__history"))
+    p.store.push("pay", [paid(1, 2, 6)])
+    # A run that only looks like a query names no rows either, although there are some.
+    start = _wire.StartRunRequest(job="emptied/sql", state="completed", inputs=[{"node": "view:emptied/pay"}])
+    p.run("alike", p.store._client.change("Runs.Start", start).record)
+    assert p.withdrawal("view:pay", "--since", day(1).isoformat()) == (set(), {"alike"})
+
+
 HISTORY = "pay__history"
 SUMS = f"(SELECT id, sum(amount) AS x FROM {HISTORY} GROUP BY id)"
 KEEPING_APART = [

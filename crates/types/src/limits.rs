@@ -222,7 +222,7 @@ pub const SHOWN_RECORDS: usize = 1_000;
 pub const SHOWN_BYTES: usize = 1024 * 1024;
 /// Levels of a trace that are printed as a tree. Deeper ones are only counted.
 pub const TRACE_TREE_DEPTH: usize = 64;
-/// Nodes that a comparison of two ancestries visits.
+/// Nodes that a comparison visits in each of its two ancestries. Beyond them, the answer says that it is incomplete.
 pub const DIFF_NODES: usize = 1_000_000;
 /// Labels that a comparison of two ancestries reads. Each takes 16 bytes of memory.
 pub const DIFF_LABELS: u64 = 5_000_000;

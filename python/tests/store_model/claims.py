@@ -12,16 +12,17 @@ from collections.abc import Iterator
 from unittest import mock
 
 import lineate
+import pyarrow as pa
 from lineate import _wire
 from program import module_of
 
 from . import experiments
 from .answers import NEWEST, joined
-from .comparisons import Difference, expect
-from .definitions import WRITTEN
+from .comparisons import Difference, expect, rows_of
+from .definitions import WRITTEN, keys_of
 from .experiments import Source
 from .model import Reading, TrainingSet, Write
-from .session import Session
+from .session import TIMESTAMP, Session
 
 
 def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
@@ -85,11 +86,36 @@ def erasure_plan(session: Session, entity: str, key: int, plan) -> Iterator[str]
     named = listed | {*plan.models} | {f"dataset:{name}" for name in re.findall(r"bank/\w+@v\d+", " ".join(plan.left))}
     others = [source for source in model.sources() if source not in losing]
     changed = losing + experiments.changed_without(model, [row for name in rows for row in rows[name]], others)
-    possible = losing + experiments.depending_on(model, {name for name in rows if rows[name]})
     # It also names what an earlier erasure of the key has left.
-    if any((one[0], one[1]) == (entity, key) for one in model.erasures):
-        possible = model.sources()
+    holders = model.holders_of(entity, key)
+    possible = [one for one in model.training_sets if one.node in holders] + experiments.depending_on(model, holders)
     yield from _expect_named("erasure", named, changed, possible, model.sources())
+
+
+def diff(session: Session, stored: TrainingSet, *, has_same_name: bool) -> Iterator[str]:
+    """Compares a set with a new one of the same labels, service and mode. Only an erasure may keep it from that."""
+    store, service = session.store, stored.service
+    schema = pa.schema([*((key, pa.int64()) for key in keys_of(service.name)), ("time", TIMESTAMP)])
+    name = stored.name.partition("@")[0] if has_same_name else "again"
+    labels = pa.Table.from_pylist(stored.rows, schema)
+    again = store.training_set(labels, service.reference, time="time", mode=stored.mode, name=name)
+    rows = rows_of(again.to_arrow())
+    differing = {key for key in rows[0] if [row[key] for row in rows] != [row[key] for row in stored.rows]}
+
+    found = store.diff(stored.node, again.node)
+    expect("diff", "why it is incomplete", found.incomplete, None)
+    if session.model.erasures and any(one.startswith(f"{stored.node}: an erasure") for one in found.caveats):
+        yield "not compared"
+        return
+    expect("diff", f"whether an erasure has changed {stored.name}", False, stored.is_rewritten)
+    if has_same_name:
+        shown = {one.what.removeprefix("column ") for one in found.differences if one.what.startswith("column ")}
+        expect("diff", f"the columns of {stored.name} with other values", shown, differing)
+        yield "other values" if differing else "same values"
+    else:
+        is_shown = any("its values differ" in one for one in found.caveats)
+        expect("diff", f"whether {stored.name} has other values", is_shown, bool(differing))
+        yield "another name"
 
 
 def promotion(session: Session, source: Source, name: str, alias: str, *, has_gate: bool) -> Iterator[str]:

@@ -190,6 +190,8 @@ class Model:
         self.writes: list[Write] = []
         self.withdrawn: list[Write] = []
         self.erasures: list[tuple[str, int, int]] = []
+        self.taken: dict[tuple[str, int], set[str]] = {}
+        """For each erased entity and key, the names of the views and the nodes of the training sets that had it."""
         self.training_sets: list[TrainingSet] = []
         self.readings: list[Reading] = []
         self.moments: list[int] = []
@@ -389,8 +391,20 @@ class Model:
         """Whether a new row or label is left out."""
         return any(keys.get(entity) == key and time <= erased for entity, key, erased in self.erasures)
 
+    def holders_of(self, entity: str, key: int) -> set[str]:
+        """The names of the views and the nodes of the training sets that have a key, or had it before an erasure."""
+        found = {one.node for one in self.training_sets if one.rows_after_erasing(entity, key) != one.rows}
+        for view in (view for name in self.versions for view in self.histories(name)):
+            if view.inputs:
+                has_key = entity == "card" and any(key in refresh.result for refresh in view.history.rows)
+            else:
+                has_key = any(row.key(entity) == key for row in view.history.rows + view.history.held)
+            found |= {view.name} if has_key else set()
+        return found | self.taken.get((entity, key), set())
+
     def erase(self, entity: str, key: int, time: int) -> None:
         self.erasures.append((entity, key, time))
+        self.taken[entity, key] = self.holders_of(entity, key)
         for stored in self.training_sets:
             stored.erase(entity, key)
         for history in (view.history for name in WRITTEN for view in self.histories(name)):

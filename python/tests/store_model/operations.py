@@ -454,6 +454,8 @@ class Restore:
             program.json("restore", backups, "--erasures-from", session.server.address)
             for erasure in session.model.erasures[len(restored.erasures) :]:
                 restored.erase(*erasure)
+                # They are repeated as one erasure, whose records do not say which key a row had.
+                restored.taken = dict.fromkeys(restored.taken, set().union(*restored.taken.values()))
             session.model, session.backup = restored, None
             session.stop()
             session.start()
@@ -621,6 +623,42 @@ class Certify:
     def run(self, session):
         if stored := _aged(session.model.training_sets, self.age):
             yield from claims.certificate(session, stored)
+
+
+@operation(0, "other values", "same values", "not compared", "another name")
+class Diff:
+    """Joins the labels of the training set that is `age` sets before the newest one again, and compares the two."""
+
+    age: int
+    has_same_name: bool
+
+    @classmethod
+    def draw(cls, session, random):
+        # It takes no number from `random`, so the other operations of each seed stay as they are.
+        own = Random(session.operation)
+        return cls(own.randrange(own.choice([8, 30])), own.random() < 0.7) if own.random() < 0.6 else None
+
+    def run(self, session):
+        stored = _aged(session.model.training_sets, self.age)
+        if stored and stored.service.reference in session.model.services:
+            yield from claims.diff(session, stored, has_same_name=self.has_same_name)
+
+
+@operation(0, "found nothing")
+class Rehash:
+    """Every erasure leaves a hash of the remaining rows, so there is none to record."""
+
+    view: str
+
+    @classmethod
+    def draw(cls, session, random):
+        own = Random(session.operation)
+        return cls(own.choice([*WRITTEN, *INPUTS])) if session.model.erasures and own.random() < 0.3 else None
+
+    def run(self, session):
+        report = session.server.client.json("rehash", self.view)
+        expect("rehash", self.view, (report["rows"], report["problems"]), (0, []))
+        yield "found nothing"
 
 
 @operation(0, "compared")

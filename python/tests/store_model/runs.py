@@ -11,14 +11,27 @@ from random import Random
 
 from . import comparisons
 from .definitions import Shape
-from .operations import OPERATIONS, Certify, Compare, JoinGrades, Load, Promote, Recall, Train, TrainOnView, Verify
+from .operations import (
+    OPERATIONS,
+    Certify,
+    Compare,
+    Diff,
+    JoinGrades,
+    Load,
+    Promote,
+    Recall,
+    Rehash,
+    Train,
+    TrainOnView,
+    Verify,
+)
 from .session import Session, Setup
 from .upgrades import Upgrade
 
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
 BEFORE_COMPARING = (Recall,)
-AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade)
+AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade, Diff, Rehash)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
 
 

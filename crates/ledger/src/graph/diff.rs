@@ -40,6 +40,9 @@ const BOTH: Sides = A | B;
 /// An additional bit: the node is a direct input of a node that is on one side only.
 const MET: Sides = 4;
 
+/// The edges that a walk may follow for each node that it may visit.
+const EDGES_PER_NODE: usize = 8;
+
 /// A comparison in progress. It does not borrow the graph. So a caller can lock the graph for a short time per step,
 /// and records that are added in between do not change the result.
 #[derive(Debug, Clone)]
@@ -48,6 +51,11 @@ pub struct Differ {
     b: Node,
     /// The walks from the two nodes, until they end.
     walkers: [Option<Walker>; 2],
+    /// The nodes and the edges that each of them has found.
+    counts: [(usize, usize); 2],
+    /// The most nodes of each walk, and of the result.
+    limit: usize,
+    is_cut_off: bool,
     sides: BTreeMap<Slot, Sides>,
     /// The edges of both walks, from the later to the earlier node, until [`MET`] is set for them.
     edges: Vec<(Slot, Slot)>,
@@ -88,7 +96,32 @@ impl Differ {
         };
         let walkers = [walk(a.id)?, walk(b.id)?];
         let sides = (slot_a == slot_b).then_some((slot_a, MET)).into_iter().collect();
-        Ok(Self { a, b, walkers, sides, edges: Vec::new(), read: Vec::new() })
+        let (counts, limit) = ([(0, 0); 2], limits::DIFF_NODES);
+        Ok(Self {
+            a,
+            b,
+            walkers,
+            counts,
+            limit,
+            is_cut_off: false,
+            sides,
+            edges: Vec::new(),
+            read: Vec::new(),
+        })
+    }
+
+    /// Sets another limit than [`limits::DIFF_NODES`]. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_limit(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    /// Whether a walk has stopped at the limit. Then ancestors are missing, and shared ones can be listed for one side. Internal.
+    #[doc(hidden)]
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off && self.a.id != self.b.id
     }
 
     /// Visits up to `most` edges and nodes. Returns true once the comparison is complete. `graph` must be the graph
@@ -97,13 +130,19 @@ impl Differ {
     /// # Errors
     /// [`Error::TooLarge`] if there are more than [`limits::DIFF_NODES`] nodes.
     pub fn advance(&mut self, graph: &Graph, most: usize) -> Result<bool> {
-        self.advance_with(graph, most, &mut |_, walker, most| walker.advance(graph, most))
+        let is_done = self.advance_with(graph, most, &mut |_, walker, most| walker.advance(graph, most))?;
+        if self.is_cut_off() {
+            let (actual, limit) = (self.sides.len().max(self.limit + 1), self.limit);
+            return Err(Error::TooLarge { what: "ancestry", unit: "nodes or more", actual, limit });
+        }
+        Ok(is_done)
     }
 
-    /// Like [`Self::advance`], for a caller that guides the walks. Internal.
+    /// Like [`Self::advance`], for a caller that guides the walks, and asks [`Self::is_cut_off`] afterwards. Internal.
     #[doc(hidden)]
     pub fn advance_with(&mut self, graph: &Graph, most: usize, advance: &mut Advance<'_>) -> Result<bool> {
-        for (place, (walking, side)) in self.walkers.iter_mut().zip([A, B]).enumerate() {
+        let walks = self.walkers.iter_mut().zip(&mut self.counts).zip([A, B]);
+        for (place, ((walking, (nodes, edges)), side)) in walks.enumerate() {
             while let Some(walker) = walking {
                 let is_at_end_of_page = advance(place, walker, most);
                 let page = walker.page();
@@ -113,7 +152,11 @@ impl Differ {
                 let ends = page.edges.iter().map(|edge| edge.later_and_earlier());
                 self.edges
                     .extend(ends.filter_map(|(later, earlier)| graph.slot(&later).zip(graph.slot(&earlier))));
-                if page.is_complete() {
+                *nodes += page.nodes.len();
+                *edges += page.edges.len();
+                let is_too_long = *nodes > self.limit || *edges > self.limit.saturating_mul(EDGES_PER_NODE);
+                self.is_cut_off |= is_too_long && !page.is_complete();
+                if is_too_long || page.is_complete() {
                     *walking = None;
                 }
                 if !is_at_end_of_page {
@@ -132,8 +175,8 @@ impl Differ {
             if sides & BOTH != BOTH || sides & MET != 0 {
                 self.read.push((sides & BOTH, graph.node_at(slot)));
             }
-            let (actual, limit) = (self.read.len(), limits::DIFF_NODES);
-            if actual > limit {
+            let (actual, limit) = (self.read.len(), self.limit);
+            if actual > limit && !self.is_cut_off {
                 return Err(Error::TooLarge { what: "difference", unit: "nodes", actual, limit });
             }
         }

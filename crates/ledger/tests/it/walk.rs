@@ -409,3 +409,29 @@ fn what_was_learned_later_is_followed_from_then_on_and_is_no_committed_ancestry(
     let cut = ledger.graph.walk(third.id(), &WalkOptions { depth: Some(0), ..up }).expect("there");
     assert!(cut.depth_limited, "an edge that was learned is left out, too");
 }
+
+#[test]
+fn a_diff_stops_walking_a_long_shared_ancestry_and_says_so() {
+    let (mut ledger, mut last) = (Ledger::default(), Vec::new());
+    for number in 0..40 {
+        last = vec![ledger.add(&samples::run(number, &last))];
+    }
+    let [a, b] = [40, 41].map(|number| ledger.add(&samples::run(number, &last)));
+    let graph = &ledger.graph;
+    let compare = |right: Hash, limit: usize| {
+        let (mut differ, mut most) = (Differ::begin(graph, a, right).expect("there").with_limit(limit), 0);
+        while !differ
+            .advance_with(graph, 1, &mut |_, walker, most| walker.advance(graph, most))
+            .expect("small")
+        {
+            most = differ.found().unwrap_or(most);
+        }
+        (differ.is_cut_off(), most)
+    };
+    assert_eq!([compare(b, 10), compare(b, 50), compare(a, 10)], [(true, 12), (false, 42), (false, 11)]);
+
+    // The result has no place for it.
+    let mut differ = Differ::begin(graph, a, b).expect("there").with_limit(10);
+    let mut steps = std::iter::repeat_with(|| differ.advance(graph, 1));
+    assert!(steps.find(|step| !matches!(step, Ok(false))).expect("ends").is_err());
+}

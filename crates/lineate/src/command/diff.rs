@@ -6,7 +6,7 @@ use lineate_client::{
     Client,
     v1::{
         DiffReply, Node,
-        diff_reply::{Changed, Difference},
+        diff_reply::{Changed, DataRemarks, Difference, Remark},
     },
 };
 use serde_json::{Value, json};
@@ -50,8 +50,10 @@ impl Report for DiffReply {
         let title = |node: &Option<Node>| node.as_ref().map_or(String::new(), |node| node.title.clone());
         let (left, right) = (title(&self.left), title(&self.right));
         let place = checkpoint::place(self.checkpoint.as_ref());
-        if self.changed.is_empty() && self.only_left.is_empty() && self.only_right.is_empty() {
+        let DataRemarks { caveats, withdrawals, incomplete } = data(self);
+        if lists_nothing(self) && incomplete.is_empty() {
             page.verdict(true, &format!("{left} and {right} were made from the same inputs"), &place);
+            remarks(page, "!", &withdrawals);
             return;
         }
         page.title(&format!("{left} → {right}"), &place);
@@ -69,6 +71,11 @@ impl Report for DiffReply {
         for node in &self.shared {
             page.styled(&format!("{} {}", style("=").dim(), line(node)));
         }
+        remarks(page, "!", &withdrawals);
+        remarks(page, "?", &caveats);
+        if !incomplete.is_empty() {
+            page.note(&format!("incomplete: {incomplete}"));
+        }
     }
 
     fn json(&self) -> Value {
@@ -85,6 +92,10 @@ impl Report for DiffReply {
                 })
             })
             .collect();
+        let remarks = |remarks: &[Remark]| -> Value {
+            remarks.iter().map(|one| json!({"node": one.node.as_ref().map(node), "text": one.text})).collect()
+        };
+        let DataRemarks { caveats, withdrawals, incomplete } = data(self);
         let mut document = json!({
             "left": self.left.as_ref().map(node),
             "right": self.right.as_ref().map(node),
@@ -92,14 +103,42 @@ impl Report for DiffReply {
             "only_left": nodes(&self.only_left),
             "only_right": nodes(&self.only_right),
             "shared": nodes(&self.shared),
+            "caveats": remarks(&caveats),
+            "withdrawals": remarks(&withdrawals),
+            "incomplete": number::text_or_null(&incomplete),
         });
         checkpoint::put(&mut document, self.checkpoint.as_ref());
         document
     }
 }
 
-/// Differences of two versions that are listed before the rest is counted.
+/// Differences of two versions, and remarks, that are listed before the rest is counted.
 const LISTED: usize = 50;
+
+fn lists_nothing(reply: &DiffReply) -> bool {
+    reply.changed.is_empty() && reply.only_left.is_empty() && reply.only_right.is_empty()
+}
+
+/// The remarks of a reply. That an older server has none is no all-clear.
+fn data(reply: &DiffReply) -> DataRemarks {
+    reply.data.clone().unwrap_or_else(|| {
+        let why = "this server is too old to say whether both sides read the same rows from shared records";
+        DataRemarks {
+            incomplete: if lists_nothing(reply) { "" } else { why }.to_owned(),
+            ..Default::default()
+        }
+    })
+}
+
+fn remarks(page: &mut Page, sign: &str, remarks: &[Remark]) {
+    for Remark { node, text } in remarks.iter().take(LISTED) {
+        let about = node.as_ref().map_or("", |node| node.note.as_deref().unwrap_or(&node.title));
+        page.styled(&format!("{} {}", style(sign).yellow().bold(), plain(&format!("{about}: {text}"))));
+    }
+    if remarks.len() > LISTED {
+        page.note(&format!("and {} more, see --format json", number::count((remarks.len() - LISTED) as u64)));
+    }
+}
 
 /// How two versions of a name differ.
 fn differences(page: &mut Page, change: &Changed) {
@@ -154,6 +193,7 @@ mod tests {
 
     #[test]
     fn differences_are_marked_like_those_of_a_text() {
+        let remark = |title: &str, text: &str| Remark { node: Some(named(title, None)), text: text.into() };
         let reply = DiffReply {
             left: Some(named("model:f/late@v1", None)),
             right: Some(named("model:f/late@v2", None)),
@@ -180,6 +220,11 @@ mod tests {
             only_right: vec![named("load:f/l4", Some(1_000))],
             shared: vec![named("view:f/weather@v1", None)],
             checkpoint: None,
+            data: Some(DataRemarks {
+                caveats: vec![remark("load:f/l1", "an erasure took 1 row from it")],
+                withdrawals: vec![remark("load:f/l4", "withdrawn")],
+                incomplete: String::new(),
+            }),
         };
         let mut page = Page::default();
         reply.text(&mut page);
@@ -190,7 +235,13 @@ mod tests {
               column temp  (none) → float64
             + load:f/l4  1,000 rows  b3:6437b3ac3846
             = view:f/weather@v1  b3:6437b3ac3846
+            ! load:f/l4: withdrawn
+            ? load:f/l1: an erasure took 1 row from it
         "#]]
         .assert_eq(page.as_str());
+
+        let (of_older_server, mut page) = (DiffReply { data: None, ..reply }, Page::default());
+        of_older_server.text(&mut page);
+        assert!(page.as_str().contains("incomplete: this server is too old"), "{}", page.as_str());
     }
 }

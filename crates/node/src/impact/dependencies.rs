@@ -9,7 +9,7 @@ use std::{
 use lineate_ledger::{
     Record,
     graph::{Direction, Node, Relation},
-    record::{Kind, Role},
+    record::{Kind, Role, RunState},
 };
 use lineate_state::{
     LoadId,
@@ -19,7 +19,7 @@ use lineate_state::{
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 /// The job under which clients record queries.
-const QUERY_JOB: &str = "sql";
+pub const QUERY_JOB: &str = "sql";
 
 /// How a record depends on another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,6 +165,17 @@ impl Dependencies {
     pub(super) fn joined_views<'m>(&self, meta: &'m Meta, dataset: Hash) -> Vec<&'m ViewDefinition> {
         let plans = self.related(meta, dataset, Direction::Up, Role::HadPlan);
         plans.into_iter().filter_map(|plan| self.view(meta, plan)).collect()
+    }
+
+    /// The view version with this record, or those that the service with this record reads.
+    pub(super) fn named_views<'m>(&self, meta: &'m Meta, record: Hash) -> Vec<&'m ViewDefinition> {
+        let served = self.related(meta, record, Direction::Up, Role::HadMember);
+        served.into_iter().chain([record]).filter_map(|view| self.view(meta, view)).collect()
+    }
+
+    /// The view version that a load or seal was written to.
+    pub(super) fn written_view<'m>(&self, meta: &'m Meta, rows: Hash) -> Option<&'m ViewDefinition> {
+        self.view(meta, meta.ledger().graph().relations(rows, Direction::Up, self.size).next()?.far)
     }
 
     /// The definition of the view version with this record.
@@ -329,9 +340,7 @@ impl Dependencies {
             return edges;
         }
         let named = ends(&self.recorded(meta, id, kind, Direction::Up), Dependency::Names);
-        let served =
-            named.iter().flat_map(|service| self.related(meta, *service, Direction::Up, Role::HadMember));
-        let views = served.chain(named.iter().copied()).filter_map(|view| self.view(meta, view));
+        let views = named.into_iter().flat_map(|one| self.named_views(meta, one));
         for history in views.map(ViewDefinition::recorded_history).collect::<BTreeSet<_>>() {
             let Some(reader) = self.reader(meta, id, history) else { continue };
             if !self.unlisted.rows.contains_key(&history) {
@@ -365,12 +374,26 @@ impl Dependencies {
         self.readers.get(&history).map_or(&[], Vec::as_slice)
     }
 
+    /// Whether a query names no rows of a history because there were none. A run that only shares the name of the job is told apart by being
+    /// imported or unfinished. Otherwise the rows that it could read were sealed before its record, so none of them are overlooked.
+    fn found_no_rows(&self, meta: &Meta, query: &Node, history: HistoryId) -> bool {
+        let view =
+            self.index(meta).by_history.get(&history).and_then(|views| self.view(meta, *views.first()?));
+        let rows = view.and_then(|view| meta.records_of_read_rows(view.id, query.commit_time).ok()?);
+        rows.is_some_and(|rows| rows.is_empty())
+            && matches!(
+                meta.ledger().record(&query.id),
+                Ok(Some(Record::Run(run))) if run.state == RunState::Completed && run.foreign.is_none()
+            )
+    }
+
     /// `None` for a query that says which rows of the history it has read. Another run can name a load, and read others too.
     fn reader(&self, meta: &Meta, record: Hash, history: HistoryId) -> Option<Reader> {
         let (graph, entry) = (meta.ledger().graph(), meta.ledger().entry(&record)?);
         let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
-        if graph.node(record).is_some_and(|node| is_query(&node))
-            && rows.any(|input| self.history_of(meta, input.far) == Some(history))
+        if let Some(query) = graph.node(record).filter(is_query)
+            && (rows.any(|input| self.history_of(meta, input.far) == Some(history))
+                || self.found_no_rows(meta, &query, history))
         {
             return None;
         }
@@ -438,7 +461,7 @@ pub(super) fn is_query(node: &Node) -> bool {
 }
 
 /// The load with this record.
-pub(super) fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
+pub fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
     let name = meta.ledger().graph().node(record).filter(|node| node.kind == Some(Kind::Load))?.name?;
     let id = LoadId(name.as_str().strip_prefix('l')?.parse().ok()?);
     Some((id, meta.load(id)?))

@@ -2,7 +2,8 @@
 //!
 //! `dependencies` lists the edges of a record, `columns` maps features across an edge, `origin` finds the first records, and `walk`
 //! decides what each edge passes on. `withdrawn` combines the walks of all withdrawals, and `searched` says where that of an erasure ends.
-//! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on.
+//! The ledger's `Walker` pages through a trace or a comparison, and asks `walk` at each record where to go on. `reads` says when the
+//! records of one side of a comparison have read their inputs.
 //!
 //! Invariants:
 //! - edges are matched without a wildcard, so a new kind does not compile until it has a rule in both directions;
@@ -13,6 +14,7 @@
 mod columns;
 mod dependencies;
 mod origin;
+mod reads;
 mod searched;
 mod walk;
 mod withdrawn;
@@ -27,11 +29,12 @@ use lineate_replica::Shared;
 use lineate_state::{command::WithdrawnRows, meta::Meta};
 use lineate_types::{Hash, ViewId};
 
-pub use dependencies::Dependencies;
+pub use dependencies::{Dependencies, QUERY_JOB, load_of};
 pub use origin::Origin;
+pub use reads::{Period, Read, Reads};
 pub use searched::views_keeping_keys_apart;
 use walk::Walk;
-pub use withdrawn::{WithdrawalImpact, WithdrawnInput, withdrawals_behind};
+pub use withdrawn::{WithdrawalImpact, WithdrawnInput, computed_from_withdrawn, withdrawals_behind};
 
 /// Whether a record depends on the origin of a walk. A path has the least verdict of its edges, and a record the greatest of its paths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -32,7 +32,11 @@ type Visits = BTreeMap<Hash, Vec<(Part, Verdict)>>;
 
 /// The visits of the walks from earlier withdrawals, at most one of each walk for a part of a record.
 #[derive(Debug, Default)]
-pub(super) struct EarlierWalks(Visits);
+pub(super) struct EarlierWalks {
+    visits: Visits,
+    /// Whether all these walks leave out the stored training sets that have read the rows themselves, unless another path leads to them.
+    spare_readers: bool,
+}
 
 /// A walk in progress.
 pub(super) struct Walk<'a> {
@@ -154,6 +158,11 @@ impl<'a> Walk<'a> {
                 }
                 let Some(far) = meta.ledger().graph().node(far) else { continue };
                 let edge = Crossing { meta, dependencies, dependency, near: &near, part: &part, far: &far };
+                if self.earlier.is_some_and(|(earlier, _)| earlier.spare_readers)
+                    && edge.is_to_stored_reader()
+                {
+                    continue;
+                }
                 if let Some((reached, of_edge)) = edge.passed(origin) {
                     if origin.is_none() {
                         self.steps.extend(edge.steps());
@@ -199,9 +208,13 @@ impl<'a> Walk<'a> {
 }
 
 impl EarlierWalks {
+    pub(super) fn sparing_readers() -> Self {
+        Self { visits: Visits::new(), spare_readers: true }
+    }
+
     fn add(&mut self, seen: Visits, withdrawal: &Withdrawal) {
         for (id, mut visits) in seen {
-            let known = self.0.entry(id).or_default();
+            let known = self.visits.entry(id).or_default();
             let before = known.len();
             // A later visit of the same part is surer.
             while let Some((part, verdict)) = visits.pop() {
@@ -215,7 +228,7 @@ impl EarlierWalks {
 
     fn have_passed(&self, id: &Hash, part: &Part, verdict: Verdict) -> bool {
         let is_as_sure = |surely: Verdict| surely == Verdict::Affected || verdict != Verdict::Affected;
-        let visits = self.0.get(id).into_iter().flatten();
+        let visits = self.visits.get(id).into_iter().flatten();
         visits.filter(|(seen, surely)| seen == part && is_as_sure(*surely)).count() >= FOLLOWED
     }
 }
@@ -423,6 +436,13 @@ impl Crossing<'_> {
             Some(Kind::Load | Kind::Dataset) if is_of_feature => possibly(Part::Whole, Doubt::UnknownColumns),
             _ => surely(Part::Whole),
         }
+    }
+
+    /// Whether the far record is a training set that has read the rows of the origin themselves, and was not removed.
+    fn is_to_stored_reader(&self) -> bool {
+        (self.dependency, self.part, self.far.kind)
+            == (Dependency::ReadRows, &Part::OwnRows, Some(Kind::Dataset))
+            && self.meta.ledger().removed_at(&self.far.id).is_none()
     }
 
     /// Whether an erasure has looked in the far record for all that it has of the erased rows. If it found any, the walk has started there.

@@ -135,6 +135,17 @@ pub fn withdrawals_behind(meta: &Shared<Meta>, record: Hash) -> Vec<WithdrawnInp
     WithdrawalImpact::at(meta, u64::MAX).behind(&record)
 }
 
+/// What was made from the rows of some withdrawals through a refresh, fill, release, query or run. Training sets that only read the rows
+/// themselves are left out, because the caller can compare their values. A result can lack what earlier ones have.
+pub fn computed_from_withdrawn(
+    meta: &Shared<Meta>,
+    withdrawals: Vec<Withdrawal>,
+) -> impl Iterator<Item = Impact> {
+    let (mut dependencies, mut earlier) =
+        (Dependencies::at(meta.read().ledger().size()), EarlierWalks::sparing_readers());
+    withdrawals.into_iter().map(move |one| Walk::withdrawn(meta, &mut dependencies, &one, None, &mut earlier))
+}
+
 /// What [`Meta::records_withdrawn_by`] returns for each withdrawn load, by the time of its withdrawal.
 fn withdrawn_loads(meta: &Meta) -> BTreeMap<TimestampUs, Vec<Hash>> {
     // A command can also have written to a version that was removed since, which has no withdrawn spans.

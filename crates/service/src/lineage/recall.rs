@@ -73,7 +73,9 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
         let doubt_about =
             |record: Hash| doubt_if_withdrawn(&app, record).or_else(|| doubt_about_seal(&app, record));
         if let Some(doubt) = named.and_then(doubt_about) {
-            answer.incomplete = doubt;
+            let others = Some(answer.incomplete).filter(|others| !others.is_empty());
+            answer.incomplete =
+                others.map_or_else(|| doubt.clone(), |others| format!("{doubt}; also, {others}"));
         }
         Ok(answer)
     })
@@ -83,7 +85,7 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
 /// The rows of a withdrawn load change nothing any more. That is no all-clear, because what was made with them keeps their values.
 fn doubt_if_withdrawn(app: &App, record: Hash) -> Option<String> {
     let meta = app.node().meta().read();
-    let (_, load) = meta.loads().find(|(_, load)| load.record == record)?;
+    let (_, load) = impact::load_of(&meta, record)?;
     meta.withdrawn_at(load)?;
     let title = meta.ledger().graph().node(record)?.title();
     Some(format!(

@@ -81,18 +81,40 @@ impl Changes {
         Ok((entities, count))
     }
 
-    /// A withdrawal counts as an arrival. Rows that were withdrawn after the period are left out.
+    /// The rows that were committed in the period, and are not withdrawn.
     ///
     /// # Errors
     /// A segment is damaged.
     pub(super) fn arrivals(&self, cancellation: &Cancellation) -> Result<Arrivals> {
+        self.timed(cancellation, |committed| self.withdrawn.at(committed).is_none().then_some(committed))
+    }
+
+    /// What has changed before the period, if rows from that time were withdrawn in it: other rows count in their place, which a reader
+    /// from before these has missed. Earlier withdrawals count as arrivals.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub(super) fn uncovered(self, cancellation: &Cancellation) -> Result<Arrivals> {
+        let after = self.period.0;
+        if !self.withdrawn.spans().iter().any(|span| span.first <= after && self.is_in_period(span.at)) {
+            return Ok(Arrivals::default());
+        }
+        let earlier = Self { period: (TimestampUs::MIN, after), ..self };
+        earlier.timed(cancellation, |committed| earlier.withdrawn.at(committed).or(Some(committed)))
+    }
+
+    /// The rows for whose commit time `changed_at` returns a time in the period.
+    fn timed(
+        &self,
+        cancellation: &Cancellation,
+        changed_at: impl Fn(TimestampUs) -> Option<TimestampUs>,
+    ) -> Result<Arrivals> {
         let mut arrivals = Arrivals::default();
         for run in self.runs() {
             self.visit(run.as_ref(), cancellation, |_, ranks| {
                 for rank in ranks {
-                    let changed_at = self.withdrawn.at(rank.commit_time).unwrap_or(rank.commit_time);
-                    if self.is_in_period(changed_at) {
-                        arrivals.add(changed_at, rank.event_time);
+                    if let Some(time) = changed_at(rank.commit_time).filter(|time| self.is_in_period(*time)) {
+                        arrivals.add(time, rank.event_time);
                     }
                 }
                 Ok(())

@@ -2,6 +2,7 @@
 //!
 //! - A refresh, query or run has missed the rows, and they were made from its result.
 //! - A later refresh, fill, release or query has stored the rows in a view. These are late rows of that view.
+//! - One of these has read rows that were withdrawn in the period, or has missed those that count in their place.
 //! - The rows wait for a release or a fill.
 //! - They were made from a training set that changes, may change, or was removed and cannot be compared.
 //!
@@ -74,10 +75,13 @@ pub async fn uncompared(
     }
     let reader = node.clone();
     let find = move |cancellation: Cancellation| -> Result<Uncompared> {
-        let mut rows = Vec::new();
+        let (mut rows, mut uncovered) = (Vec::new(), Vec::new());
         for (view, stored) in opened {
-            let arrivals = Changes::new(&reader, view.history, stored, period).arrivals(&cancellation)?;
-            rows.push(RowsOfView { view, arrivals });
+            let changes = Changes::new(&reader, view.history, stored, period);
+            rows.push(RowsOfView { view: view.clone(), arrivals: changes.arrivals(&cancellation)? });
+            if holds_rows_of(&view).is_none() {
+                uncovered.push(RowsOfView { view, arrivals: changes.uncovered(&cancellation)? });
+            }
         }
         let search = Search {
             node: reader,
@@ -86,7 +90,7 @@ pub async fn uncompared(
             further: Vec::new(),
             found: Uncompared::default(),
         };
-        search.run(&rows, &records, &changed)
+        search.run(&rows, &uncovered, &records, &changed)
     };
     node.tasks()
         .work(|cancellation| async move { tokio::task::spawn_blocking(move || find(cancellation)).await? })
@@ -107,8 +111,16 @@ fn is_corrected(view: &ViewDefinition, corrections: &Corrections) -> bool {
 }
 
 impl Search {
-    fn run(mut self, rows: &[RowsOfView], records: &[Hash], changed: &[Hash]) -> Result<Uncompared> {
+    fn run(
+        mut self,
+        rows: &[RowsOfView],
+        uncovered: &[RowsOfView],
+        records: &[Hash],
+        changed: &[Hash],
+    ) -> Result<Uncompared> {
+        self.follow_withdrawn(rows)?;
         self.follow(rows, records)?;
+        self.follow_uncovered(uncovered)?;
         self.add_waiting(rows);
         self.add_removed(rows)?;
         let datasets: Vec<DatasetState> = self.node.meta().read().datasets().cloned().collect();
@@ -128,6 +140,41 @@ impl Search {
             "it was made from a training set that these rows may change",
         );
         Ok(self.found)
+    }
+
+    /// Names what was computed from the rows that were withdrawn in the period.
+    fn follow_withdrawn(&mut self, rows: &[RowsOfView]) -> Result<()> {
+        let (node, Corrections { project, view, after, up_to }) =
+            (self.node.clone(), self.corrections.clone());
+        let withdrawals = {
+            let meta = node.meta().read();
+            let in_period = meta.withdrawals().iter().filter(|one| after < one.at && one.at <= up_to);
+            let of_view =
+                in_period.filter(|one| rows.iter().any(|rows| one.spans.contains_key(&rows.view.history)));
+            of_view.cloned().collect()
+        };
+        let reason = format!(
+            "it depends on a refresh, fill, query or run that read {project}/{view} with rows that were withdrawn since"
+        );
+        for made in impact::computed_from_withdrawn(node.meta(), withdrawals) {
+            self.cancellation.check()?;
+            self.found.incomplete = self.found.incomplete.or(made.incomplete());
+            self.name_all(&made, &BTreeSet::new(), &reason);
+        }
+        Ok(())
+    }
+
+    /// Names what has missed the rows that count in the place of withdrawn ones.
+    fn follow_uncovered(&mut self, rows: &[RowsOfView]) -> Result<()> {
+        let arrivals = Arrivals::union(rows.iter().map(|one| &one.arrivals));
+        let Some(up_to) = arrivals.last() else { return Ok(()) };
+        let Corrections { project, view, .. } = &self.corrections.clone();
+        let missed = self.walk(Origin::LateRows { project, view, up_to, earliest: &arrivals.earliest() })?;
+        let reason = format!(
+            "it depends on a refresh, fill, query or run that read {project}/{view} before changes that a withdrawal may have uncovered"
+        );
+        self.name_all(&missed, &BTreeSet::new(), &reason);
+        self.add_removed(rows)
     }
 
     /// Names what has missed the rows, and then what has missed a load that depends on them. Each load is followed once.

@@ -84,7 +84,19 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
 pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
     let found = diff::nodes(app, &DiffRequest { left: left.to_owned(), right: right.to_owned() }, &|_| ())?;
     let link = |node: &v1::Node| Cell::link(&node.title, links::node(&node.id));
-    let mut rows: Vec<Vec<Cell>> = Vec::new();
+    let data = found.data.clone().unwrap_or_default();
+    // First, so that a long table does not hide them.
+    let remark = |about: Cell, text: &str| vec![about.below(text), Cell::default(), Cell::default()];
+    let incomplete = Some(&data.incomplete).filter(|why| !why.is_empty());
+    let mut rows = Vec::from_iter(incomplete.map(|why| remark("Incomplete".into(), why)));
+    for (what, remarks) in [("Data may differ", &data.caveats), ("Withdrawn rows", &data.withdrawals)] {
+        rows.extend(
+            remarks.iter().map(|one| remark(Cell::from(what).and(one.node.as_ref().map(link)), &one.text)),
+        );
+    }
+    let pairs = found.changed.iter().flat_map(|changed| changed.left.iter().chain(&changed.right));
+    let listed: BTreeSet<&str> =
+        pairs.chain(&found.only_left).chain(&found.only_right).map(|node| node.title.as_str()).collect();
     for changed in &found.changed {
         let [before, after] = [&changed.left, &changed.right].map(|node| Cell::from(node.as_ref().map(link)));
         let kind = changed.left.as_ref().map_or("", |node| node.kind.as_str());
@@ -106,13 +118,13 @@ pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
                 count(),
             ]);
         }
-        rows.extend(others.into_iter().filter(|one| !is_shown_elsewhere(one)).map(|one| {
+        rows.extend(others.into_iter().filter(|one| !is_shown_elsewhere(one, &listed)).map(|one| {
             let [before, after] =
                 [&one.left, &one.right].map(|text| Cell::from(words::cut(text, 200)).or("none"));
             vec![Cell::from(words::label(&one.what)).and(Cell::quiet(&one.of)), before, after]
         }));
     }
-    for kind in ["load", "seal", "view", "service", "dataset"] {
+    for kind in ["load", "seal", "source", "view", "service", "dataset"] {
         let only = |nodes: &[v1::Node]| {
             let nodes: Vec<&v1::Node> = nodes.iter().filter(|node| node.kind == kind).collect();
             let more = (nodes.len() > 3).then(|| Cell::quiet(&format!("and {} more", nodes.len() - 3)));
@@ -132,16 +144,17 @@ pub(super) fn compare(app: &App, left: &str, right: &str) -> Result<Block> {
     let [left, right] =
         [left, right].map(|title| title.rsplit_once('@').map_or(title, |(_, version)| version));
     Ok(Table::new(&["What", left, right])
-        .or("both were made from the same data and code")
+        .or("their records show no difference in data or code")
         .at_most(60)
         .rows(rows)
         .into())
 }
 
-/// Metrics and parameters have tables of their own, and training sets and loads have rows.
-fn is_shown_elsewhere(difference: &Difference) -> bool {
+/// Metrics and parameters have tables of their own, and the loads of collections and the `listed` training sets have rows.
+fn is_shown_elsewhere(difference: &Difference, listed: &BTreeSet<&str>) -> bool {
     let Difference { what, of, left, right, .. } = difference;
-    let is_data = of.starts_with("dataset:") || of.starts_with("collection ");
+    let is_data =
+        (of.starts_with("dataset:") && listed.contains(of.as_str())) || of.starts_with("collection ");
     matches!(what.as_str(), "metric" | "parameter")
         || (what == "input" && is_data && (left.is_empty() || right.is_empty()))
 }

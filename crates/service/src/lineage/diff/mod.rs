@@ -1,5 +1,7 @@
 //! Compares two nodes: what each was made from, and how two versions of a name differ.
 
+mod caveats;
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -19,19 +21,21 @@ use lineate_node::{
 use lineate_proto::v1::{
     DiffEvent, DiffReply, DiffRequest,
     diff_event::Event,
-    diff_reply::{Changed, Difference},
+    diff_reply::{Changed, DataRemarks, Difference, Remark},
 };
 use lineate_state::meta::DatasetState;
 use lineate_training::{LabelChanges, compare_labels};
 use lineate_types::{Hash, ServiceDefinition, VersionedName, ViewDefinition, limits};
 
+use self::caveats::Caveats;
 use crate::{
-    App, Result, blocking, lineage,
+    App, Result, blocking,
+    lineage::{self, withdrawn::WithdrawalMarks},
     messages::{self, parse},
     streams::{Events, work},
 };
 
-/// Differences of one pair of versions that are named.
+/// The most differences of one pair of versions, and the most remarks of a kind.
 const NAMED: usize = 1_000;
 
 /// The properties of a version, keyed by kind and name, such as `("parameter", "trees")` or `("code", "")`.
@@ -51,7 +55,7 @@ pub fn with_progress(app: &App, request: DiffRequest) -> Events<DiffEvent> {
 /// Compares two nodes.
 ///
 /// # Errors
-/// One of them does not exist, or their ancestries are too large.
+/// One of them does not exist, or they differ in too many records.
 pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> Result<DiffReply> {
     let own = |node: &str| app.own_node(&parse::node(node)?);
     let (left, right) = (own(&request.left)?, own(&request.right)?);
@@ -76,9 +80,14 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
             break;
         }
     }
+    let is_cut_off = differ.is_cut_off();
     let mut diff = differ.finish();
+    let mut caveats = Caveats::of_reads(app, checkpoint.size, &diff);
+    caveats.is_cut_off |= is_cut_off;
     pair_views(&mut diff);
     pair_nearest(app, &mut diff);
+    caveats.compare_values(&diff);
+    let data = remarks(app, checkpoint.size, &diff, caveats);
     let named = |node: &Node| lineage::message(node, lineage::note(app, node.id));
     // The differences of a run are reported with its model, so do not report them twice.
     let told: BTreeSet<Hash> = diff
@@ -88,10 +97,8 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
         .flatten()
         .collect();
     let mut most_labels = limits::DIFF_LABELS;
-    // Nodes of other projects are named, but this caller may not see their content.
-    let may_read = |node: &Node| node.project.as_ref().is_none_or(|project| app.may_use(project));
     let changed = diff.changed.iter().map(|(left, right)| {
-        let is_readable = may_read(left) && may_read(right);
+        let is_readable = may_read(app, left) && may_read(app, right);
         let is_told = told.contains(&left.id) && told.contains(&right.id);
         let mut differences = match is_readable && !is_told {
             true => differences(facts(app, left.id), facts(app, right.id)),
@@ -116,7 +123,37 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
         only_right: diff.only_b.iter().map(named).collect(),
         shared: diff.shared.iter().map(named).collect(),
         checkpoint: Some(checkpoint),
+        data: Some(data),
     })
+}
+
+/// Nodes of other projects are named, but this caller may not see their content.
+fn may_read(app: &App, node: &Node) -> bool {
+    node.project.as_ref().is_none_or(|project| app.may_use(project))
+}
+
+/// The caveats, the marks of withdrawn rows on the listed records, and why these may not be all.
+fn remarks(app: &App, size: u64, diff: &Diff, caveats: Caveats<'_>) -> DataRemarks {
+    let mut incomplete = Vec::from_iter(caveats.is_cut_off.then(|| {
+        "the lineage is too large to follow to its end, so records are missing, and shared ones can be listed for one side"
+            .to_owned()
+    }));
+    let marks = WithdrawalMarks::at(app, size);
+    let pairs = diff.changed.iter().flat_map(|(left, right)| [left, right]);
+    let listed = pairs.chain(&diff.only_a).chain(&diff.only_b).chain(&diff.shared);
+    let marked = listed.filter_map(|node| marks.of(&node.id).map(|mark| (node.clone(), mark)));
+    let mut first = |all: Vec<(Node, String)>, what: &str| {
+        incomplete
+            .extend((all.len() > NAMED).then(|| format!("only {NAMED} of {} {what} are listed", all.len())));
+        let remark = |(node, text): (Node, String)| Remark {
+            node: Some(lineage::message(&node, lineage::note(app, node.id))),
+            text,
+        };
+        all.into_iter().take(NAMED).map(remark).collect()
+    };
+    let (caveats, withdrawals) =
+        (first(caveats.into_sorted(), "caveats"), first(marked.collect(), "marks of withdrawn rows"));
+    DataRemarks { caveats, withdrawals, incomplete: incomplete.join("; also, ") }
 }
 
 /// Reports two versions of a view as a change. A version descends from the one before it, so the graph reports the older one as shared.
