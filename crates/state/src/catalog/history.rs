@@ -232,7 +232,7 @@ pub(super) fn begin(catalog: &Catalog, view: &mut ViewDefinition) {
     }
 }
 
-/// The versions of the views that a file does not have, oldest first. They are listed by their entity, and again for each feature that a
+/// The versions of the written views that a file does not have, oldest first. They are listed by their entity, and again for each feature that a
 /// new view of the file has, too.
 pub(super) struct OtherViews<'a>(BTreeMap<&'a Name, OfEntity<'a>>);
 
@@ -252,7 +252,7 @@ impl<'a> OtherViews<'a> {
         let others =
             catalog.views().filter(|view| view.project == file.project && !in_file.contains(&view.name));
         let mut entities = BTreeMap::<_, OfEntity<'a>>::new();
-        for view in others.filter(|view| holds_rows_of(view).is_none()) {
+        for view in others.filter(|view| view.computation.is_none() && holds_rows_of(view).is_none()) {
             let of_entity = entities.entry(&view.entity).or_default();
             of_entity.all.push(view);
             for feature in view.features.iter().filter(|feature| wanted.contains(&feature.name)) {
@@ -274,13 +274,14 @@ impl<'a> OtherViews<'a> {
 /// If a new view may be an earlier one under another name, says how it gets the rows. The earlier one has all of its features, and is not
 /// in the file.
 pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinition) -> Option<String> {
+    if view.identity.is_some() {
+        return None;
+    }
     let has = |other: &ViewDefinition, feature: &Feature| {
         other.feature(feature.name.as_str()).is_some_and(|(_, known)| known.data_type == feature.data_type)
     };
     let may_be = |other: &&ViewDefinition| {
         (&other.entity, &other.keys) == (&view.entity, &view.keys)
-            && other.computation.is_none()
-            && view.identity.is_none()
             && view.features.iter().all(|feature| has(other, feature))
     };
     let old = &not_in_file.like(view).iter().copied().inspect(count_visit).rfind(may_be)?.name;
