@@ -33,6 +33,23 @@ impl HashedKeys {
         self.ends.len()
     }
 
+    /// Whether there are several keys, and all are the same, as the user of a ranking request is. Usually two hashes decide that.
+    pub(crate) fn is_repeated(&self) -> bool {
+        let mut keys = self.iter();
+        self.len() > 1
+            && keys.next().is_some_and(|(first, hash)| keys.all(|key| key.1 == hash && key.0 == first))
+    }
+
+    /// Only the first key.
+    pub(crate) fn first(&self) -> Self {
+        let mut first = Self::with_capacity(1);
+        if let Some((key, hash)) = self.iter().next() {
+            first.bytes.extend_from_slice(key);
+            first.end_key(|_| hash);
+        }
+        first
+    }
+
     /// All keys with their hashes.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], u64)> {
         let starts = std::iter::once(0).chain(self.ends.iter().copied());

@@ -41,6 +41,11 @@ impl LookupKeys {
         Some(key).filter(|key| self.entities == 1 && !key.is_empty())
     }
 
+    /// Whether all of several entities have the same key in some view.
+    pub(crate) fn has_repeated_key(&self) -> bool {
+        self.keys.iter().any(HashedKeys::is_repeated)
+    }
+
     /// The keys that are built in one of the ways of the plan.
     pub(crate) fn built(&self, maker: usize) -> &HashedKeys {
         self.keys.get(maker).expect("invariant: the keys were made by the plan that asks for them")

@@ -274,6 +274,9 @@ impl Online {
             _ => reply,
         };
         size.restart();
+        if keys.has_repeated_key() {
+            return self.look_up_in_steps(plan, keys, moment, size.shared(), reply).await;
+        }
         let (mut found, size) = (Vec::new(), size.shared());
         if moment.is_now && !self.nodes.has_all_ranges() {
             let views: Vec<_> = plan.views.iter().map(|view| (&view.rows, keys.built(view.keys))).collect();

@@ -2,6 +2,9 @@
 //!
 //! The views whose keys callers send come first, then those with keys from their rows, all at the same moment. A step leaves the calling
 //! thread only if it must read runs and segments.
+//!
+//! If all entities have the same key in a view, its row is computed, asked for or read once. So other lookups with such a key come here, too,
+//! unless all their rows can simply be copied from memory.
 
 use std::sync::Arc;
 
@@ -63,8 +66,33 @@ impl Online {
         Ok(())
     }
 
-    /// Returns the row of each key in some tables: from memory, from other nodes, or from runs and segments.
+    /// Returns the row of each key in some tables. The row of a repeated key is only found once.
     async fn rows_in_views(
+        &self,
+        views: &[(&Table, &HashedKeys)],
+        moment: &Moment,
+        size: &Arc<Size>,
+    ) -> Result<Vec<RowCopies>> {
+        if !views.iter().any(|(_, keys)| keys.is_repeated()) {
+            return self.find_or_read(views, moment, size).await;
+        }
+        let single: Vec<_> = views.iter().map(|(_, keys)| keys.is_repeated().then(|| keys.first())).collect();
+        let distinct = views.iter().zip(&single);
+        let distinct: Vec<_> =
+            distinct.map(|((table, keys), single)| (*table, single.as_ref().unwrap_or(keys))).collect();
+        let mut copies = self.find_or_read(&distinct, moment, size).await?;
+        for (rows, (_, keys)) in copies.iter_mut().zip(views) {
+            while rows.len() < keys.len() {
+                let row = rows.first().and_then(Option::as_ref);
+                size.add(row)?;
+                rows.push(row.cloned());
+            }
+        }
+        Ok(copies)
+    }
+
+    /// Returns the row of each key in some tables: from memory, from other nodes, or from runs and segments.
+    async fn find_or_read(
         &self,
         views: &[(&Table, &HashedKeys)],
         moment: &Moment,
