@@ -8,7 +8,10 @@ use std::{io, pin::Pin};
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use lineate_proto::v1::{BatchOrigin, GetBatchEvent, GetBatchRequest, Notice, get_batch_event::Header};
+use lineate_proto::{
+    SCHEMA_MODEL, SCHEMA_SERVICE,
+    v1::{BatchOrigin, GetBatchEvent, GetBatchRequest, Notice, get_batch_event::Header},
+};
 use lineate_types::{PastTime, limits};
 
 use crate::{Client, DatasetRows, Error, Result, connect::service, ipc, live::Live, pieces::Joiner};
@@ -18,6 +21,8 @@ use crate::{Client, DatasetRows, Error, Result, connect::service, ipc, live::Liv
 pub struct FeatureBatch {
     /// The version of the service, and the time.
     pub origin: BatchOrigin,
+    /// The version of the model, `project/name@vN`, if the batch was asked for with one.
+    pub model: Option<String>,
     /// The number of features. They are the last columns, in the order of the service.
     pub features: usize,
     /// How the first entities were converted, and which rows were removed that they may need.
@@ -72,7 +77,7 @@ impl Client {
 
     fn batch_request(&self, service: &str, at: Option<PastTime>) -> GetBatchRequest {
         GetBatchRequest {
-            service: self.reference(service),
+            service: self.looked_up(service),
             at_us: at.map(|at| at.time.0),
             mode: at.and_then(|at| at.mode).map(|mode| mode.to_string()).unwrap_or_default(),
             max_staleness_us: u64::try_from(self.max_staleness.as_micros()).unwrap_or(u64::MAX),
@@ -94,8 +99,12 @@ impl Client {
             let next = answers.next().await?;
             Ok::<_, Error>(next.map(|batch| (batch, answers)))
         });
-        let rows = DatasetRows::new(ipc::decode(&schema)?.schema(), None, batches);
-        Ok(FeatureBatch { origin, features: features as usize, notices, rows })
+        // The rows have the schema without these entries.
+        let mut schema = ipc::decode(&schema)?.schema_ref().as_ref().clone();
+        let model = schema.metadata.remove(SCHEMA_MODEL);
+        schema.metadata.remove(SCHEMA_SERVICE);
+        let rows = DatasetRows::new(schema.into(), None, batches);
+        Ok(FeatureBatch { origin, model, features: features as usize, notices, rows })
     }
 
     /// Sends a request until the header of its answer arrives.

@@ -8,7 +8,7 @@ use std::{
 
 use arrow::{array::RecordBatch, compute::concat_batches, datatypes::SchemaRef};
 use lineate_proto::{
-    cell_status,
+    SCHEMA_MODEL, SCHEMA_SERVICE, cell_status,
     v1::{
         EntityColumns, FeatureStatus, GetFeaturesReply, GetFeaturesRequest, Notice,
         get_features_reply::ViewAnswer, get_features_request::Entities,
@@ -76,7 +76,8 @@ impl Client {
         self
     }
 
-    /// Looks up features for entities that are given as columns of text, integers or bytes.
+    /// Looks up features for entities that are given as columns of text, integers or bytes. In all lookups, `model:NAME@ALIAS` stands for the
+    /// service that this model was trained with.
     ///
     /// # Errors
     /// The service or a key column is unknown, a value does not fit its type, or the server is unavailable.
@@ -103,7 +104,7 @@ impl Client {
     }
 
     async fn lookup(&self, service: &str, entities: Entities, at: Option<PastTime>) -> Result<Answer> {
-        let service = self.reference(service);
+        let service = self.looked_up(service);
         let (known, seen_us) = (self.schemas().get(&service), self.seen_us.load(Ordering::Relaxed));
         let request = GetFeaturesRequest {
             service: service.clone(),
@@ -216,6 +217,16 @@ impl Answer {
             statuses,
             views: reply.views,
         })
+    }
+
+    /// The version of the model, `project/name@vN`, if the lookup named one.
+    pub fn model(&self) -> Option<&str> {
+        self.features.schema_ref().metadata().get(SCHEMA_MODEL).map(String::as_str)
+    }
+
+    /// The version of the service with its project, if the lookup named a model.
+    pub(crate) fn service_of_model(&self) -> Option<&str> {
+        self.features.schema_ref().metadata().get(SCHEMA_SERVICE).map(String::as_str)
     }
 
     /// The status of one cell; `Unspecified` outside the answer.

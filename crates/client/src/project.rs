@@ -35,6 +35,11 @@ impl Client {
         }
     }
 
+    /// What a lookup names, as the server is to read it: a service, or `model:` and a model.
+    pub(crate) fn looked_up(&self, text: &str) -> String {
+        if text.starts_with("model:") { self.node(text) } else { self.reference(text) }
+    }
+
     /// A run as the server is to read it: `[project/]job[@vN]`, or any other node. A UUID belongs to no project.
     pub(crate) fn run(&self, text: &str) -> String {
         match text.parse() {

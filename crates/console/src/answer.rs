@@ -1,29 +1,33 @@
 //! A lookup with entities that are given as text, and its answer value by value.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray},
-    datatypes::{DataType, Field, Schema},
+    array::{ArrayRef, RecordBatch, StringArray},
     error::ArrowError,
     ipc::writer::StreamWriter,
 };
 use bytes::Bytes;
 use lineate_intake::values;
-use lineate_proto::v1::{
-    FeatureStatus, GetFeaturesReply, GetFeaturesRequest, get_features_request::Entities,
+use lineate_proto::v1::{FeatureStatus, GetFeaturesReply, GetFeaturesRequest};
+use lineate_service::{
+    App,
+    lookup::{self, FeatureTable, SentEntities, TableLookup},
 };
-use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_service::{App, Error, lookup};
 use lineate_types::TimestampUs;
 use serde_json::Value;
 
 use crate::failure::{Failure, Result};
 
+/// Columns of text, by their names. The store reads each text as the type of its column.
+pub(crate) type Texts = Vec<(String, Vec<Option<String>>)>;
+
 /// The reply to a lookup, with its features decoded.
 pub(crate) struct Answer {
     pub(crate) reply: GetFeaturesReply,
-    features: RecordBatch,
+    pub(crate) features: RecordBatch,
+    pub(crate) model: Option<String>,
+    pub(crate) receipt: Option<Bytes>,
     /// For each feature, the position of its view in the reply.
     views: Vec<Option<usize>>,
 }
@@ -37,29 +41,26 @@ pub(crate) struct FeatureValue<'a> {
 }
 
 impl Answer {
-    /// Looks up so many entities. The store reads each text as the type of its column, and refuses a column that the service does not need.
+    /// Looks up so many entities. The store refuses a column that the service does not need.
     pub(crate) async fn get(
         app: &App,
         request: GetFeaturesRequest,
-        columns: Vec<(String, Vec<Option<String>>)>,
-        entities: usize,
+        columns: Texts,
+        count: usize,
     ) -> Result<Self> {
-        Self::check_columns(columns.len())?;
-        let sent = Entities::ArrowIpc(strict_batch(columns, entities).map_err(Failure::internal)?);
-        let reply = lookup::get_features(app, GetFeaturesRequest { entities: Some(sent), ..request }).await;
-        let reply = reply.map_err(|error| match error {
-            Error::Busy(_) => Failure::invalid("the answer is too large; send fewer entities"),
-            other => other.into(),
-        })?;
-        let (schema, mut batches) =
-            decode_ipc_stream(&reply.features, IpcLimits::FILE).map_err(Failure::internal)?;
-        let mut views = vec![None; schema.fields().len()];
+        let sent = SentEntities { count, columns: arrays(columns), shared: Vec::new() };
+        Ok(Self::of(TableLookup::begin(app, &request).await?.run(app, sent, false).await?))
+    }
+
+    pub(crate) fn of(table: FeatureTable) -> Self {
+        let FeatureTable { reply, features, model, receipt } = table;
+        let mut views = vec![None; features.num_columns()];
         for (position, view) in reply.views.iter().enumerate() {
             for column in &view.columns {
                 views.get_mut(*column as usize).into_iter().for_each(|view| *view = Some(position));
             }
         }
-        Ok(Self { reply, features: batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)), views })
+        Self { reply, features, model, receipt, views }
     }
 
     pub(crate) fn check_columns(count: usize) -> Result<()> {
@@ -104,18 +105,8 @@ impl FeatureValue<'_> {
     }
 }
 
-fn strict_batch(
-    columns: Vec<(String, Vec<Option<String>>)>,
-    rows: usize,
-) -> std::result::Result<Bytes, ArrowError> {
-    let column = |(name, texts): (String, Vec<Option<String>>)| {
-        (Field::new(name, DataType::Utf8, true), Arc::new(StringArray::from(texts)) as ArrayRef)
-    };
-    let (fields, arrays): (Vec<Field>, Vec<ArrayRef>) = columns.into_iter().map(column).unzip();
-    let schema =
-        Schema::new(fields).with_metadata(HashMap::from([(lookup::STRICT.to_owned(), "true".to_owned())]));
-    let rows = RecordBatchOptions::new().with_row_count(Some(rows));
-    encode(&RecordBatch::try_new_with_options(Arc::new(schema), arrays, &rows)?)
+pub(crate) fn arrays(columns: Texts) -> Vec<(String, ArrayRef)> {
+    columns.into_iter().map(|(name, texts)| (name, Arc::new(StringArray::from(texts)) as ArrayRef)).collect()
 }
 
 /// A batch as an Arrow stream.

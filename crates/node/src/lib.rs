@@ -34,8 +34,6 @@ mod work;
 mod write;
 
 pub use lineate_online::{EncodedFeatures, FeatureValue, FoundRows, LookupKeys, LookupPlan, Moment};
-#[doc(hidden)]
-pub use lineate_replica::RequestMemory;
 pub use lineate_replica::{
     Cancellation, ErasedEntities, ErasedKeys, Error, ForeignKey, HostClock, PredictionLog, Recovery, Result,
     SecondKey, Shared, StoreCopy, SystemClock,
@@ -48,6 +46,8 @@ pub use lineate_replica::{
     },
     stored_state, system,
 };
+#[doc(hidden)]
+pub use lineate_replica::{LogLayout, RequestMemory};
 
 pub use background::{
     CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,

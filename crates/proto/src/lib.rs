@@ -39,6 +39,12 @@ pub const QUERY_PROGRESS: &str = "lineate-query-progress";
 /// Metadata of an upload: the id of the [`v1::UploadHold`] that it belongs to.
 pub const UPLOAD_HOLD: &str = "lineate-upload-hold";
 
+/// Metadata of the Arrow schema in the answer to a lookup that named a model: the version of that model, `project/name@vN`.
+pub const SCHEMA_MODEL: &str = "lineate.model";
+
+/// Beside [`SCHEMA_MODEL`]: the version of the service, `project/name@vN`.
+pub const SCHEMA_SERVICE: &str = "lineate.service";
+
 /// The name of a detail of errors: the [`ErrorCode`](lineate_types::ErrorCode).
 pub const CODE: &str = "code";
 

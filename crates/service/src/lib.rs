@@ -45,6 +45,7 @@ pub mod models;
 pub mod network;
 pub mod predictions;
 pub mod profile;
+mod receipt;
 pub mod records;
 pub mod runs;
 pub mod settings;

@@ -1,6 +1,10 @@
-//! Finds a prediction in the logs that the Python package writes (`python/lineate/predictions.py`).
+//! Logs predictions, and finds one in the logs.
 //!
 //! A caller can write a row with the same id again, delete it or withdraw it. The row that was committed first is the prediction.
+
+mod definition;
+mod requests;
+mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +21,8 @@ use crate::{
     App, Result, blocking, catalog,
     views::key_rows::{self, CommittedRow},
 };
+
+pub use requests::{log_receipt, log_rows};
 
 const TIME: &str = "as_of";
 const OUTPUT: &str = "output";

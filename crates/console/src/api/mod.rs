@@ -1,11 +1,12 @@
 //! The JSON API (`docs/json-api.md`).
 //!
-//! Lookups, pushes and queries have routes of their own, because their messages carry Arrow. For every other method without a stream, the
+//! Lookups, predictions, pushes and queries have routes of their own, because their messages carry Arrow. For every other method without a stream, the
 //! server translates JSON to protobuf and back ([`Method`]). Every error is an `ErrorDetail`.
 
 mod lookup;
 mod methods;
 mod openapi;
+mod predictions;
 mod push;
 mod sql;
 
@@ -40,6 +41,7 @@ pub fn routes() -> Router<App> {
 pub fn forwarded_routes() -> Router<App> {
     Router::new()
         .route("/v1/lookup/{*service}", post(lookup::answer))
+        .route("/v1/predictions", post(predictions::answer))
         .route("/v1/push/{*view}", post(push::answer))
 }
 

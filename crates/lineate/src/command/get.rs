@@ -105,23 +105,27 @@ pub(crate) async fn run(
     let reader = client.clone().reading_within(stale);
     let Arguments { service, mut entities, table, at, mode, options, .. } = arguments;
     let at = at.map(|time| PastTime { time, mode: mode.map(MatchMode::from) });
-    let (model, service) = match service.starts_with("model:") {
-        true => {
-            let ServedModel { model, service } =
-                served_model::find(&reader, &service, at.map(|at| at.time)).await?;
-            (Some(model), service)
-        }
-        false => (None, service),
-    };
     if table.is_wanted() {
-        get_batch::run(table, options, Wanted { model, service, at }, &reader, output).await?;
+        get_batch::run(table, options, Wanted { service, at }, &reader, output).await?;
         return Ok(Outcome::Done);
     }
-    if entities.is_empty() {
-        check_without_keys(&reader, &service).await?;
+    let has_keys = !entities.is_empty();
+    let look_up = async |service: &str| {
+        if !has_keys && !served_model::is_model(service) {
+            check_without_keys(&reader, service).await?;
+        }
+        Ok::<_, Error>(reader.get_features(service, columns.clone(), at).await?)
+    };
+    let (model, answer) = match look_up(&service).await {
+        Ok(answer) => (answer.model().map(served_model::node), answer),
+        Err(refusal) => {
+            let ServedModel { model, service } = served_model::after(refusal, &reader, &service, at).await?;
+            (Some(model), look_up(&service).await?)
+        }
+    };
+    if !has_keys {
         entities.push(Entity(Vec::new()));
     }
-    let answer = reader.get_features(&service, columns, at).await?;
     output.report(&Features { model, entities, at, answer })?;
     Ok(Outcome::Done)
 }

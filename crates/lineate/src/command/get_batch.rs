@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use super::{
     dataset::{Saved, save},
     reading::FileArguments,
+    served_model::{self, ServedModel},
 };
 use crate::{
     error::Error,
@@ -61,8 +62,7 @@ impl TableArguments {
 
 /// What to look up.
 pub(super) struct Wanted {
-    /// The model that was asked for, if it was one.
-    pub(super) model: Option<String>,
+    /// A service or a model.
     pub(super) service: String,
     pub(super) at: Option<PastTime>,
 }
@@ -81,12 +81,27 @@ pub(super) async fn run(
     if let Some(file) = &file {
         file.check(inputs.same_as(file.path()))?;
     }
-    let Wanted { model, service, at } = wanted;
-    let (batch, intake) = match &arguments.list {
-        None => (patiently(JOINING, client.get_batch(&service, at)).await?, None),
+    let Wanted { service, at } = wanted;
+    let (model, batch, intake) = match &arguments.list {
+        None => match patiently(JOINING, client.get_batch(&service, at)).await {
+            Ok(batch) => (batch.model.as_deref().map(served_model::node), batch, None),
+            Err(refusal) => {
+                let ServedModel { model, service } =
+                    served_model::after(refusal.into(), client, &service, at).await?;
+                (Some(model), patiently(JOINING, client.get_batch(&service, at)).await?, None)
+            }
+        },
         Some(_) => {
+            // The files are read with the types of the service, so it must be known before the lookup.
+            let (model, service) = match served_model::is_model(&service) {
+                true => {
+                    let found = served_model::find(client, &service, at.map(|at| at.time)).await?;
+                    (Some(found.model), found.service)
+                }
+                false => (None, service),
+            };
             let (batches, intake) = open(client, &service, inputs.clone(), options).await?;
-            (patiently(JOINING, client.get_batch_of(&service, read(batches), at)).await?, Some(intake))
+            (model, patiently(JOINING, client.get_batch_of(&service, read(batches), at)).await?, Some(intake))
         }
     };
     let FeatureBatch { origin, features, notices, rows, .. } = batch;

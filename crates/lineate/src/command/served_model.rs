@@ -1,5 +1,5 @@
 //! The model behind a prediction: the version that an alias pointed to at that time, and the service that its training set
-//! was made with.
+//! was made with. The server finds both for a lookup, unless it is older than 0.9.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use lineate_client::{
     v1::{NodeDetail, node_detail::Move},
 };
 use lineate_ledger::Record;
-use lineate_types::{NodeKind, NodeRef, TimestampUs, VersionedName};
+use lineate_types::{ErrorKind, HasKind, NodeKind, NodeRef, PastTime, TimestampUs, VersionedName};
 
 use crate::error::Error;
 
@@ -19,6 +19,34 @@ pub(super) struct ServedModel {
     pub(super) model: String,
     /// The version of the service, such as `flights/delay_model@v2`.
     pub(super) service: String,
+}
+
+pub(super) fn is_model(wanted: &str) -> bool {
+    wanted.starts_with("model:")
+}
+
+/// The version of a model in an answer, as a node.
+pub(super) fn node(version: &str) -> String {
+    format!("model:{version}")
+}
+
+/// Finds a model after the server has refused a lookup with it. An older server refuses every model, and of a newer one, this tells more
+/// about an alias.
+///
+/// # Errors
+/// The refusal, unless it can be about a model. Those of [`find`].
+pub(super) async fn after(
+    refusal: Error,
+    client: &Client,
+    wanted: &str,
+    at: Option<PastTime>,
+) -> Result<ServedModel, Error> {
+    match refusal.kind() {
+        ErrorKind::Invalid | ErrorKind::NotFound if is_model(wanted) => {
+            find(client, wanted, at.map(|at| at.time)).await
+        }
+        _ => Err(refusal),
+    }
 }
 
 /// Finds a model, and by an alias the version that had it at a time.

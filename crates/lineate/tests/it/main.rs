@@ -36,6 +36,7 @@ mod recall;
 mod released;
 mod runs;
 mod serve;
+mod serving;
 mod show;
 mod sql;
 mod trials;

@@ -24,7 +24,10 @@ use lineate_state::catalog::Catalog;
 use lineate_types::{HistoryId, KeyType, Name, ViewDefinition};
 use parking_lot::Mutex;
 
-pub use self::{prediction_logs::PredictionLog, second_keys::SecondKey};
+pub use self::{
+    prediction_logs::{LogLayout, PredictionLog},
+    second_keys::SecondKey,
+};
 
 /// Columns that hold the key of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]

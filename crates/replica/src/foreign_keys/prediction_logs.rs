@@ -1,7 +1,9 @@
-//! Finds the entity keys in a log of predictions, which `python/lineate/predictions.py` writes.
+//! Names the columns of a log of predictions, and finds the entity keys among them.
 //!
 //! Each row names the version of the service that was looked up, and the service says which of its columns are keys of which entity.
-//! This file repeats how the package names these columns. The names are a stored format: logs of earlier releases have them, too.
+//! The names are a stored format: logs of earlier releases have them, too, and `python/lineate/_older_log.py` writes them to such servers.
+
+mod layout;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +17,8 @@ use lineate_types::{DataType, Feature, HistoryId, KeyType, Name, ServiceDefiniti
 use sha2::{Digest, Sha256};
 
 use super::{Condition, ForeignKey};
+
+pub use layout::LogLayout;
 
 const KEY: &str = "prediction_id";
 const TIME: &str = "as_of";
@@ -220,6 +224,22 @@ fn logged_columns<'c, 'l>(
     columns: &'c [(String, DataType)],
     log: &'l ViewDefinition,
 ) -> BTreeMap<&'c str, &'l Feature> {
+    let titles = titles_of(columns);
+    let mut taken: BTreeSet<String> = titles.iter().cloned().collect();
+    let mut logged = BTreeMap::new();
+    for ((column, data_type), title) in columns.iter().zip(titles) {
+        let names = names_for(title, data_type, &taken);
+        let mut present = names.iter().map_while(|name| log.feature(name)).map(|(_, feature)| feature);
+        if let Some(feature) = present.find(|feature| feature.data_type == *data_type) {
+            taken.insert(feature.name.to_string());
+            logged.insert(column.as_str(), feature);
+        }
+    }
+    logged
+}
+
+/// The usual name in a log of each column of a service.
+fn titles_of(columns: &[(String, DataType)]) -> Vec<String> {
     let (mut titles, mut taken) = (Vec::new(), BTreeSet::<String>::new());
     for (column, _) in columns {
         let is_taken =
@@ -228,19 +248,15 @@ fn logged_columns<'c, 'l>(
         taken.insert(title.clone());
         titles.push(title);
     }
-    let mut logged = BTreeMap::new();
-    for ((column, data_type), title) in columns.iter().zip(titles) {
-        let typed = format!("{title} {data_type}");
-        let second = column_name(&typed, |name| taken.contains(name));
-        let third = column_name(&typed, |name| name == second);
-        let names = [title, second, third];
-        let mut present = names.iter().map_while(|name| log.feature(name)).map(|(_, feature)| feature);
-        if let Some(feature) = present.find(|feature| feature.data_type == *data_type) {
-            taken.insert(feature.name.to_string());
-            logged.insert(column.as_str(), feature);
-        }
-    }
-    logged
+    titles
+}
+
+/// The names that values of a type can have. They have the first one that no feature of another type has.
+fn names_for(title: String, data_type: &DataType, taken: &BTreeSet<String>) -> [String; 3] {
+    let typed = format!("{title} {data_type}");
+    let second = column_name(&typed, |name| taken.contains(name));
+    let third = column_name(&typed, |name| name == second);
+    [title, second, third]
 }
 
 /// `name` of `python/lineate/_names.py`, for a text that begins with a letter.

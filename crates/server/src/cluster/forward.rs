@@ -33,11 +33,12 @@ const NO_LEADER: &str =
     "the cluster has no leader yet; `lineate cluster status` says what is wrong with its nodes";
 const LEADER_CHANGED: &str = "the leader of the cluster has changed; retry";
 /// Reads that obtain their own read point. Lookups may allow an older one.
-const LOOKUPS: [&str; 5] = [
+const LOOKUPS: [&str; 6] = [
     "/arrow.flight.protocol.FlightService/DoExchange",
     "/lineate.v1.Online/GetBatch",
     "/lineate.v1.Online/GetFeatures",
     "/lineate.v1.Online/GetFeaturesInPieces",
+    "/lineate.v1.Serving/Lookup",
     "/lineate.v1.Store/CountRows",
 ];
 /// The path suffix of Feast lookups.

@@ -7,6 +7,7 @@ pub(crate) mod messages;
 mod methods;
 mod push;
 mod row_hashes;
+mod serving;
 mod upload;
 
 use axum::routing::post;
@@ -15,7 +16,8 @@ use lineate_proto::v1::{
     catalog_server::CatalogServer, checks_server::ChecksServer, datasets_server::DatasetsServer,
     derived_views_server::DerivedViewsServer, ledger_server::LedgerServer, lineage_server::LineageServer,
     models_server::ModelsServer, online_server::OnlineServer, roles_server::RolesServer,
-    row_hashes_server::RowHashesServer, runs_server::RunsServer, store_server::StoreServer,
+    row_hashes_server::RowHashesServer, runs_server::RunsServer, serving_server::ServingServer,
+    store_server::StoreServer,
 };
 use lineate_service::{App, methods::PUSH};
 use lineate_types::limits;
@@ -46,6 +48,7 @@ pub(crate) fn routes(app: &App) -> Routes {
     let services = Routes::new(bounded!(CatalogServer, app))
         .add_service(bounded!(StoreServer, app))
         .add_service(bounded!(OnlineServer, app))
+        .add_service(bounded!(ServingServer, app))
         .add_service(bounded!(DatasetsServer, app))
         .add_service(bounded!(ModelsServer, app))
         .add_service(bounded!(ChecksServer, app))

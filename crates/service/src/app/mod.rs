@@ -6,6 +6,7 @@ mod checks;
 mod login;
 mod queries;
 mod refreshes;
+pub(crate) mod served_models;
 mod watch;
 
 use std::{
@@ -39,6 +40,7 @@ use crate::{
 use catalog_cache::CatalogCache;
 use queries::Sql;
 use refreshes::Refreshes;
+use served_models::ServedModels;
 
 pub use admission::token_in;
 pub use login::Login;
@@ -77,6 +79,7 @@ struct Shared {
     refreshes: Refreshes,
     watcher: Watcher,
     catalog_cache: CatalogCache,
+    served_models: ServedModels,
     started: TimestampUs,
     bounds: Bounds,
     stop: CancellationToken,
@@ -148,6 +151,7 @@ impl App {
             refreshes: Refreshes::default(),
             watcher: Watcher::default(),
             catalog_cache: CatalogCache::default(),
+            served_models: ServedModels::default(),
             started,
             bounds,
             stop,
@@ -378,6 +382,11 @@ impl App {
     /// The copies of the catalog.
     pub(crate) fn catalog_cache(&self) -> &CatalogCache {
         &self.shared.catalog_cache
+    }
+
+    /// The services of the models that were looked up.
+    pub(crate) fn served_models(&self) -> &ServedModels {
+        &self.shared.served_models
     }
 
     /// The current catalog, with all projects. It is copied once for each version.

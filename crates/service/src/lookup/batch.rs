@@ -6,7 +6,7 @@ use arrow::{array::RecordBatch, datatypes::Schema, error::ArrowError, ipc::write
 use bytes::Bytes;
 use lineate_node::{LookupPlan, api::Freshness, removed_rows};
 use lineate_proto::{
-    match_mode,
+    SCHEMA_MODEL, SCHEMA_SERVICE, match_mode,
     v1::{BatchOrigin, GetBatchEvent, GetBatchRequest, get_batch_event::Header},
 };
 use lineate_segment::{
@@ -16,6 +16,7 @@ use lineate_segment::{
 use lineate_training::{BatchJoin, BatchTime};
 use lineate_types::{TimestampUs, limits};
 
+use super::target::{Metadata, Planned, Target};
 use crate::{
     App, Result,
     messages::{self, parse, pieces},
@@ -37,8 +38,8 @@ const DEFAULT_MODE: &str = "default";
 /// service, the stream ends with an error before its header.
 pub async fn get_batch(app: &App, request: GetBatchRequest) -> Result<Events<GetBatchEvent>> {
     let permit = app.heavy_permit()?;
-    let (plan, origin) = match &request.origin {
-        Some(origin) => (plan_of_origin(app, origin).await?, origin.clone()),
+    let (plan, origin, of_model) = match &request.origin {
+        Some(origin) => (plan_of_origin(app, origin).await?, origin.clone(), Metadata::new()),
         None => begin(app, &request).await?,
     };
     trace::about("service", &origin.service);
@@ -69,7 +70,10 @@ pub async fn get_batch(app: &App, request: GetBatchRequest) -> Result<Events<Get
         notices.extend(join.notices());
         let header = Header {
             origin: Some(origin),
-            schema: encode(&RecordBatch::new_empty(Arc::new(join.schema(&converted))))?,
+            schema: encode(&RecordBatch::new_empty(Arc::new(with_metadata(
+                join.schema(&converted),
+                of_model,
+            ))))?,
             features: plan.service().output.fields().len() as u32,
             notices: messages::notices(notices),
         };
@@ -90,12 +94,13 @@ pub async fn get_batch(app: &App, request: GetBatchRequest) -> Result<Events<Get
     }))
 }
 
-/// Chooses the time and the version of the service, as for a lookup.
-async fn begin(app: &App, request: &GetBatchRequest) -> Result<(Arc<LookupPlan>, BatchOrigin)> {
-    let reference = parse::reference("service", &request.service)?;
+/// Chooses the time and the version of the service, as for a lookup. Also returns the metadata that names the model.
+async fn begin(app: &App, request: &GetBatchRequest) -> Result<(Arc<LookupPlan>, BatchOrigin, Metadata)> {
+    let target = Target::parse(&request.service)?;
     let freshness = parse::freshness(request.max_staleness_us, None);
     let time = super::time(app, parse::past_time(request.at_us, &request.mode)?, freshness).await?;
-    let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
+    let planned = target.plan(app, time).await?;
+    let (of_model, Planned { plan, time, .. }) = (planned.metadata(), planned);
     let as_of_us = app.time_us(time.read_point());
     let origin = BatchOrigin {
         service: format!("{}/{}", plan.service().service.project, plan.name()),
@@ -104,7 +109,14 @@ async fn begin(app: &App, request: &GetBatchRequest) -> Result<(Arc<LookupPlan>,
         as_of_us,
         read_point_us: time.read_point().0,
     };
-    Ok((plan, origin))
+    Ok((plan, origin, of_model))
+}
+
+fn with_metadata(mut schema: Schema, more: Metadata) -> Schema {
+    // The entities can be the features of an earlier lookup.
+    schema.metadata.retain(|key, _| ![SCHEMA_MODEL, SCHEMA_SERVICE].contains(&key.as_str()));
+    schema.metadata.extend(more);
+    schema
 }
 
 /// Waits until this node has all rows of an earlier answer, and returns its plan.

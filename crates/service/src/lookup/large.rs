@@ -13,12 +13,11 @@ use prost::{Message, Name};
 use tokio::{runtime::Handle, time::timeout};
 use tonic::{Code, Status};
 
-use super::{PastLookup, request::entity_rows, without_features};
+use super::{PastLookup, request::entity_rows, target::Planned, without_features};
 use crate::{
     App, Error, Result,
-    messages::{self, parse, pieces},
+    messages::{self, pieces},
     streams::{Events, read_ahead, unavailable},
-    trace,
 };
 
 /// The entities of the first part. The size of its reply decides how many the next one has.
@@ -37,12 +36,9 @@ pub async fn get_features_in_pieces(
     let permit = app.stream_permit()?;
     let waited = app.bounds().send_timeout;
     let request = timeout(waited, receive(request)).await.map_err(|_| Error::TimedOut { waited })??;
-    let GetFeaturesRequest { service, entities, at_us, max_staleness_us, seen_us, mode, .. } = request;
-    let reference = parse::reference("service", &service)?;
-    let freshness = parse::freshness(max_staleness_us, seen_us);
-    let time = super::time(app, parse::past_time(at_us, &mode)?, freshness).await?;
-    trace::about("service", &service);
-    let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
+    let planned = Planned::of_request(app, &request).await?;
+    let (schema, schema_id) = (planned.encoded_schema(), planned.schema_id());
+    let (Planned { plan, time, .. }, entities) = (planned, request.entities);
     let (reader, runtime) = (app.clone(), Handle::current());
     Ok(read_ahead(app, permit, move |send| {
         let entities = entity_rows(&plan, entities)?;
@@ -55,9 +51,10 @@ pub async fn get_features_in_pieces(
         let (mut done, mut at_once) = (0, FIRST_ENTITIES);
         loop {
             let part = entities.slice(done, at_once.min(all - done));
-            let planned = plan.clone();
+            let (planned, schema) = (plan.clone(), schema.clone());
             let reply = move |rows: &FoundRows<'_>, found: EncodedFeatures| GetFeaturesReply {
-                features: found.batch.stream(planned.schema()),
+                features: found.batch.stream(&schema),
+                schema_id,
                 ..without_features(&planned, rows, found.statuses)
             };
             let looking_up = super::encoded(&reader, &plan, plan.keys_of(&part)?, time.clone(), reply);

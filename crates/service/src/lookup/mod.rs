@@ -3,9 +3,12 @@
 //! The time comes first, because only then is a follower sure to know the newest callers and definitions.
 
 mod batch;
+mod columns;
 mod large;
 mod reply;
 mod request;
+mod table;
+mod target;
 
 use std::sync::Arc;
 
@@ -16,9 +19,11 @@ use lineate_types::{Name, PastTime, VersionedName, limits};
 use crate::{App, Error, Login, Result, metrics::StatusCounts};
 
 pub use batch::get_batch;
+pub use columns::get_columns;
 pub use large::get_features_in_pieces;
 pub use reply::{PastLookup, without_features};
 pub use request::{STRICT, get_features, plan_of_request};
+pub use table::{FeatureTable, SentEntities, TableLookup};
 
 /// Limits on the entities of one lookup.
 pub const LIMITS: IpcLimits = IpcLimits {

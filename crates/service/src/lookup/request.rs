@@ -6,6 +6,7 @@ use arrow::{
     array::{ArrayRef, BinaryArray, Int64Array, RecordBatch, RecordBatchOptions, StringArray},
     datatypes::{FieldRef, Schema},
 };
+use bytes::Bytes;
 use lineate_node::{EncodedFeatures, FoundRows, LookupKeys, LookupPlan};
 use lineate_proto::v1::{
     EntityColumn, EntityColumns, GetFeaturesReply, GetFeaturesRequest, entity_column::Values,
@@ -14,12 +15,8 @@ use lineate_proto::v1::{
 use lineate_segment::{ipc::decode_ipc_stream, row_bytes::least_row_bytes};
 use lineate_types::{BucketRange, ErrorCode, KeyType, KeyValue, Name, PeerId, limits};
 
-use super::{LIMITS, PastLookup, without_features};
-use crate::{
-    App, Error, Result,
-    messages::{self, parse},
-    trace,
-};
+use super::{LIMITS, PastLookup, target::Planned, without_features};
+use crate::{App, Error, Result, messages};
 
 /// With this key in the metadata of its schema, a batch of entities may only have the columns that the service needs.
 pub const STRICT: &str = "lineate.strict";
@@ -30,31 +27,38 @@ const UNCHECKED_ENTITIES: usize = 256;
 ///
 /// # Errors
 /// There is no such service, a key is missing or wrong, or the caller lacks the role in its project.
-pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetFeaturesReply> {
-    let GetFeaturesRequest { service, entities, at_us, max_staleness_us, seen_us, known_schema, mode } =
-        request;
-    let reference = parse::reference("service", &service)?;
-    let freshness = parse::freshness(max_staleness_us, seen_us);
-    let time = super::time(app, parse::past_time(at_us, &mode)?, freshness).await?;
-    trace::about("service", &service);
-    let (plan, time) = super::plan_at(app, reference.project, &reference.name, time)?;
-    let of_past = PastLookup::new(app, &plan, &time);
-    let keys = match entities {
-        Some(Entities::Columns(columns)) => match keys_as_they_are(&plan, &columns)? {
+pub async fn get_features(app: &App, mut request: GetFeaturesRequest) -> Result<GetFeaturesReply> {
+    let planned = Planned::of_request(app, &request).await?;
+    let plan = &planned.plan;
+    let keys = match request.entities.take() {
+        Some(Entities::Columns(columns)) => match keys_as_they_are(plan, &columns)? {
             Some(keys) => keys,
-            None => plan.keys_of(&entity_rows(&plan, Some(Entities::Columns(columns)))?)?,
+            None => plan.keys_of(&entity_rows(plan, Some(Entities::Columns(columns)))?)?,
         },
-        other => plan.keys_of(&entity_rows(&plan, other)?)?,
+        other => plan.keys_of(&entity_rows(plan, other)?)?,
     };
-    check_reply_fits(&plan, keys.entities())?;
     let nodes = app.network().map(|_| nodes(app, &keys));
+    Ok(GetFeaturesReply { nodes, ..answer(app, planned, keys, request.known_schema).await? })
+}
+
+/// Looks up some keys. The schema is left out of the reply if it is the known one.
+pub(super) async fn answer(
+    app: &App,
+    planned: Planned,
+    keys: LookupKeys,
+    known_schema: u64,
+) -> Result<GetFeaturesReply> {
+    check_reply_fits(&planned.plan, keys.entities())?;
+    let schema_id = planned.schema_id();
+    let schema = if known_schema == schema_id { Bytes::new() } else { planned.encoded_schema() };
+    let Planned { plan, time, .. } = planned;
+    let of_past = PastLookup::new(app, &plan, &time);
     let of_request = messages::notices(keys.notices().to_vec());
     let planned = plan.clone();
     let reply = move |rows: &FoundRows<'_>, features: EncodedFeatures| {
-        let schema: &[u8] = if known_schema == planned.schema_id() { &[] } else { planned.schema() };
         let mut reply = of_past.add_to(without_features(&planned, rows, features.statuses));
         reply.notices.extend(of_request);
-        GetFeaturesReply { features: features.batch.stream(schema), nodes, ..reply }
+        GetFeaturesReply { features: features.batch.stream(&schema), schema_id, ..reply }
     };
     super::encoded(app, &plan, keys, time, reply).await
 }
@@ -64,16 +68,14 @@ pub async fn get_features(app: &App, request: GetFeaturesRequest) -> Result<GetF
 /// # Errors
 /// There is no such service, or the caller lacks the role in its project.
 pub async fn plan_of_request(app: &App, request: &GetFeaturesRequest) -> Result<Arc<LookupPlan>> {
-    let reference = parse::reference("service", &request.service)?;
-    // Most requests need no second question to the leader.
-    if request.at_us.is_none()
-        && let Ok(plan) = super::plan(app, reference.project.clone(), &reference.name)
-    {
-        return Ok(plan);
-    }
-    let freshness = parse::freshness(request.max_staleness_us, request.seen_us);
-    let time = super::time(app, parse::past_time(request.at_us, &request.mode)?, freshness).await?;
-    Ok(super::plan_at(app, reference.project, &reference.name, time)?.0)
+    Ok(Planned::of_request(app, request).await?.plan)
+}
+
+/// Refuses a column that the service does not need.
+pub(super) fn check_strict(plan: &LookupPlan, schema: &Schema) -> Result<()> {
+    let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
+    let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
+    check_needed(&with_own_names(plan, columns), &needed(plan)?)
 }
 
 /// Decodes the entities of a message.
@@ -82,9 +84,7 @@ pub(super) fn entity_rows(plan: &LookupPlan, entities: Option<Entities>) -> Resu
         Some(Entities::ArrowIpc(bytes)) => {
             let (schema, mut batches) = decode_ipc_stream(&bytes, LIMITS)?;
             if schema.metadata().contains_key(STRICT) {
-                let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };
-                let columns = EntityColumns { columns: schema.fields().iter().map(named).collect() };
-                check_needed(&with_own_names(plan, columns), &needed(plan)?)?;
+                check_strict(plan, &schema)?;
             }
             Ok(batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))
         }

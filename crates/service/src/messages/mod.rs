@@ -2,6 +2,7 @@
 
 pub mod parse;
 pub(crate) mod pieces;
+pub(crate) mod value_lists;
 
 use arrow::{datatypes::Schema, ipc::writer::IpcWriteOptions};
 use arrow_flight::{IpcMessage, SchemaAsIpc};

@@ -147,19 +147,28 @@ pub async fn write_lines(
         }
         None => None,
     };
-    let push = pusher.prepare(InputRows::Ndjson(lines), 0, position).await.map_err(|error| match error {
+    write_once(app, &pusher, InputRows::Ndjson(lines), position).await.map_err(|error| match error {
+        Error::Node(lineate_node::Error::Refused(Refusal::SequenceReused { .. })) => Error::State(lineate_state::Error::Conflict(
+            "nothing was written: this idempotency key was used for other rows; send a new key with new rows".to_owned(),
+        )),
+        other => other,
+    })
+}
+
+/// Writes the rows of a request as one atomic batch.
+pub(crate) async fn write_once(
+    app: &App,
+    pusher: &Pusher,
+    rows: InputRows,
+    position: Option<SessionPosition>,
+) -> Result<PushAck> {
+    let push = pusher.prepare(rows, 0, position).await.map_err(|error| match error {
         // Repeating it would not help.
         lineate_node::Error::ResourceExhausted(too_large) => Error::Invalid(too_large),
         other => other.into(),
     })?;
-    let warnings = redefined(app, &pusher, &push).await?;
-    let written = async { pusher.write(push).await?.await }.await;
-    let Written { commit_time, rows, repeated, notices } = written.map_err(|error| match error {
-        lineate_node::Error::Refused(Refusal::SequenceReused { .. }) => Error::State(lineate_state::Error::Conflict(
-            "nothing was written: this idempotency key was used for other rows; send a new key with new rows".to_owned(),
-        )),
-        other => other.into(),
-    })?;
+    let warnings = redefined(app, pusher, &push).await?;
+    let Written { commit_time, rows, repeated, notices } = pusher.write(push).await?.await?;
     app.metrics().rows_written(if repeated { 0 } else { rows });
     let (commit_time_us, notices) = (app.time_us(commit_time), all_notices(notices, warnings));
     Ok(PushAck { sequence: 1, rows, duplicate: repeated, commit_time_us, notices })

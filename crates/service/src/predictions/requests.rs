@@ -1,0 +1,185 @@
+//! The two ways to send predictions: with the receipt of their lookup, or with its values in Arrow.
+
+use std::{collections::BTreeSet, iter::repeat_n, sync::Arc};
+
+use arrow::{
+    array::{Array, ArrayRef, RecordBatch, StringArray, UInt32Array},
+    compute::take,
+    datatypes::DataType as ArrowType,
+};
+use bytes::Bytes;
+use lineate_node::{LogLayout, RequestMemory};
+use lineate_proto::v1::{LogPredictionRowsRequest, LogPredictionsReply, LogPredictionsRequest};
+use lineate_segment::{
+    ipc::{IpcLimits, decode_ipc_stream},
+    run::batch_bytes,
+};
+use lineate_types::{DataType, Fingerprint, Hash, SessionPosition, limits};
+use prost::Message;
+
+use super::rows::{
+    AT, Destination, Predictions, batch, check_request_id, converted, one_for_each, plain, repeated,
+    timestamps,
+};
+use crate::{
+    App, Error, Result, blocking,
+    messages::{parse, value_lists},
+    receipt::{self, Receipt},
+};
+
+/// Limits on each of the two batches of a request.
+const LIMITS: IpcLimits = IpcLimits {
+    rows: limits::INTAKE_BATCH_ROWS,
+    bytes: limits::MESSAGE_BYTES,
+    batches: 1,
+    ..IpcLimits::PUSH
+};
+
+/// Predictions with a receipt that is unpacked.
+struct Unpacked {
+    destination: Destination,
+    predictions: Predictions,
+    output: DataType,
+    ids: Vec<String>,
+    /// The hash of the request.
+    secret: Hash,
+}
+
+/// Logs the predictions for the entities of a lookup. The same caller can send the same request again, and it takes effect once.
+///
+/// # Errors
+/// The receipt is damaged, the outputs do not fit its entities, or the caller may not write in the project of the model.
+pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<LogPredictionsReply> {
+    let memory = RequestMemory::current();
+    Receipt::reserve(&request.receipt, &memory).await?;
+    let (reader, reserved) = (app.clone(), memory.clone());
+    let unpacking = blocking(move || {
+        let _memory = reserved;
+        unpack(&reader, request)
+    });
+    let Unpacked { destination, predictions, output, ids, secret } = unpacking.await?;
+    // The request is its own idempotency key. Its receipt is random, so the stored hashes say nothing about the values.
+    let found_by = Fingerprint::of(secret.as_bytes(), b"session");
+    let (session, epoch) = app.node().writes().keyed_session(app.principal(), found_by).await?;
+    let position = SessionPosition { session, epoch, sequence: 1, fingerprint: Fingerprint::default() };
+    let reply = memory.scope(destination.write(app, predictions, output, Some(position))).await?;
+    Ok(LogPredictionsReply { prediction_ids: ids, ..reply })
+}
+
+/// Logs predictions with their values. Without any, it defines the log.
+///
+/// # Errors
+/// There is no such model or service, a column is missing or wrong, or the caller may not write in the project of the model.
+pub async fn log_rows(app: &App, request: LogPredictionRowsRequest) -> Result<LogPredictionsReply> {
+    let LogPredictionRowsRequest { model, service, predictions, values, output_type, retention, position } =
+        request;
+    let (destination, output) = (Destination::of(app, &model, &retention)?, parse_type(&output_type)?);
+    if predictions.is_empty() && values.is_empty() {
+        return destination.define(app, output).await;
+    }
+    let position = position.as_ref().map(parse::position).transpose()?;
+    // The batches may be compressed.
+    let memory = RequestMemory::current();
+    memory.reserve(2 * LIMITS.bytes).await?;
+    let (reader, reserved) = (app.clone(), memory.clone());
+    let read = move || {
+        let (own, values) = (decode(&predictions)?, decode(&values)?);
+        let predictions = Predictions::new(&reader, &service, &own, &values)?;
+        reserved.shrink_to(2 * (batch_bytes(&own) + batch_bytes(&values)));
+        Ok(predictions)
+    };
+    let predictions = blocking(read).await?;
+    memory.scope(destination.write(app, predictions, output.unwrap_or(DataType::Float64), position)).await
+}
+
+fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
+    let secret = Hash::of(&request.encode_to_vec());
+    let LogPredictionsRequest {
+        receipt,
+        outputs,
+        rows,
+        request_id,
+        prediction_ids,
+        model,
+        output_type,
+        retention,
+    } = request;
+    let receipt = Receipt::unpack(&receipt)?;
+    let model = [&model, &receipt.model].into_iter().find(|model| !model.is_empty()).ok_or_else(|| {
+        Error::Invalid("the lookup named no model; send `model` with the version that predicted".into())
+    })?;
+    let destination = Destination::of(app, model, &retention)?;
+    let values = chosen_values(&receipt, rows)?;
+    let count = values.num_rows();
+    let outputs = value_lists::to_array("outputs", outputs.unwrap_or_default())?;
+    if outputs.len() != count {
+        return Err(one_for_each("outputs", outputs.len(), count));
+    }
+    let output = parse_type(&output_type)?.unwrap_or_else(|| usual_type(&outputs));
+    let outputs = batch(vec![plain(LogLayout::OUTPUT, outputs)], count)?;
+    let ids = match prediction_ids.len() {
+        0 => (0..count).map(|row| new_id(&secret, row)).collect(),
+        given if given == count => prediction_ids,
+        given => return Err(one_for_each("ids", given, count)),
+    };
+    let mut own = vec![
+        plain(LogLayout::KEY, Arc::new(StringArray::from_iter_values(&ids))),
+        converted(&outputs, LogLayout::OUTPUT, output.clone())?,
+        timestamps(LogLayout::TIME, repeat_n(Some(receipt.as_of_us), count)),
+        timestamps(AT, repeat_n(receipt.at_us, count)),
+    ];
+    if !request_id.is_empty() {
+        check_request_id(&request_id)?;
+        own.push(repeated(LogLayout::REQUEST_ID, &request_id, count));
+    }
+    let predictions = Predictions::new(app, &receipt.service, &batch(own, count)?, &values)?;
+    Ok(Unpacked { destination, predictions, output, ids, secret })
+}
+
+/// The keys and features of some entities of a lookup, or of all.
+fn chosen_values(receipt: &Receipt, rows: Vec<u32>) -> Result<RecordBatch> {
+    let parts = [decode(&receipt.entities)?, decode(&receipt.features)?];
+    let [entities, features] = parts.each_ref().map(RecordBatch::num_rows);
+    if entities != features {
+        return Err(receipt::damaged());
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(row) = rows.iter().find(|row| **row as usize >= entities || !seen.insert(**row)) {
+        return Err(Error::Invalid(format!(
+            "`rows` has {row}, but the lookup has {entities} entities; name each at most once, counted from 0"
+        )));
+    }
+    let (count, rows) = (if rows.is_empty() { entities } else { rows.len() }, UInt32Array::from(rows));
+    let mut columns = Vec::new();
+    for (field, all) in parts.iter().flat_map(|part| part.schema_ref().fields().iter().zip(part.columns())) {
+        let chosen = if rows.is_empty() { Ok(all.clone()) } else { take(all, &rows, None) };
+        columns.push((field.as_ref().clone(), chosen.map_err(lineate_segment::Error::from)?));
+    }
+    batch(columns, count)
+}
+
+/// A random UUID, which is the same for each attempt of a request.
+fn new_id(secret: &Hash, row: usize) -> String {
+    let Fingerprint(random) = Fingerprint::of(secret.as_bytes(), &(row as u64).to_le_bytes());
+    uuid::Builder::from_random_bytes(random).into_uuid().to_string()
+}
+
+fn usual_type(outputs: &ArrayRef) -> DataType {
+    match outputs.data_type() {
+        ArrowType::Int64 => DataType::Int64,
+        ArrowType::Boolean => DataType::Bool,
+        ArrowType::Utf8 => DataType::String,
+        ArrowType::Binary => DataType::Bytes,
+        _ => DataType::Float64,
+    }
+}
+
+fn parse_type(text: &str) -> Result<Option<DataType>> {
+    let parsed = Some(text).filter(|text| !text.is_empty()).map(str::parse::<DataType>);
+    parsed.transpose().map_err(|cause| Error::Invalid(format!("the type of the output: {cause}")))
+}
+
+fn decode(stream: &Bytes) -> Result<RecordBatch> {
+    let (schema, mut batches) = decode_ipc_stream(stream, LIMITS)?;
+    Ok(batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema)))
+}
