@@ -9,6 +9,7 @@ import pyarrow as pa
 from . import _pieces, _wire
 from ._client import Client, warn
 from ._connection import Retry
+from ._served import split_schema
 from .errors import LineateError, ResourceExhaustedError, ServerTooOldError, lost_connection
 from .features import Features
 
@@ -18,8 +19,10 @@ class _JoinedFeatures(Features):
 
     def __init__(self, replies: list[Any], entities: Any, project: str) -> None:
         table = pa.concat_tables(pa.ipc.open_stream(reply.features).read_all() for reply in replies)
-        super().__init__(_without_features(replies, table.num_columns), table.schema, entities, project)
-        self._batch = table
+        schema, model, service = split_schema(table.schema)
+        super().__init__(_without_features(replies, table.num_columns), schema, entities, project)
+        self._of_model(model, service)
+        self._batch = table.replace_schema_metadata(schema.metadata)
 
     def to_arrow(self) -> pa.Table:
         """The features as a PyArrow table."""

@@ -1,9 +1,11 @@
-"""The service behind a model, so that a lookup can name the model."""
+"""The service behind a model. The server finds it for a lookup, unless it is older than 0.9."""
 
 from __future__ import annotations
 
 import re
 from typing import Any
+
+import pyarrow as pa
 
 from . import _wire
 from ._client import Client
@@ -13,12 +15,28 @@ from .errors import InvalidError, NotFoundError
 _MODEL = "model:"
 
 
-def service_of(client: Client, name: str, at_us: int | None) -> str:
-    """The service with this name, or that a model was trained with. An alias of the model means the version that had it
-    at the time of the lookup."""
-    if not name.startswith(_MODEL):
-        return client.reference(name)
-    node = client.node(name)
+def looked_up(client: Client, name: str) -> str:
+    """A service or a model, as the server is to read it."""
+    return client.node(name) if is_model(name) else client.reference(name)
+
+
+def is_model(name: str) -> bool:
+    """Whether a lookup names a model."""
+    return name.startswith(_MODEL)
+
+
+def split_schema(schema: pa.Schema) -> tuple[pa.Schema, str | None, str]:
+    """The schema of an answer without what it says about a model; the version of that model; that of its service."""
+    metadata = dict(schema.metadata or {})
+    model, service = (metadata.pop(key, b"").decode() for key in (b"lineate.model", b"lineate.service"))
+    if not model:
+        return schema, None, ""
+    return schema.with_metadata(metadata) if metadata else schema.remove_metadata(), model, service
+
+
+def served(client: Client, node: str, at_us: int | None) -> tuple[str, str]:
+    """The version of a model, and the service that it was trained with. An alias of the model means the version that
+    had it at the time of the lookup."""
     model, _, alias = node.partition("@")
     if at_us is not None and alias and not re.fullmatch("v[0-9]+", alias):
         node = _promoted(client, model, alias, at_us)
@@ -28,7 +46,7 @@ def service_of(client: Client, name: str, at_us: int | None) -> str:
         raise NotFoundError(f"{shown.node.title} has no training set; name a service instead")
     if len(services) > 1:
         raise InvalidError(f"{shown.node.title} was trained with {', '.join(services)}; name one of them instead")
-    return services[0]
+    return shown.node.title.removeprefix(_MODEL), services[0]
 
 
 def trained_services(client: Client, shown: Any) -> list[str]:

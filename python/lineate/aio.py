@@ -10,7 +10,7 @@ Each class has the methods of the one without `Async`, which is its `sync`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
@@ -213,9 +213,17 @@ class AsyncPredictionLog(_Async[PredictionLog]):
         """How many predictions could not be written."""
         return self.sync.left_out
 
-    def add(self, features: Features, outputs: Any, *, ids: Sequence[str] | None = None) -> list[str | None]:
-        """As `PredictionLog.add`, which never waits."""
-        return self.sync.add(features, outputs, ids=ids)
+    def add(
+        self,
+        features: Features | FeatureBatch,
+        outputs: Any,
+        *,
+        ids: Sequence[str] | None = None,
+        rows: Iterable[int] | None = None,
+        request_id: str | None = None,
+    ) -> list[str | None]:
+        """As `PredictionLog.add`, which only waits for a batch. Call it with `asyncio.to_thread` then."""
+        return self.sync.add(features, outputs, ids=ids, rows=rows, request_id=request_id)
 
     close = _awaited(PredictionLog.close)
     flush = _awaited(PredictionLog.flush)

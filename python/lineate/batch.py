@@ -17,8 +17,9 @@ from ._client import Client, warn
 from ._connection import Retry
 from ._needs import converted_labels
 from ._rows import ipc_stream, is_row, is_rows, rows_table, to_arrow
+from ._served import is_model, served, split_schema
 from ._times import Time, from_us
-from .errors import InvalidError, LineateError, lost_connection
+from .errors import InvalidError, LineateError, WrongTypeError, lost_connection
 from .rows import BATCH_ROWS, Rows, checked_columns, writing
 
 _REQUEST_ENTITIES = 262_144
@@ -36,12 +37,18 @@ class FeatureBatch(Rows):
         weakref.finalize(self, shutil.rmtree, directory, ignore_errors=True)
         self._path = Path(directory, "rows.arrows")
         self._rows = 0
-        table = None if entities is None else _table(client, request.service, entities)
+        self._model: str | None = None
+        table = None if entities is None else _table(client, request, entities)
         retry = Retry(client.connection)
         while True:
             try:
                 self._header = self._download(client, request, table)
                 return
+            except InvalidError as error:
+                if isinstance(error, WrongTypeError) or not is_model(request.service):
+                    raise
+                # An older server refuses every model.
+                self._model, request.service = _served(client, request)
             except LineateError as error:
                 retry.wait_if_unavailable(error)
 
@@ -60,7 +67,8 @@ class FeatureBatch(Rows):
                 if opening is None:
                     raise lost_connection("its answer has no result")
                 if not headers:
-                    self._schema = pa.ipc.open_stream(opening.header.schema).schema
+                    self._schema, model, _ = split_schema(pa.ipc.open_stream(opening.header.schema).schema)
+                    self._model = model or self._model
                     writer = stack.enter_context(pa.ipc.new_stream(str(self._path), self._schema))
                 headers.append(opening.header)
                 for rows in _pieces.joined(event.rows for event in events):
@@ -83,6 +91,11 @@ class FeatureBatch(Rows):
     def service(self) -> str:
         """The version of the service, `project/name@vN`."""
         return str(self._header.origin.service)
+
+    @property
+    def model(self) -> str | None:
+        """The version of the model, `project/name@vN`, if the batch was asked for with one."""
+        return self._model
 
     @property
     def at(self) -> Time:
@@ -114,12 +127,20 @@ class FeatureBatch(Rows):
         return f"<FeatureBatch: {size}, at {self.at.isoformat()}>"
 
 
-def _table(client: Client, service: str, entities: Any) -> pa.Table:
+def _served(client: Client, request: Any) -> tuple[str, str]:
+    return served(client, request.service, request.at_us if request.HasField("at_us") else None)
+
+
+def _table(client: Client, request: Any, entities: Any) -> pa.Table:
     """Entities as a table. The columns that the service does not need keep their types."""
     if isinstance(entities, Rows):
         return entities.to_arrow()
-    describe = _wire.DescribeRequest(node=f"service:{service}")
-    is_converted = converted_labels(lambda: client.connection.read("Catalog.Describe", describe).service, None)
+
+    def describe() -> Any:
+        service = _served(client, request)[1] if is_model(request.service) else request.service
+        return client.connection.read("Catalog.Describe", _wire.DescribeRequest(node=f"service:{service}")).service
+
+    is_converted = converted_labels(describe, None)
     entities = [entities] if is_row(entities) else entities
     table = rows_table(entities, is_converted) if is_rows(entities) else to_arrow(entities, is_converted)
     return table if isinstance(table, pa.Table) else table.read_all()

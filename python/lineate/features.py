@@ -43,6 +43,12 @@ class Features(Sequence[dict[str, Any]]):
         self._project = project
         self._reader = reader if reply.entities == 1 else None
         self._at_us: int | None = None
+        self._model: str | None = None
+
+    def _of_model(self, model: str | None, service: str) -> Features:
+        if model:
+            self._model, self._project = model, service.rpartition("/")[0]
+        return self
 
     def _asked_at(self, at_us: int | None) -> Features:
         self._at_us = at_us
@@ -52,6 +58,11 @@ class Features(Sequence[dict[str, Any]]):
     def service(self) -> str:
         """The version of the service."""
         return str(self._reply.service)
+
+    @property
+    def model(self) -> str | None:
+        """The version of the model, `project/name@vN`, if the lookup named one."""
+        return self._model
 
     @property
     def as_of(self) -> Time:

@@ -28,7 +28,7 @@ from ._program import Server
 from ._progress import Progress
 from ._push import Push, Pushed
 from ._rows import Data, RowsLike, labels_source, source, stored_rows
-from ._served import service_of
+from ._served import is_model, looked_up, served, split_schema
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
 from ._yaml import read_yaml
@@ -88,7 +88,7 @@ class Store:
         self._server = server
         self._is_open = True
         self._edits = EditCheck(client)
-        self._schemas: dict[str, tuple[int, pa.Schema, OneRowReader]] = {}
+        self._schemas: dict[str, tuple[int, pa.Schema, OneRowReader, str | None, str]] = {}
         self._typed: set[tuple[str, str]] = set()
         self._prediction_logs: weakref.WeakSet[PredictionLog] = weakref.WeakSet()
         _opened[next(_numbers)] = self
@@ -460,8 +460,8 @@ class Store:
         With `stale`, such as `2s`, the answer may lack what was written in that time. Then a node of a cluster answers
         without asking the leader, and even if there is none. Answers from this object still never go back in time.
 
-        A model, such as `model:churn@production`, stands for the service that it was trained with. Finding that takes
-        further requests, which need a leader, so name the service if every millisecond counts.
+        A model, such as `model:churn@production`, stands for the service that it was trained with. The `model` of the
+        result is the version that had the alias at the time of the lookup.
         """
         if mode is not None:
             check_texts(mode=mode)
@@ -469,25 +469,36 @@ class Store:
         max_staleness_us = 0 if stale is None else min(duration_us(stale), _LONGEST_STALENESS_US)
         if not max_staleness_us:  # Otherwise, the lookup must not wait for a leader.
             self._edits.warn_if_edited(service)
-        name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
-        request, looked_up = features_request(name, entities, at_us, mode, self._typed)
-        request.known_schema, schema, reader = self._schemas.get(name, (0, None, None))
+        name = looked_up(self._client, service.node if isinstance(service, Model) else _name(service))
+        request, sent = features_request(name, entities, at_us, mode, self._typed)
+        try:
+            return self._look_up(request, sent, max_staleness_us)._asked_at(at_us)
+        except InvalidError as error:
+            if isinstance(error, WrongTypeError) or not is_model(name):
+                raise
+        # An older server refuses every model. Otherwise, the service explains what is missing.
+        model, request.service = served(self._client, name, at_us)
+        return self._look_up(request, sent, max_staleness_us)._of_model(model, request.service)._asked_at(at_us)
+
+    def _look_up(self, request: Any, sent: Any, max_staleness_us: int) -> Features:
+        name = request.service
+        request.known_schema, schema, reader, model, of_model = self._schemas.get(name, (0, None, None, None, ""))
         try:
             try:
                 reply = self._client.connection.look_up(request, max_staleness_us)
             except ResourceExhaustedError as refusal:
-                return _large_lookup.look_up(self._client, request, looked_up, refusal)._asked_at(at_us)
-        except WrongTypeError:
-            raise
+                return _large_lookup.look_up(self._client, request, sent, refusal)
         except InvalidError as error:
-            raise explained(error, self._client, name, column_names(looked_up).__contains__) from None
+            if isinstance(error, WrongTypeError) or is_model(name):
+                raise
+            raise explained(error, self._client, name, column_names(sent).__contains__) from None
         if schema is None or reply.schema_id != request.known_schema:
-            schema = read_schema(reply)
+            schema, model, of_model = split_schema(read_schema(reply))
             reader = OneRowReader(schema)
-            self._schemas[name] = (reply.schema_id, schema, reader)
-        self._typed.update(typed_columns(request, looked_up))
+            self._schemas[name] = (reply.schema_id, schema, reader, model, of_model)
+        self._typed.update(typed_columns(request, sent))
         warn(reply.notices)
-        return Features(reply, schema, looked_up, name.rpartition("/")[0], reader)._asked_at(at_us)
+        return Features(reply, schema, sent, name.rpartition("/")[0], reader)._of_model(model, of_model)
 
     def get_batch(
         self,
@@ -506,7 +517,7 @@ class Store:
         if mode is not None:
             check_texts(mode=mode)
         at_us = to_us(at)
-        name = service_of(self._client, service.node if isinstance(service, Model) else _name(service), at_us)
+        name = looked_up(self._client, service.node if isinstance(service, Model) else _name(service))
         self._edits.warn_if_edited(service)
         request = _wire.GetBatchRequest(service=name, at_us=at_us, mode=mode or "")
         return FeatureBatch(self._client, request, entities)
@@ -732,7 +743,7 @@ class Store:
         `model` is the version that this process uses, such as `churn@v3` or `churn@production`. `output` is the type of
         a prediction, or None for that of the first one. `sample` is the share of them that is kept, and `retention` how
         long; without it, as long as the view says. A thread writes them. If it cannot keep up, at most `most_waiting`
-        predictions wait, and further ones are left out.
+        predictions wait, and further ones are left out. Those of `get_batch` are never left out.
 
         If the type of an output or a feature changes, its new values are in a column of their own, such as
         `output_string`, and the log of this process says so.

@@ -19,7 +19,7 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, claims, comparisons
+from . import answers, claims, comparisons, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN, Rules
 from .model import Reading, View, Write
@@ -661,7 +661,7 @@ class Rehash:
         yield "found nothing"
 
 
-@operation(0, "compared")
+@operation(0, "compared", "served a model")
 class Compare:
     """Ends each step. It is an operation because it stores training sets, and so that shrinking can leave it out."""
 
@@ -675,6 +675,7 @@ class Compare:
     def run(self, session):
         for route in self.routes:
             getattr(comparisons, route)(session, Random(self.seed))
+        yield from serving.served_model(session, Random(self.seed))
         yield "compared"
 
 
