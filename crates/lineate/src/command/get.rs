@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use console::{StyledObject, style};
 use lineate_client::{
     Answer, Client,
-    v1::{FeatureStatus, definition::Definition},
+    v1::{EntityColumns, FeatureStatus, definition::Definition},
 };
 use lineate_intake::values;
 use lineate_types::{DurationUs, MatchMode, PastTime, TimestampUs};
@@ -109,25 +109,30 @@ pub(crate) async fn run(
         get_batch::run(table, options, Wanted { service, at }, &reader, output).await?;
         return Ok(Outcome::Done);
     }
-    let has_keys = !entities.is_empty();
-    let look_up = async |service: &str| {
-        if !has_keys && !served_model::is_model(service) {
-            check_without_keys(&reader, service).await?;
-        }
-        Ok::<_, Error>(reader.get_features(service, columns.clone(), at).await?)
-    };
-    let (model, answer) = match look_up(&service).await {
+    let (model, answer) = match look_up(&reader, &service, &columns, at).await {
         Ok(answer) => (answer.model().map(served_model::node), answer),
         Err(refusal) => {
             let ServedModel { model, service } = served_model::after(refusal, &reader, &service, at).await?;
-            (Some(model), look_up(&service).await?)
+            (Some(model), look_up(&reader, &service, &columns, at).await?)
         }
     };
-    if !has_keys {
+    if entities.is_empty() {
         entities.push(Entity(Vec::new()));
     }
     output.report(&Features { model, entities, at, answer })?;
     Ok(Outcome::Done)
+}
+
+async fn look_up(
+    client: &Client,
+    service: &str,
+    columns: &EntityColumns,
+    at: Option<PastTime>,
+) -> Result<Answer, Error> {
+    if columns.columns.is_empty() && !served_model::is_model(service) {
+        check_without_keys(client, service).await?;
+    }
+    Ok(client.get_features(service, columns.clone(), at).await?)
 }
 
 /// Checks that a service needs no entity.
