@@ -17,7 +17,7 @@ import pyarrow as pa
 
 from . import _active_runs, _wire
 from ._client import Client, warn
-from .errors import LineateError
+from .errors import InvalidError, LineateError
 from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas
 
 _MARKER = b"\xff\xff\xff\xff"
@@ -26,6 +26,8 @@ _SHOWN_ROWS = 10
 _PATH, _COMMAND = 1, 2
 """What a descriptor has."""
 _STATEMENT = "type.googleapis.com/arrow.flight.protocol.sql.CommandStatementQuery"
+_WIDE_QUOTIENTS = "/*+ wide */"
+"""The comment that gives the quotients of a statement 256 bits. An error names it if that could help."""
 
 
 class Stream(Rows):
@@ -92,6 +94,15 @@ class Query(Stream):
     def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
         _active_runs.record_read(self._client, self._training_sets())
         yield from self._unrecorded_batches(columns, rows)
+
+    def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:
+        """All rows as a PyArrow table. Quotients of decimals have 256 bits if one of them needs that."""
+        try:
+            return super().to_arrow(columns=columns)
+        except InvalidError as error:
+            if _WIDE_QUOTIENTS not in str(error):
+                raise
+        return Rows.to_arrow(type(self)(self._client, f"{self._statement}\n{_WIDE_QUOTIENTS}"), columns=columns)
 
     def _unrecorded_batches(
         self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS

@@ -1,15 +1,18 @@
 //! Queries in SQL, sent as in Flight SQL.
 
-use arrow::datatypes::SchemaRef;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use arrow::datatypes::{DataType, SchemaRef};
 use arrow_flight::{
     FlightData, FlightDescriptor, FlightInfo,
     sql::{CommandStatementQuery, ProstMessageExt},
 };
-use futures::{TryStreamExt, future};
+use futures::{StreamExt, TryStreamExt, future, stream};
 use lineate_proto::{
     QUERY_PROGRESS,
     v1::{Progress, QueryInputs, RunEventRequest, RunInput, StartRunRequest},
 };
+use lineate_types::WIDE_QUOTIENTS;
 use prost::Message;
 use tonic::{Request, metadata::MetadataValue};
 
@@ -23,7 +26,7 @@ const PROJECT: &str = "lineate-project";
 /// The job of the runs that stand for queries.
 const JOB: &str = "sql";
 
-type OnProgress = Box<dyn Fn(Progress) + Send>;
+type OnProgress = Arc<Mutex<dyn Fn(Progress) + Send>>;
 
 impl Client {
     /// Runs a statement. Dropping the rows stops it on the server.
@@ -44,7 +47,7 @@ impl Client {
         statement: &str,
         on_progress: impl Fn(Progress) + Send + 'static,
     ) -> Result<DatasetRows> {
-        let on_progress: OnProgress = Box::new(on_progress);
+        let on_progress: OnProgress = Arc::new(Mutex::new(on_progress));
         self.query(statement, Some(on_progress)).await
     }
 
@@ -72,7 +75,17 @@ impl Client {
         Ok(self.record_run_event(RunEventRequest { run, inputs, ..Default::default() }).await?.run_id)
     }
 
+    /// Asks again for quotients of 256 bits, if the server advises that before the first row.
     async fn query(&self, statement: &str, on_progress: Option<OnProgress>) -> Result<DatasetRows> {
+        match Box::pin(self.query_once(statement, on_progress.clone())).await {
+            Err(error) if needs_more_bits(&error) => {
+                Box::pin(self.query_once(&format!("{statement}\n{WIDE_QUOTIENTS}"), on_progress)).await
+            }
+            other => other,
+        }
+    }
+
+    async fn query_once(&self, statement: &str, on_progress: Option<OnProgress>) -> Result<DatasetRows> {
         let with_progress = on_progress.is_some();
         let command = CommandStatementQuery { query: statement.to_owned(), transaction_id: None };
         let descriptor = FlightDescriptor::new_cmd(command.as_any().encode_to_vec());
@@ -108,13 +121,25 @@ impl Client {
                 && let Some(on_progress) = &on_progress
                 && let Ok(progress) = Progress::decode(message.app_metadata.clone())
             {
-                on_progress(progress);
+                on_progress.lock().unwrap_or_else(PoisonError::into_inner)(progress);
             }
             future::ready(!is_progress)
         });
+        let (mut batches, mut first) = (decoded(data).map_err(flight_error).fuse(), None);
+        if schema.flattened_fields().iter().any(|field| matches!(field.data_type(), DataType::Decimal128(..)))
+        {
+            first = match batches.next().await {
+                Some(Err(error)) if needs_more_bits(&error) => return Err(error),
+                first => first,
+            };
+        }
         // The order of the rows can differ the next time, so an interrupted result cannot be resumed.
-        let mut rows = DatasetRows::new(SchemaRef::new(schema), None, decoded(data).map_err(flight_error));
+        let mut rows = DatasetRows::new(SchemaRef::new(schema), None, stream::iter(first).chain(batches));
         rows.inputs = read.inputs;
         Ok(rows)
     }
+}
+
+fn needs_more_bits(error: &Error) -> bool {
+    error.to_string().contains(WIDE_QUOTIENTS)
 }

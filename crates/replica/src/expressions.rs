@@ -55,6 +55,8 @@ pub struct Review {
     pub is_corrected: bool,
     /// If the values of the revisions only differ in rare cases, these cases: "for NaN or -0.0".
     pub differs_only: Option<&'static str>,
+    /// The cases in which the latest revision differs from the second and the third: "for a float beside a decimal".
+    pub since_second: Option<&'static str>,
 }
 
 /// An expression that can be evaluated.

@@ -10,7 +10,7 @@ use futures::{StreamExt, future, stream};
 use lineate_node::sql::{PlannedQuery, Query, QueryRows, ScannedRows, SchemaInfo};
 use lineate_proto::v1::SqlTicket;
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, TimestampUs, WIDE_QUOTIENTS};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -51,6 +51,23 @@ pub async fn rows(app: &App, statement: SqlTicket, scanned: Arc<ScannedRows>) ->
         running.cancelled.is_cancelled().then(|| Err(Status::cancelled("the query was cancelled")))
     });
     Ok(RowStream { schema, batches: batches.chain(cut.filter_map(future::ready)).boxed() })
+}
+
+/// Like [`rows`], for a caller to which no columns were announced. A quotient gets 256 bits if it needs them. Internal.
+#[doc(hidden)]
+pub async fn rows_of_any_type(app: &App, statement: SqlTicket) -> Result<RowStream> {
+    let needs_more_bits = |message: &str| message.contains(WIDE_QUOTIENTS);
+    match rows(app, statement.clone(), Arc::default()).await {
+        Ok(RowStream { schema, mut batches }) => match batches.next().await {
+            None => return Ok(RowStream { schema, batches: stream::empty().boxed() }),
+            Some(Err(status)) if needs_more_bits(status.message()) => {}
+            first => return Ok(RowStream { schema, batches: stream::iter(first).chain(batches).boxed() }),
+        },
+        Err(error) if needs_more_bits(&error.to_string()) => {}
+        Err(error) => return Err(error),
+    }
+    let wide = format!("{}\n{WIDE_QUOTIENTS}", statement.statement);
+    rows(app, SqlTicket { statement: wide, ..statement }, Arc::default()).await
 }
 
 /// Starts a statement that the server wrote for the caller, and whose result it uses itself.

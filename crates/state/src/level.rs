@@ -35,8 +35,10 @@ impl Level {
     pub const REVISIONS: Self = Self(7);
     /// The level with hashes of the rows that an erasure leaves, with revision 3, and with revoking the roles of one project.
     pub const REMAINING_ROWS: Self = Self(8);
+    /// The level with revision 4.
+    pub const MIXED_NUMBERS: Self = Self(9);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::REMAINING_ROWS;
+    pub const SUPPORTED: Self = Self::MIXED_NUMBERS;
 }
 
 impl fmt::Display for Level {

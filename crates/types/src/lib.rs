@@ -66,7 +66,7 @@ pub use peer_id::{ParsePeerIdError, PeerId};
 pub use percent::{PercentError, percent_decode};
 pub use period::{Period, PeriodFinder};
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
-pub use revision::Revision;
+pub use revision::{Revision, WIDE_QUOTIENTS};
 pub use run_ref::RunRef;
 pub use split::{SPLIT_COLUMN, SPLIT_PARTS};
 pub use time::{DurationUs, ParseTimeError, TimestampUs};

@@ -7,6 +7,10 @@ use std::fmt;
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
+/// The comment at the end of a statement that gives its quotients 256 bits. An error names it if that could help. Internal.
+#[doc(hidden)]
+pub const WIDE_QUOTIENTS: &str = "/*+ wide */";
+
 /// A revision of the rules by which views and services are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision(u32);
@@ -16,8 +20,10 @@ impl Revision {
     pub const FIRST: Self = Self(1);
     /// The revision of new names and of rules at level 7.
     pub const SECOND: Self = Self(2);
-    /// The revision of ad hoc queries and checks, and from level 8 on of new names and of rules.
-    pub const LATEST: Self = Self(3);
+    /// The revision of new names and of rules at level 8.
+    pub const THIRD: Self = Self(3);
+    /// The revision of ad hoc queries and checks, and from level 9 on of new names and of rules.
+    pub const LATEST: Self = Self(4);
 
     /// The revision with this number. `None` if this release does not know it.
     pub fn new(number: u32) -> Option<Self> {

@@ -44,7 +44,7 @@ pub(super) async fn answer(
     let parameters = encoded(&parameters.unwrap_or_default())?;
     let ticket =
         SqlTicket { statement, project: project.unwrap_or_default(), parameters, ..SqlTicket::default() };
-    let RowStream { schema, mut batches } = sql::rows(&app, ticket, Arc::default()).await?;
+    let RowStream { schema, mut batches } = sql::rows_of_any_type(&app, ticket).await?;
     let mut names = BTreeSet::new();
     if let Some(field) = schema.fields().iter().find(|field| !names.insert(field.name())) {
         return Err(Failure::invalid(format!(

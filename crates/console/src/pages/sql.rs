@@ -41,7 +41,7 @@ pub(crate) async fn run(visit: Visit) -> Result<Reply> {
             project: visit.field("project").to_owned(),
             ..SqlTicket::default()
         };
-        let rows = sql::rows(&visit.app, ticket, Default::default()).await?;
+        let rows = sql::rows_of_any_type(&visit.app, ticket).await?;
         match visit.field("download") {
             "" => Ok(Reply::Page(editor(&visit, Some(first_rows(rows).await?)))),
             _ => download(rows).await.map(Reply::Csv),

@@ -40,7 +40,7 @@ KNOWN_SINCE = {
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 18
 # The newest revision of definitions that it knows.
-REVISION = 3
+REVISION = 4
 # Later than all times, and earlier.
 NEVER, ALWAYS = 2**63 - 1, -(2**63)
 # Types of expressions that Arrow does not know by their names.

@@ -320,7 +320,7 @@ fn store_and_backup_of_level_6_answer_as_they_did_and_keep_their_rules_and_gate(
 
 #[test]
 fn stores_and_backups_of_all_revisions_answer_as_they_did() {
-    for name in ["revision-1", "level-7", "level-8"] {
+    for name in ["revision-1", "level-7", "level-8", "revision-3", "level-9"] {
         let fixture = Fixture::named(name);
         fixture.json("--data-dir restored", "restore backup --no-later-erasures");
         for target in [EMBEDDED, "--data-dir restored"] {

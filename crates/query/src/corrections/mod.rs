@@ -7,7 +7,8 @@
 //! - a plan and a single expression go through the same steps in the same order;
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
-//!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys.
+//!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys. See [`Rules`] for what the
+//!   fourth one adds.
 
 mod first_revision;
 pub(crate) mod optional_seconds;
@@ -20,9 +21,12 @@ pub(crate) mod warnings;
 use std::sync::Arc;
 
 use datafusion::{
-    common::DFSchema,
+    common::{
+        DFSchema,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
     execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
-    logical_expr::{Expr, ScalarUDF, simplify::SimplifyContext},
+    logical_expr::{Expr, LogicalPlan, ScalarUDF, simplify::SimplifyContext},
     optimizer::{
         Optimizer, OptimizerRule,
         analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercion},
@@ -33,25 +37,52 @@ use datafusion::{
 use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
-pub(crate) use scalar::with_written_names;
+use scalar::decimals::is_rounded_call;
+pub(crate) use scalar::{has_float, with_written_names};
 use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, type_limits::TypeLimits};
 
+/// How SQL is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Rules {
+    pub(crate) revision: Revision,
+    /// Whether quotients and averages of decimals have 256 bits. Such rules are used after 128 bits were too few.
+    pub(crate) is_wide: bool,
+}
+
+impl Rules {
+    /// The ordinary rules of a revision.
+    pub(crate) fn of(revision: Revision) -> Self {
+        Self { revision, is_wide: false }
+    }
+
+    /// Whether a float stays one beside a decimal. Types are then only final after planning.
+    pub(crate) fn keep_floats(self) -> bool {
+        self.revision > Revision::THIRD
+    }
+
+    /// Whether `%` and the conversion of doubles are also corrected for decimals of 256 bits.
+    fn correct_256_bits(self) -> bool {
+        self.is_wide || self.revision > Revision::THIRD
+    }
+}
+
 /// An engine for statements, with these settings and functions.
 pub(crate) fn for_statements(
-    revision: Revision,
+    rules: Rules,
     config: SessionConfig,
     functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
-    let engine = for_expressions(revision, config, functions)
+    let revision = rules.revision;
+    let engine = for_expressions(rules, config, functions)
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions());
     if revision.is_first() {
         return first_revision::for_statements(engine);
     }
     let engine = engine
-        .with_aggregate_functions(relational::aggregate_functions())
+        .with_aggregate_functions(relational::aggregate_functions(rules.is_wide))
         .with_physical_optimizer_rules(relational::physical_rules());
     let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(OptionalSeconds),
@@ -69,10 +100,10 @@ pub(crate) fn for_statements(
     engine.with_optimizer_rules(optimizer).with_analyzer_rules(vec![
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(relational::BEFORE_COERCION),
-        Arc::new(scalar::ChooseTypes),
+        Arc::new(scalar::ChooseTypes(rules)),
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
-        Arc::new(scalar::CorrectValues),
+        Arc::new(scalar::CorrectValues(rules)),
         Arc::new(after_corrections),
         Arc::new(relational::PASS_KEYS),
     ])
@@ -80,15 +111,15 @@ pub(crate) fn for_statements(
 
 /// An engine that plans single expressions for [`simplified`].
 pub(crate) fn for_expressions(
-    revision: Revision,
+    rules: Rules,
     mut config: SessionConfig,
     mut functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
     let mut planners = SessionStateDefaults::default_expr_planners();
-    if !revision.is_first() {
+    if !rules.revision.is_first() {
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
         config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
-        planners.insert(0, Arc::new(scalar::ChooseTypes));
+        planners.insert(0, Arc::new(scalar::ChooseTypes(rules)));
         functions = functions.into_iter().map(|stock| scalar::overloaded(stock, config.options())).collect();
     }
     SessionStateBuilder::new()
@@ -103,7 +134,7 @@ pub(crate) fn for_expressions(
 /// # Errors
 /// Its types do not fit, or it has a form whose value would be wrong.
 pub(crate) fn simplified(
-    revision: Revision,
+    rules: Rules,
     engine: &SessionState,
     planned: Expr,
     schema: &DFSchema,
@@ -112,14 +143,48 @@ pub(crate) fn simplified(
         .with_schema(Arc::new(schema.clone()))
         .with_config_options(engine.config().options().clone());
     let simplifier = ExprSimplifier::new(context.build());
-    if revision.is_first() {
+    if rules.revision.is_first() {
         return first_revision::simplified(&simplifier, planned, schema);
     }
-    let typed = scalar::choose_types(planned, schema)?.data;
-    let corrected = scalar::correct_values(typed, schema)?.data;
+    let typed = scalar::choose_types(planned, schema, rules)?.data;
+    let corrected = scalar::correct_values(typed, schema, rules)?.data;
     let separated =
         complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;
     Ok(simplifier.simplify(separated.data)?)
+}
+
+/// Whether [wide](Rules::is_wide) rules could give a value for a row for which a planned expression fails.
+///
+/// # Errors
+/// Its types do not fit.
+pub(crate) fn can_need_wide_rules(rules: Rules, planned: Expr, schema: &DFSchema) -> Result<bool> {
+    if rules.revision <= Revision::THIRD || !planned.exists(|part| Ok(is_rounded_call(part)))? {
+        return Ok(false);
+    }
+    Ok(scalar::can_outgrow(&scalar::choose_types(planned, schema, rules)?.data, schema)?)
+}
+
+/// Whether a plan has a quotient or an average of decimals.
+///
+/// # Errors
+/// It cannot be visited.
+pub(crate) fn has_quotients(plan: &LogicalPlan) -> Result<bool> {
+    let mut found = false;
+    plan.apply_with_subqueries(|operator| {
+        let is_average = |part: &Expr| {
+            let name = match part {
+                Expr::AggregateFunction(call) => call.func.name(),
+                Expr::WindowFunction(call) => call.fun.name(),
+                _ => return false,
+            };
+            name == "avg" && operator.schema().fields().iter().any(|field| field.data_type().is_decimal())
+        };
+        operator.apply_expressions(|expression| {
+            found |= expression.exists(|part| Ok(is_rounded_call(part) || is_average(part)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    Ok(found)
 }
 
 /// An error message of the planner, without the functions and tables that corrections have added.
@@ -135,5 +200,5 @@ pub(crate) fn rare_difference(
     schema: &DFSchema,
 ) -> Option<&'static str> {
     let (plain, values) = scalar::without_rare_corrections(latest, schema)?;
-    (simplified(Revision::FIRST, engine, plain, schema).ok()? == *first).then_some(values)
+    (simplified(Rules::of(Revision::FIRST), engine, plain, schema).ok()? == *first).then_some(values)
 }

@@ -10,6 +10,7 @@ mod host;
 mod memory;
 mod plain;
 mod planned;
+mod quotients;
 mod result;
 mod separate_keys;
 mod session;
@@ -30,7 +31,7 @@ use std::{
 use arrow::array::RecordBatch;
 use host::Host;
 use lineate_storage::blob::DirBlobs;
-use lineate_types::limits;
+use lineate_types::{WIDE_QUOTIENTS, limits};
 use planned::Planned;
 use session::Session;
 use settings::Settings;
@@ -38,6 +39,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     Error, Result,
+    corrections::Rules,
     error::without_panic,
     protocol::{self, Purpose, Task, ToHost},
     values,
@@ -130,23 +132,33 @@ impl Executor {
             let session =
                 Arc::new(Session::new(&self.host, &self.blobs, task, values::parameters(parameters)?));
             used = Arc::downgrade(&session);
-            self.runtime.block_on(async {
-                let state = self.settings.state(task.revision);
-                let planned = Planned::new(session, state, &task.statement).await?;
-                match task.purpose {
-                    Purpose::Describe => result::describe(&self.host, planned).await,
-                    Purpose::Run => {
-                        // Only a query that spills needs it, so others run on a full disk.
-                        let _ = fs::create_dir(&self.directory);
-                        let (plan, context) = planned.physical(task.disk_bytes).await?;
-                        result::send(&self.host, plan, context).await
-                    }
-                }
-            })
+            self.runtime.block_on(self.compute(session, task))
         });
         let ended =
             ToHost::Ended { failure: answered.err().map(Into::into), is_idle: self.becomes_idle(&used) };
         self.host.send(&ended, None)
+    }
+
+    async fn compute(&self, session: Arc<Session>, task: &Task) -> Result<()> {
+        let plan = |is_wide| {
+            let state = self.settings.state(Rules { revision: task.revision, is_wide });
+            Planned::new(session.clone(), state, &task.statement)
+        };
+        let is_wide = !task.is_derived && task.statement.trim_end().ends_with(WIDE_QUOTIENTS);
+        let planned = plan(is_wide).await?;
+        let can_widen = !is_wide && planned.can_widen()?;
+        let advised = |error| if can_widen { quotients::with_advice(error, task.is_derived) } else { error };
+        if task.purpose == Purpose::Describe {
+            return result::describe(&self.host, planned).await.map_err(advised);
+        }
+        // Only a query that spills needs it, so others run on a full disk.
+        let _ = fs::create_dir(&self.directory);
+        let (operators, context) = planned.physical(task.disk_bytes).await.map_err(advised)?;
+        if !can_widen {
+            return result::send(&self.host, operators, context).await;
+        }
+        let wide = async { plan(true).await?.physical(task.disk_bytes).await };
+        quotients::send(&self.host, (operators, context), Box::pin(wide), task.is_derived).await
     }
 
     /// Waits for the tasks of a query. They were aborted, but one that is computing does not notice.

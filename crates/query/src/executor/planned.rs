@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    corrections::{relational, warnings, with_written_names},
+    corrections::{has_float, has_quotients, relational, warnings, with_written_names},
     plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
@@ -81,10 +81,28 @@ impl Planned {
     /// The statement has an error that is only found when it is optimized.
     pub(super) async fn columns(self) -> Result<SchemaRef> {
         if self.session.parameters.is_empty() && self.parameters > 0 {
-            return Ok(self.plan.schema().inner().clone());
+            return Ok(self.columns_without_values());
         }
         let (state, plan) = self.with_values()?;
         columns_of(&state, plan).await
+    }
+
+    /// The columns as they were planned, except for those that turn out to be floats.
+    fn columns_without_values(self) -> SchemaRef {
+        let planned = self.plan.schema().inner().clone();
+        let analyzed =
+            self.state.analyzer().execute_and_check(self.plan, self.state.config_options(), |_, _| {});
+        let Ok(analyzed) = analyzed else { return planned };
+        let fields = planned.fields().iter().zip(analyzed.schema().fields()).map(|(planned, last)| {
+            let chosen = if has_float(last.data_type()) { last } else { planned };
+            planned.as_ref().clone().with_data_type(chosen.data_type().clone())
+        });
+        Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), planned.metadata().clone()))
+    }
+
+    /// Whether it has quotients or averages that could be computed with more bits.
+    pub(super) fn can_widen(&self) -> Result<bool> {
+        Ok(!self.session.revision.is_first() && has_quotients(&self.plan)?)
     }
 
     /// The operators that compute the rows, with so much space for temporary files.

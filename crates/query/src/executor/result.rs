@@ -52,11 +52,11 @@ pub(super) async fn send(host: &Host, plan: Arc<dyn ExecutionPlan>, context: Arc
     Ok(())
 }
 
-fn send_schema(host: &Host, message: &ToHost, schema: SchemaRef) -> Result<()> {
+pub(super) fn send_schema(host: &Host, message: &ToHost, schema: SchemaRef) -> Result<()> {
     host.send(message, Some(&RecordBatch::new_empty(schema)))
 }
 
-fn send_rows(host: &Host, batch: &RecordBatch, rows: Range<usize>) -> Result<()> {
+pub(super) fn send_rows(host: &Host, batch: &RecordBatch, rows: Range<usize>) -> Result<()> {
     let bytes = rows_bytes(batch, &rows);
     match rows.len() {
         0 => Ok(()),

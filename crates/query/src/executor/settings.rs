@@ -15,7 +15,11 @@ use lineate_node::sql::{CATALOG, SYSTEM};
 use lineate_types::Revision;
 
 use super::{Setup, asof, host::Host, memory::SharedPool};
-use crate::{Error, Result, corrections, statement};
+use crate::{
+    Error, Result,
+    corrections::{self, Rules},
+    statement,
+};
 
 /// Functions that are left out. They make any type, also those that clients do not know.
 const LEFT_OUT: [&str; 2] = ["arrow_cast", "arrow_try_cast"];
@@ -29,8 +33,8 @@ const MERGED_FILE_BYTES: usize = 4 * 1024 * 1024;
 pub(super) struct Settings {
     config: SessionConfig,
     pub(super) runtime: Arc<RuntimeEnv>,
-    /// One for each revision.
-    states: [OnceCell<SessionState>; Revision::LATEST.number() as usize],
+    /// For each revision, the ordinary one and the wide one.
+    states: [[OnceCell<SessionState>; 2]; Revision::LATEST.number() as usize],
 }
 
 /// Returns the settings of this process.
@@ -68,16 +72,18 @@ pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
 
 impl Settings {
     /// Returns a state without tables. File formats are left out, so that no statement can name a file.
-    pub(super) fn state(&self, revision: Revision) -> SessionState {
+    pub(super) fn state(&self, rules: Rules) -> SessionState {
         let build = || {
             let mut functions = SessionStateDefaults::default_scalar_functions();
             functions.retain(|function| !LEFT_OUT.contains(&function.name()));
-            corrections::for_statements(revision, self.config.clone(), functions)
+            corrections::for_statements(rules, self.config.clone(), functions)
                 .with_runtime_env(self.runtime.clone())
                 .with_query_planner(Arc::new(asof::Planner))
                 .with_table_function_list(SessionStateDefaults::default_table_functions())
                 .build()
         };
-        self.states[revision.number() as usize - 1].get_or_init(build).clone()
+        self.states[rules.revision.number() as usize - 1][usize::from(rules.is_wide)]
+            .get_or_init(build)
+            .clone()
     }
 }

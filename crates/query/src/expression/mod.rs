@@ -31,19 +31,19 @@ pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
     Error, Result,
-    corrections::{self, warnings},
+    corrections::{self, Rules, warnings},
     plan_checks::{check_constants, check_size},
     statement,
 };
 
 /// The functions and settings of expressions. They run in the server, so their functions are bounded.
-fn engine(revision: Revision) -> &'static SessionState {
-    static FIRST: OnceLock<SessionState> = OnceLock::new();
-    static LATEST: OnceLock<SessionState> = OnceLock::new();
-    let engine = if revision.is_first() { &FIRST } else { &LATEST };
-    engine.get_or_init(|| {
+fn engine(rules: Rules) -> &'static SessionState {
+    const REVISIONS: usize = Revision::LATEST.number() as usize;
+    static ENGINES: [[OnceLock<SessionState>; 2]; REVISIONS] =
+        [const { [const { OnceLock::new() }; 2] }; REVISIONS];
+    ENGINES[rules.revision.number() as usize - 1][usize::from(rules.is_wide)].get_or_init(|| {
         let functions = long_texts::bounded(SessionStateDefaults::default_scalar_functions());
-        corrections::for_expressions(revision, statement::config(), functions).build()
+        corrections::for_expressions(rules, statement::config(), functions).build()
     })
 }
 
@@ -64,36 +64,41 @@ struct Simplified {
     /// The positions of the columns that it uses, and these columns.
     inputs: Vec<usize>,
     schema: DFSchema,
+    /// Whether it can have a quotient for which 128 bits are too few.
+    can_need_wide_rules: bool,
 }
 
-fn planned(revision: Revision, text: &str, schema: &DFSchema) -> Result<Expr> {
-    let parsed = ExprWithAlias { expr: statement::parse_expression(text, revision)?, alias: None };
-    let planned = engine(revision).create_logical_expr_from_sql_expr(parsed, schema)?;
+fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
+    let parsed = ExprWithAlias { expr: statement::parse_expression(text, rules.revision)?, alias: None };
+    let planned = engine(rules).create_logical_expr_from_sql_expr(parsed, schema)?;
     check(&planned)?;
     check_size(&planned)?;
     Ok(planned)
 }
 
-fn simplified(revision: Revision, text: &str, columns: &SchemaRef) -> Result<Simplified> {
+fn simplified(rules: Rules, text: &str, columns: &SchemaRef) -> Result<Simplified> {
     let all = DFSchema::try_from(columns.clone())?;
-    let planned = planned(revision, text, &all)?;
+    let planned = planned(rules, text, &all)?;
     let used = planned.column_refs().into_iter();
     let mut inputs: Vec<usize> = used.filter_map(|column| all.maybe_index_of_column(column)).collect();
     inputs.sort_unstable();
     let schema = DFSchema::try_from(columns.project(&inputs).map_err(lineate_node::Error::from)?)?;
-    let expression = corrections::simplified(revision, engine(revision), planned, &schema)?;
-    Ok(Simplified { expression, inputs, schema })
+    let expression = corrections::simplified(rules, engine(rules), planned.clone(), &schema)?;
+    let can_need_wide_rules = corrections::can_need_wide_rules(rules, planned, &schema)?;
+    Ok(Simplified { expression, inputs, schema, can_need_wide_rules })
 }
 
 fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let revision = revision_of(columns);
-    let Simplified { expression: simplified, inputs, schema } = simplified(revision, text, columns)?;
+    let rules = Rules::of(revision);
+    let Simplified { expression: simplified, inputs, schema, can_need_wide_rules } =
+        simplified(rules, text, columns)?;
     let columns = schema.inner().clone();
     // Lengths and positions are unsigned in the engine, but `int64` as features.
     let mut types = columns.fields().iter().filter_map(|field| lineate_type(field));
     let keeps_unsigned = types.any(|input| input.contains(&DataType::UInt64));
     check_constants(&simplified)?;
-    let computed = engine(revision).create_physical_expr(simplified, &schema)?;
+    let computed = engine(rules).create_physical_expr(simplified, &schema)?;
     let found = computed.data_type(&columns)?;
     let data_type = match found {
         // A difference with a constant time or a date. A node that only knows the first revision could not compile it.
@@ -101,10 +106,25 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
         _ => type_of(&found, keeps_unsigned).ok_or_else(|| wrong_type(&found))?,
     };
     let physical = cast(computed, &columns, arrow_type(&data_type))?;
-    let expression = Computed { physical, text: text.to_owned(), schema };
+    let wide =
+        can_need_wide_rules.then(|| with_wide_rules(revision, text, &columns, &data_type).ok()).flatten();
+    let expression = Computed { physical, wide, text: text.to_owned(), schema };
     // What fails without rows always fails.
     expression.evaluate(&RecordBatch::new_empty(columns))?;
     Ok(CompiledExpression { data_type, inputs, expression: Arc::new(expression) })
+}
+
+/// The same expression with quotients of 256 bits. `columns` are those that it uses.
+fn with_wide_rules(
+    revision: Revision,
+    text: &str,
+    columns: &SchemaRef,
+    result: &DataType,
+) -> Result<Arc<dyn PhysicalExpr>> {
+    let rules = Rules { revision, is_wide: true };
+    let expression = simplified(rules, text, columns)?.expression;
+    let computed = engine(rules).create_physical_expr(expression, &DFSchema::try_from(columns.clone())?)?;
+    Ok(cast(computed, columns, arrow_type(result))?)
 }
 
 /// Checks that an expression consists of constants, columns, operators and functions that return the same each time.
@@ -193,33 +213,47 @@ fn wrong_type(found: &ArrowType) -> Error {
 #[derive(Debug)]
 struct Computed {
     physical: Arc<dyn PhysicalExpr>,
+    /// Computes a row for which that fails.
+    wide: Option<Arc<dyn PhysicalExpr>>,
     text: String,
     schema: DFSchema,
 }
 
 impl Expression for Computed {
     fn evaluate(&self, rows: &RecordBatch) -> lineate_node::Result<ArrayRef> {
-        let values =
-            self.physical.evaluate(rows).and_then(|values| values.into_array_of_size(rows.num_rows()));
+        let values_of = |physical: &Arc<dyn PhysicalExpr>| {
+            physical.evaluate(rows).and_then(|values| values.into_array_of_size(rows.num_rows()))
+        };
+        // Callers halve the rows that fail. So how a row is computed does not depend on those beside it.
+        let values = values_of(&self.physical).or_else(|failure| match &self.wide {
+            Some(wide) if rows.num_rows() == 1 => values_of(wide).map_err(|_| failure),
+            _ => Err(failure),
+        });
         Ok(values.map_err(Error::from)?)
     }
 
     fn review(&self) -> Review {
         let Self { text, schema, .. } = self;
-        let read = |revision| simplified(revision, text, schema.inner()).ok().map(|read| read.expression);
+        let read =
+            |revision| simplified(Rules::of(revision), text, schema.inner()).ok().map(|read| read.expression);
         let warnings = || -> Result<_> {
-            let written = planned(revision_of(schema.inner()), text, schema)?;
+            let written = planned(Rules::of(revision_of(schema.inner())), text, schema)?;
             Ok(warnings::of_expression(
                 &written.rewrite(&mut TypeCoercionRewriter::new(schema))?.data,
                 schema,
             )?)
         };
         let (first, latest) = (read(Revision::FIRST), read(Revision::LATEST));
+        let since_second = match read(Revision::THIRD) != latest {
+            true => Some("for a float beside a decimal"),
+            false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
+        };
         Review {
+            since_second,
             warnings: warnings().into_iter().flatten().collect(),
             is_corrected: first != latest,
             differs_only: first.zip(latest).and_then(|(first, latest)| {
-                corrections::rare_difference(engine(Revision::FIRST), &first, latest, schema)
+                corrections::rare_difference(engine(Rules::of(Revision::FIRST)), &first, latest, schema)
             }),
         }
     }

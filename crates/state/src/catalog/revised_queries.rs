@@ -1,13 +1,89 @@
-//! Tells from its words whether the third revision could change a query of the second.
+//! Tells from its words and the types of its columns whether the latest revision could change a query of the second or the third.
 //!
 //! Only an executor can plan a query, and `show`, the console and monitors must not start one for each view. So this errs on the side of a
 //! warning.
 
+use lineate_types::{DataType, Derived, Revision};
+
+use super::Catalog;
+
+/// A number with so many digits can be a `uint64`, or have more places than a decimal keeps of a float.
+const LONG_DIGITS: usize = 16;
+const DECIMAL_TYPES: &str = "decimal numeric dec bignumeric bigdecimal";
+/// What makes a `uint64` of other values. With a signed integer, that gives a decimal.
+const UNSIGNED: &str = "unsigned row_number rank dense_rank ntile approx_distinct regr_count cardinality";
+const SINGLE_TYPES: &str = "float float4 real";
+/// What can stand before a bracket without making a float.
+const EXACT_CALLS: &str = "abs and as by case cast coalesce count decimal else exists filter from greatest ifnull in join least max min \
+                           not nullif numeric nvl on or over select sum then using values when where";
+/// What gives several values one type, other than an operator.
+const UNITING: &str = "case coalesce ifnull nvl nvl2 nullif greatest least union intersect except values in any all some between \
+                       using natural asof struct named_struct [ {";
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
-/// Whether the third revision could give other values than the second.
-pub(super) fn could_differ(sql: &str) -> bool {
-    has_revised_subquery(&words(&sql.to_lowercase()))
+/// Says what a revision could get wrong in a query, unless the latest one gives the same values.
+pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derived) -> Option<&'static str> {
+    let sql = derived.sql.to_lowercase();
+    let (words, mut types) = (words(&sql), Vec::new());
+    for input in &derived.inputs {
+        let Some(view) = catalog.view_by_id(input.view) else { continue };
+        let names = words.iter().copied().chain(input.columns.iter().map(|(_, column)| column.as_str()));
+        types.extend(names.filter_map(|name| Some(view.stored_column(name)?.1)));
+    }
+    let has_subquery = revision == Revision::SECOND && has_revised_subquery(&words);
+    match (has_subquery, has_mixed_numbers(&words, &types)) {
+        (true, true) => {
+            Some("in which its subqueries could have wrong results, and a float could be rounded")
+        }
+        (true, false) => Some("in which its subqueries could have wrong results"),
+        (false, true) => Some("in which its query could round a float beside another type of number"),
+        (false, false) => None,
+    }
+}
+
+/// Whether a query could convert a float to a decimal, or to the type of the first branch of a `CASE`.
+fn has_mixed_numbers(words: &[&str], columns: &[DataType]) -> bool {
+    let is_in = |word: &str, list: &str| list.split(' ').any(|listed| listed == word);
+    let names = |list: &str| words.iter().any(|word| is_in(word, list));
+    let reads = |is_wanted: fn(&DataType) -> bool| columns.iter().any(|column| has_type(column, is_wanted));
+    let is_number = |word: &str| word.starts_with(|letter: char| letter.is_ascii_digit());
+    let is_name = |word: &str| word.starts_with(char::is_alphabetic);
+    let has_rare_number =
+        words.iter().any(|word| is_number(word) && (word.len() >= LONG_DIGITS || word.contains('e')));
+    let has_nested = words.iter().any(|word| ["array", "list", "map"].iter().any(|part| word.contains(part)))
+        || reads(|column| matches!(column, DataType::List(_) | DataType::Map(_) | DataType::Struct(_)));
+    let has_single = names(SINGLE_TYPES) || reads(|column| *column == DataType::Float32);
+    let has_float = has_single
+        || has_rare_number
+        || names("double float8")
+        || reads(|column| matches!(column, DataType::Float64 | DataType::Vector { .. }))
+        || words.windows(2).any(|pair| match pair {
+            [".", digits] | [digits, "."] => is_number(digits),
+            [name, "("] => is_name(name) && !is_in(name, EXACT_CALLS),
+            _ => false,
+        });
+    let has_decimal = has_rare_number
+        || names(DECIMAL_TYPES)
+        || names(UNSIGNED)
+        || words
+            .iter()
+            .any(|word| ["_length", "dims", "_position", "_indexof"].iter().any(|end| word.contains(end)))
+        || reads(|column| matches!(column, DataType::Decimal { .. } | DataType::UInt64));
+    let has_256_bits = words.windows(3).any(|three| {
+        matches!(three, [name, "(", digits] if is_in(name, DECIMAL_TYPES) && digits.parse().is_ok_and(|n: u8| n > 38))
+    });
+    let unites = names(UNITING) || has_nested || has_single || has_rare_number;
+    let keeps_first_type = names("case union") && names("values recursive asof");
+    has_256_bits || (has_float && ((has_decimal && unites) || keeps_first_type))
+}
+
+fn has_type(data_type: &DataType, is_wanted: fn(&DataType) -> bool) -> bool {
+    is_wanted(data_type)
+        || match data_type {
+            DataType::List(inner) | DataType::Map(inner) => has_type(inner, is_wanted),
+            DataType::Struct(fields) => fields.iter().any(|field| has_type(&field.data_type, is_wanted)),
+            _ => false,
+        }
 }
 
 /// Names, numbers and single other characters.
@@ -71,7 +147,25 @@ mod tests {
             ("select n is distinct from (select max(a.n) from u a, u b where b.n = t.n) from t", true),
             ("select n from t, lateral (select a.n from u a join u b on true where b.n = t.n)", true),
         ] {
-            assert_eq!(could_differ(sql), is_revised, "{sql}");
+            assert_eq!(has_revised_subquery(&words(&sql.to_lowercase())), is_revised, "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_queries_that_can_unite_a_float_and_a_decimal_could_differ() {
+        for (sql, columns, is_revised) in [
+            ("select id, coalesce(a, x) from t", "decimal(12,2) float64", true),
+            ("select a from t union select sqrt(n) from t", "decimal(12,2) int64", true),
+            ("select id, coalesce(u, 0, x) from t", "uint64 float64", true),
+            ("select id, a > x from t", "decimal(12,2) float32", true),
+            ("select id, a >= 1e-20 from t", "decimal(12,2)", true),
+            ("values (case when false then 1 else 0.5 end), (2)", "int64", true),
+            ("select id, a > x, a * 1.5 from t", "decimal(12,2) float64", false),
+            ("select id, coalesce(sum(a), 0) / count(*) from t group by id", "decimal(12,2)", false),
+            ("select id, coalesce(n, x) from t", "int64 float64", false),
+        ] {
+            let types: Vec<DataType> = columns.split(' ').map(|name| name.parse().expect(name)).collect();
+            assert_eq!(has_mixed_numbers(&words(sql), &types), is_revised, "{sql}");
         }
     }
 }

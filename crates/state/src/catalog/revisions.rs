@@ -42,6 +42,11 @@ pub trait ExpressionEngine {
         None
     }
 
+    /// The cases in which the latest revision could compute other values than the second and the third, if there are any.
+    fn since_second(&self, _text: &str, _columns: &[(String, DataType)]) -> Option<&'static str> {
+        None
+    }
+
     /// What is probably not meant as it is written.
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
 }
@@ -75,7 +80,8 @@ impl Revising {
     /// The latest revision that a store of some level accepts.
     pub fn latest_at(level: Level) -> Revision {
         match level {
-            _ if level >= Level::REMAINING_ROWS => Revision::LATEST,
+            _ if level >= Level::MIXED_NUMBERS => Revision::LATEST,
+            _ if level >= Level::REMAINING_ROWS => Revision::THIRD,
             _ if level >= Level::REVISIONS => Revision::SECOND,
             _ => Revision::FIRST,
         }
@@ -110,20 +116,20 @@ impl Reviewer<'_> {
             }
             (Some(_), _) => {
                 let mut expressions = self.event_expressions(view);
-                expressions.retain(|text, columns| self.engine.is_corrected(text, columns));
+                expressions.retain(|text, columns| self.is_corrected(view.revision, text, columns));
                 computes_wrongly(&corrected, |name| {
                     let aggregate = view.aggregate(name.as_str())?;
                     let mut cases = expressions_of(aggregate).filter_map(|expression| {
                         let text = expression.text.as_str();
-                        Some(self.engine.differs_only(text, expressions.get(text)?))
+                        Some(self.differs_only(view.revision, text, expressions.get(text)?))
                     });
                     let first = cases.next()?;
                     let is_ordered = matches!(aggregate.function, AggregateFunction::LastK { .. });
                     first.filter(|_| !is_ordered && cases.all(|other| other == first))
                 })
             }
-            (_, Some(_)) if !view.revision.is_first() => {
-                "in which its subqueries could have wrong results".to_owned()
+            (_, Some(derived)) if !view.revision.is_first() => {
+                revised_queries::difference(self.catalog, view.revision, derived)?.to_owned()
             }
             (_, Some(_)) => "in which some queries have wrong results".to_owned(),
             _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
@@ -140,7 +146,7 @@ impl Reviewer<'_> {
                 let why = computes_wrongly(&corrected, |name| {
                     let feature =
                         service.on_demand_features().iter().find(|feature| feature.name == *name)?;
-                    self.engine.differs_only(&feature.expression, &columns)
+                    self.differs_only(service.revision, &feature.expression, &columns)
                 });
                 Some(outdated(service.revision, &why))
             }
@@ -150,20 +156,29 @@ impl Reviewer<'_> {
     /// The features of a view that could have other values in the latest revision.
     pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
         let names = view.features.iter().map(|feature| &feature.name);
-        if !view.revision.is_first() {
-            // The third revision only changes subqueries.
-            let query = view.derived().filter(|_| view.revision == Revision::SECOND);
-            let is_corrected = query.is_some_and(|derived| revised_queries::could_differ(&derived.sql));
-            return names.filter(|_| is_corrected).collect();
+        if view.revision == Revision::LATEST {
+            return BTreeSet::new();
         }
         let Some(aggregates) = view.aggregates() else {
-            let is_corrected = view.derived().is_some() || has_timed_events(view);
+            let is_corrected = match view.derived() {
+                Some(derived) => {
+                    view.revision.is_first()
+                        || revised_queries::difference(self.catalog, view.revision, derived).is_some()
+                }
+                None => view.revision.is_first() && has_timed_events(view),
+            };
             return names.filter(|_| is_corrected).collect();
         };
         let mut corrected = self.event_expressions(view);
-        corrected.retain(|text, columns| self.engine.is_corrected(text, columns));
+        corrected.retain(|text, columns| self.is_corrected(view.revision, text, columns));
+        let is_list = |aggregate: &Aggregate| matches!(aggregate.function, AggregateFunction::LastK { .. });
+        // The values of each list order the events of all lists.
+        let mut listed =
+            aggregates.features.iter().filter(|it| is_list(it)).filter_map(|it| it.value.as_ref());
+        let has_other_order =
+            view.revision.is_first() || listed.any(|value| corrected.contains_key(value.text.as_str()));
         let is_corrected = |aggregate: &Aggregate| {
-            matches!(aggregate.function, AggregateFunction::LastK { .. })
+            (has_other_order && is_list(aggregate))
                 || expressions_of(aggregate)
                     .any(|expression| corrected.contains_key(expression.text.as_str()))
         };
@@ -176,13 +191,13 @@ impl Reviewer<'_> {
 
     /// The on-demand features of a service that could have other values in the latest revision.
     pub fn corrected_in_service(self, service: &ServiceDefinition) -> BTreeSet<&Name> {
-        if !service.revision.is_first() || service.on_demand.is_none() {
+        if service.revision == Revision::LATEST || service.on_demand.is_none() {
             return BTreeSet::new();
         }
         let columns = on_demand::columns(self.catalog, service.request_columns(), &service.features);
         let features = service.on_demand_features().iter();
         features
-            .filter(|feature| self.engine.is_corrected(&feature.expression, &columns))
+            .filter(|feature| self.is_corrected(service.revision, &feature.expression, &columns))
             .map(|feature| &feature.name)
             .collect()
     }
@@ -226,6 +241,27 @@ impl Reviewer<'_> {
             doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
         }
         doubts
+    }
+
+    /// Whether the latest revision could compute other values than an earlier one.
+    fn is_corrected(self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
+        match revision.is_first() {
+            true => self.engine.is_corrected(text, columns),
+            false => self.engine.since_second(text, columns).is_some(),
+        }
+    }
+
+    /// The rare cases in which they differ, if there are no others.
+    fn differs_only(
+        self,
+        revision: Revision,
+        text: &str,
+        columns: &[(String, DataType)],
+    ) -> Option<&'static str> {
+        match revision.is_first() {
+            true => self.engine.differs_only(text, columns),
+            false => self.engine.since_second(text, columns),
+        }
     }
 
     fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {

@@ -157,8 +157,10 @@ fn a_revision_is_only_stored_from_its_level_on() {
             Define { catalog_version: plan.catalog_version, resolved: plan.resolved, assertions: vec![] };
         host.apply(Command::Define(define)) == Reply::Done
     };
-    assert!(!define(Level::REVISIONS, Revision::LATEST));
-    assert!(define(Level::REMAINING_ROWS, Revision::LATEST));
-    let latest = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS].map(Revising::latest_at);
-    assert_eq!(latest.map(Revision::number), [1, 2, 3]);
+    assert!(!define(Level::REVISIONS, Revision::THIRD));
+    assert!(!define(Level::REMAINING_ROWS, Revision::LATEST));
+    assert!(define(Level::MIXED_NUMBERS, Revision::LATEST));
+    let latest = [Level::WATCHES, Level::REVISIONS, Level::REMAINING_ROWS, Level::MIXED_NUMBERS]
+        .map(Revising::latest_at);
+    assert_eq!(latest.map(Revision::number), [1, 2, 3, 4]);
 }

@@ -10,15 +10,19 @@ mod level_7;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_8;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_9;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 3] = [
+const PROGRAMS: [(u32, &str, &str); 4] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
+    (9, include_str!("level_9.rs"), "5fb18f781f702b370bdcf6d893f0bd76e2e699063c501e970cf8d729cd6ea951"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,6 +41,12 @@ async fn the_program_of_level_7_works() {
 async fn the_program_of_level_8_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_8::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_9_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_9::main(directory.path())).await.expect("works");
 }
 
 #[test]

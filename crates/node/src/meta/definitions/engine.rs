@@ -24,6 +24,10 @@ impl ExpressionEngine for Engine {
         expressions::review(self.0, text, columns).differs_only
     }
 
+    fn since_second(&self, text: &str, columns: &[(String, DataType)]) -> Option<&'static str> {
+        expressions::review(self.0, text, columns).since_second
+    }
+
     fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String> {
         expressions::review(self.0, text, columns).warnings
     }

@@ -70,7 +70,7 @@ pub(crate) fn prepare(revision: Revision, state: &mut SessionState, statement: &
     if revision.is_first() {
         return Ok(());
     }
-    let scopes = syntax::prepare(statement)?;
+    let scopes = syntax::prepare(statement, super::Rules::of(revision).keep_floats())?;
     Ok(state.register_relation_planner(Arc::new(using::UsingJoins::new(scopes)))?)
 }
 

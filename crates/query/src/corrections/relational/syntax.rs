@@ -4,15 +4,17 @@ use std::{mem, ops::ControlFlow};
 
 use datafusion::sql::{
     parser::Statement,
-    sqlparser::ast::{Expr, PipeOperator, Query, Select, SelectItem, TableFactor, VisitMut, VisitorMut},
+    sqlparser::ast::{
+        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut,
+    },
 };
 
 use super::using::{self, Scope};
 use crate::{Error, Result};
 
-/// Returns the scopes that have such joins.
-pub(super) fn prepare(statement: &mut Statement) -> Result<Vec<Scope>> {
-    let mut clauses = Clauses::default();
+/// Returns the scopes that have such joins. See [`double_cast`] for `doubles_casts`.
+pub(super) fn prepare(statement: &mut Statement, doubles_casts: bool) -> Result<Vec<Scope>> {
+    let mut clauses = Clauses { doubles_casts, ..Clauses::default() };
     match statement {
         Statement::Statement(statement) => match statement.visit(&mut clauses) {
             ControlFlow::Continue(()) => Ok(clauses.finished),
@@ -20,14 +22,51 @@ pub(super) fn prepare(statement: &mut Statement) -> Result<Vec<Scope>> {
                 Err(Error::Invalid(format!("{clause} is not supported; {advice}")))
             }
         },
-        Statement::Explain(explain) => prepare(&mut explain.statement),
+        Statement::Explain(explain) => prepare(&mut explain.statement, doubles_casts),
         // They are refused later.
         Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => Ok(Vec::new()),
     }
 }
 
+/// Writes a cast twice, if the planner can put one of its own around it. The outer one can then be removed when the types are final.
+fn double_cast(value: &mut Expr) {
+    match value {
+        Expr::Nested(inner) => double_cast(inner),
+        Expr::Cast { .. } => {
+            let written = value.clone();
+            if let Expr::Cast { expr, .. } = value {
+                **expr = written;
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Applies [`double_cast`] to `VALUES`, and to the list of the recursive part of a query.
+fn double_casts(rows: &mut SetExpr, is_recursive: bool) {
+    match rows {
+        SetExpr::Values(values) if !is_recursive => {
+            values.rows.iter_mut().flat_map(|row| &mut row.content).for_each(double_cast);
+        }
+        SetExpr::SetOperation { left, right, .. } if !is_recursive => {
+            double_casts(left, false);
+            double_casts(right, false);
+        }
+        SetExpr::Query(query) if is_recursive => double_casts(&mut query.body, true),
+        SetExpr::Select(select) if is_recursive => {
+            for item in &mut select.projection {
+                if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = item {
+                    double_cast(expr);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
 #[derive(Default)]
 struct Clauses {
+    doubles_casts: bool,
     current: Scope,
     around: Vec<Scope>,
     finished: Vec<Scope>,
@@ -38,6 +77,15 @@ impl VisitorMut for Clauses {
     type Break = (&'static str, &'static str);
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Self::Break> {
+        if self.doubles_casts {
+            double_casts(&mut query.body, false);
+            for table in query.with.iter_mut().filter(|with| with.recursive).flat_map(|it| &mut it.cte_tables)
+            {
+                if let SetExpr::SetOperation { right, .. } = table.query.body.as_mut() {
+                    double_casts(right, true);
+                }
+            }
+        }
         let loses_keys =
             |step: &PipeOperator| matches!(step, PipeOperator::Join(join) if using::is_outer(join));
         if query.pipe_operators.iter().any(loses_keys) {

@@ -10,7 +10,11 @@ use datafusion::{
 use lineate_types::Revision;
 
 use super::prepare;
-use crate::{Result, corrections::for_statements, statement};
+use crate::{
+    Result,
+    corrections::{Rules, for_statements},
+    statement,
+};
 
 const TABLES: &str = "WITH t(k) AS (VALUES (1), (2)), u(k) AS (VALUES (1), (3))";
 
@@ -39,7 +43,8 @@ async fn run(state: &SessionState, statement: Statement) -> Result<String> {
 
 /// Like [`run`], with the engine that an executor has for a revision.
 async fn run_in(revision: Revision, mut statement: Statement) -> Result<String> {
-    let engine = for_statements(revision, config(), SessionStateDefaults::default_scalar_functions());
+    let engine =
+        for_statements(Rules::of(revision), config(), SessionStateDefaults::default_scalar_functions());
     let mut state = engine.with_table_function_list(SessionStateDefaults::default_table_functions()).build();
     prepare(revision, &mut state, &mut statement)?;
     run(&state, statement).await

@@ -24,18 +24,19 @@ use super::{
     alternatives, bits, decimals,
     kernel::{ANY, Kernel},
 };
+use crate::corrections::Rules;
 
 /// Holds every `uint64`. The engine also uses it if a `uint64` meets a signed integer.
 const WHOLE_DECIMAL: DataType = DataType::Decimal128(20, 0);
 const DAY_NS: i64 = 86_400_000_000_000;
 
 /// Widens the operands of an arithmetic operator.
-pub(super) fn choose_types(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
+pub(super) fn choose_types(part: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<Expr> {
     match part {
         Expr::BinaryExpr(BinaryExpr { left, op, right })
             if decimals::is_rounded(&left, op, &right, schema) =>
         {
-            decimals::rounded(*left, op, *right, schema)
+            decimals::rounded(*left, op, *right, schema, rules)
         }
         Expr::BinaryExpr(BinaryExpr { left, op: op @ (Plus | Minus | Multiply), right }) => {
             let (left, right) = widened(*left, op, *right, schema);
@@ -77,7 +78,7 @@ pub(super) fn widened(left: Expr, operator: Operator, right: Expr, schema: &DFSc
 }
 
 /// Makes an operator fail if its result does not fit.
-pub(super) fn checked(part: Expr, first: &DataType) -> Expr {
+pub(super) fn checked(part: Expr, first: &DataType, rules: Rules) -> Expr {
     let is_decimal = matches!(first, DataType::Decimal128(..));
     match part {
         Expr::BinaryExpr(both @ BinaryExpr { op: Plus | Minus | Multiply, .. })
@@ -86,7 +87,11 @@ pub(super) fn checked(part: Expr, first: &DataType) -> Expr {
             call(both)
         }
         // The optimizer takes `x % 1` for 0, also if `x` has a fraction.
-        Expr::BinaryExpr(both @ BinaryExpr { op: Modulo, .. }) if is_decimal => call(both),
+        Expr::BinaryExpr(both @ BinaryExpr { op: Modulo, .. })
+            if is_decimal || (first.is_decimal() && rules.correct_256_bits()) =>
+        {
+            call(both)
+        }
         // The optimizer takes `a ^ a` for 0, also for null.
         Expr::BinaryExpr(both @ BinaryExpr { op: BitwiseShiftLeft | BitwiseShiftRight | BitwiseXor, .. })
             if first.is_integer() =>

@@ -3,6 +3,8 @@
 //! The engine cuts a quotient four digits behind those of the dividend, so 1 / 25000.00 is 0. Here it gets more digits, and stays a
 //! decimal: as doubles, 0.30 / 0.10 would be less than 3. Products with a quotient are rounded, too. Otherwise a few of them would leave
 //! no digits before the point.
+//!
+//! With [`Rules::is_wide`], they have the same places and 256 bits.
 
 use std::sync::Arc;
 
@@ -28,6 +30,7 @@ use datafusion::{
 };
 
 use super::{compared, kernel::Kernel, replace};
+use crate::corrections::Rules;
 
 /// The digits of a quotient after the point. Those before it hold every `uint64`. It is not 18, because many stored columns have that
 /// scale, and their products must stay exact.
@@ -38,12 +41,30 @@ const ADDED_SCALE: i8 = 4;
 const COUNTED_SCALE: i8 = 2 + ADDED_SCALE;
 /// The least scale of a double that the engine compares with a decimal.
 const COMPARED_SCALE: i8 = 15;
+/// The most digits of a wide quotient. The engine does not check sums of 256 bits, and the others leave room for them.
+const WIDE_DIGITS: u8 = 64;
 /// Smaller doubles are 0 in every decimal of 128 bits.
 const NEGLIGIBLE: f64 = 1e-40;
 
 /// The type of a quotient or an average.
 pub(in crate::corrections) fn quotient_type(dividend: &DataType) -> DataType {
     widest(dividend, counted_scale(dividend).saturating_add(ADDED_SCALE))
+}
+
+/// The same decimal in 256 bits. One with the most digits keeps the most.
+pub(in crate::corrections) fn in_256_bits(number: &DataType) -> DataType {
+    match *number {
+        DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale) if scale >= QUOTIENT_SCALE => {
+            DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale)
+        }
+        DataType::Decimal128(digits, scale) => DataType::Decimal256(digits, scale),
+        _ => number.clone(),
+    }
+}
+
+/// Whether a type has 128 bits, and no more digits before the point than a quotient.
+pub(super) fn has_places_of_quotient(number: &DataType) -> bool {
+    matches!(number, DataType::Decimal128(DECIMAL128_MAX_PRECISION, QUOTIENT_SCALE..))
 }
 
 /// The type that holds the middle between two decimals.
@@ -76,8 +97,18 @@ pub(super) fn is_rounded(left: &Expr, operator: Operator, right: &Expr, schema: 
 }
 
 /// A quotient of decimals, or a product with one.
-pub(super) fn rounded(left: Expr, operator: Operator, right: Expr, schema: &DFSchema) -> EngineResult<Expr> {
-    let function = Rounded { operator, signature: Signature::user_defined(Volatility::Immutable) };
+pub(super) fn rounded(
+    left: Expr,
+    operator: Operator,
+    right: Expr,
+    schema: &DFSchema,
+    rules: Rules,
+) -> EngineResult<Expr> {
+    let function = Rounded {
+        operator,
+        is_wide: rules.is_wide,
+        signature: Signature::user_defined(Volatility::Immutable),
+    };
     // Only beside an operator does a parameter get the type of the other operand.
     Ok(match binary_expr(left, operator, right).infer_placeholder_types(schema)?.0 {
         Expr::BinaryExpr(BinaryExpr { left, right, .. }) => {
@@ -90,6 +121,11 @@ pub(super) fn rounded(left: Expr, operator: Operator, right: Expr, schema: &DFSc
 /// The operator that a function of [`rounded`] stands for.
 pub(super) fn rounded_operator(function: &ScalarUDF) -> Option<Operator> {
     function.inner().downcast_ref::<Rounded>().map(|rounded| rounded.operator)
+}
+
+/// Whether a part was made by [`rounded`].
+pub(in crate::corrections) fn is_rounded_call(part: &Expr) -> bool {
+    matches!(part, Expr::ScalarFunction(call) if rounded_operator(&call.func).is_some())
 }
 
 /// Compares a decimal with a computed double as doubles. The engine would cut the double after 15 places, and fail for NaN.
@@ -109,12 +145,15 @@ pub(super) fn compare_as_doubles(mut part: Expr, schema: &DFSchema) -> Expr {
 }
 
 /// Converts between doubles and long decimals by their digits. The engine scales them as doubles, so 19.99 would not equal 19.99.
-pub(super) fn correct(mut part: Expr, first: &DataType) -> Expr {
+pub(super) fn correct(mut part: Expr, first: &DataType, rules: Rules) -> Expr {
     if let Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) = &mut part {
         match (first, field.data_type()) {
             (DataType::Float64, DataType::Decimal128(_, scale @ 0..))
                 if *scale >= COMPARED_SCALE || expr.as_literal().is_some() =>
             {
+                replace(expr, |double| Digits.call(double));
+            }
+            (DataType::Float64, DataType::Decimal256(_, 0..)) if rules.correct_256_bits() => {
                 replace(expr, |double| Digits.call(double));
             }
             (_, DataType::Float64) if scale_of(first) >= COMPARED_SCALE => {
@@ -146,7 +185,7 @@ fn is_quotient(number: &DataType) -> bool {
     *number == widest(number, QUOTIENT_SCALE)
 }
 
-fn scale_of(number: &DataType) -> i8 {
+pub(super) fn scale_of(number: &DataType) -> i8 {
     if let DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) = number { *scale } else { 0 }
 }
 
@@ -180,6 +219,7 @@ fn overflow(result: &DataType) -> ArrowError {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Rounded {
     operator: Operator,
+    is_wide: bool,
     signature: Signature,
 }
 
@@ -206,6 +246,9 @@ impl Rounded {
                 })
             },
         )?;
+        if self.is_wide {
+            values.validate_decimal_precision(WIDE_DIGITS).map_err(|_| overflow(result))?;
+        }
         let scaled: ArrayRef = Arc::new(values.with_data_type(wide(result)));
         narrowed(&scaled, result)
     }
@@ -237,15 +280,17 @@ impl ScalarUDFImpl for Rounded {
 
     fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {
         let [left, right] = take_function_args(self.name(), arguments)?;
+        let held = |number: &DataType| if self.is_wide { in_256_bits(number) } else { number.clone() };
         // A sum has the same operands, and no limit on their scales.
-        let (first, second) =
-            BinaryTypeCoercer::new(left, &Operator::Plus, right).get_input_types().map_err(|_| {
+        let (first, second) = BinaryTypeCoercer::new(&held(left), &Operator::Plus, &held(right))
+            .get_input_types()
+            .map_err(|_| {
                 plan_datafusion_err!(
                     "`{}` cannot combine {left} and {right}; cast one of them",
                     self.operator
                 )
             })?;
-        Ok(vec![first, second])
+        Ok(vec![held(&first), held(&second)])
     }
 
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
@@ -276,6 +321,11 @@ impl ScalarUDFImpl for Rounded {
 }
 
 /// A double as the shortest text without an exponent. A whole number keeps all its digits.
+pub(super) fn digits_of(value: f64) -> String {
+    if value.fract() == 0.0 { format!("{value:.0}") } else { value.to_string() }
+}
+
+/// Applies [`digits_of`].
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Digits;
 
@@ -289,7 +339,7 @@ impl Kernel for Digits {
     fn compute(&self, values: &ArrayRef) -> EngineResult<ArrayRef> {
         let text = |value: f64| match value.fract().abs() < NEGLIGIBLE {
             true => format!("{value:.0}"),
-            false => value.to_string(),
+            false => digits_of(value),
         };
         let doubles = values.as_primitive::<Float64Type>().iter();
         Ok(Arc::new(doubles.map(|value| value.map(text)).collect::<StringArray>()))

@@ -7,8 +7,10 @@ use datafusion::{
 };
 
 use super::{Rewritten, alternatives, compared, replace};
+use crate::corrections::Rules;
 
-const SEARCHES: [&str; 8] = [
+/// The functions that compare their first argument, or its items, with another one.
+pub(super) const SEARCHES: [&str; 8] = [
     "nullif",
     "array_has",
     "array_has_any",
@@ -20,10 +22,10 @@ const SEARCHES: [&str; 8] = [
 ];
 
 /// Rounds the constants that a part compares with a `float32`. Its operands are not coerced yet, so a cast in them was written.
-pub(super) fn narrow(mut part: Expr, schema: &DFSchema) -> Rewritten {
+pub(super) fn narrow(mut part: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
     if let Expr::ScalarFunction(call) = &mut part
         && SEARCHES.contains(&call.name())
-        && call.args.iter().any(|value| alternatives(value).is_empty() && is_float32(value, schema))
+        && call.args.iter().any(|value| alternatives(value).is_empty() && is_float32(value, schema, rules))
     {
         call.args.iter_mut().for_each(round);
         return Ok(Transformed::yes(part));
@@ -31,7 +33,7 @@ pub(super) fn narrow(mut part: Expr, schema: &DFSchema) -> Rewritten {
     let (constants, others): (Vec<_>, Vec<_>) =
         compared(&mut part).into_iter().partition(|operand| operand.as_literal().is_some());
     let has_double = constants.iter().any(|value| matches!(value, Expr::Literal(ScalarValue::Float64(_), _)));
-    if !has_double || others.is_empty() || !others.iter().all(|value| is_float32(value, schema)) {
+    if !has_double || others.is_empty() || !others.iter().all(|value| is_float32(value, schema, rules)) {
         return Ok(Transformed::no(part));
     }
     constants.into_iter().for_each(round);
@@ -42,12 +44,16 @@ pub(super) fn narrow(mut part: Expr, schema: &DFSchema) -> Rewritten {
     Ok(Transformed::yes(part))
 }
 
-/// Whether all values that an expression can return are `float32`, lists of them, or constants.
-fn is_float32(value: &Expr, schema: &DFSchema) -> bool {
+/// Whether all values that an expression can return are `float32`, lists of them, constants, or decimals beside a `float32`.
+fn is_float32(value: &Expr, schema: &DFSchema, rules: Rules) -> bool {
     let mut choices = alternatives(value);
     choices.retain(|choice| choice.as_literal().is_none());
+    let is_decimal = |choice: &&Expr| choice.get_type(schema).is_ok_and(|found| found.is_decimal());
+    if rules.keep_floats() && !choices.iter().all(is_decimal) {
+        choices.retain(|choice| !is_decimal(choice));
+    }
     if !choices.is_empty() {
-        return choices.into_iter().all(|choice| is_float32(choice, schema));
+        return choices.into_iter().all(|choice| is_float32(choice, schema, rules));
     }
     match value.get_type(schema) {
         Ok(DataType::List(item) | DataType::FixedSizeList(item, _)) => *item.data_type() == DataType::Float32,

@@ -6,8 +6,11 @@
 mod arithmetic;
 mod bits;
 pub(super) mod decimals;
+mod final_types;
 mod float_literals;
 mod kernel;
+mod magnitudes;
+mod mixed_numbers;
 mod names;
 mod ordering;
 mod overloads;
@@ -35,6 +38,8 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
     sql::sqlparser::ast::BinaryOperator,
 };
+pub(super) use magnitudes::can_outgrow;
+pub(crate) use mixed_numbers::has_float;
 pub(crate) use names::with_written_names;
 pub(super) use names::without_added_calls;
 pub(super) use ordering::LateKeys;
@@ -42,15 +47,17 @@ pub(super) use overloads::overloaded;
 pub(super) use simplifier::{LateLists, late_lists};
 pub(super) use times::UTC;
 
+use super::Rules;
+
 type Rewritten = EngineResult<Transformed<Expr>>;
 
 /// Applies [`choose_types`] to a plan.
 #[derive(Debug)]
-pub(super) struct ChooseTypes;
+pub(super) struct ChooseTypes(pub(super) Rules);
 
 /// Applies [`correct_values`] to a plan whose types are coerced.
 #[derive(Debug)]
-pub(super) struct CorrectValues;
+pub(super) struct CorrectValues(pub(super) Rules);
 
 /// Operands are also widened while a statement is planned, because `VALUES`, labels and prepared statements keep the types they get then.
 impl ExprPlanner for ChooseTypes {
@@ -77,10 +84,11 @@ impl ExprPlanner for ChooseTypes {
             return Ok(PlannerResult::Planned(arithmetic::checked(
                 binary_expr(written.left, operator, written.right),
                 &DataType::Int64,
+                self.0,
             )));
         }
         if decimals::is_rounded(&written.left, operator, &written.right, schema) {
-            return decimals::rounded(written.left, operator, written.right, schema)
+            return decimals::rounded(written.left, operator, written.right, schema, self.0)
                 .map(PlannerResult::Planned);
         }
         let (left, right) = arithmetic::widened(written.left, operator, written.right, schema);
@@ -94,11 +102,14 @@ impl AnalyzerRule for ChooseTypes {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        if self.0.keep_floats() {
+            return final_types::FinalTypes::new(self.0).of(plan);
+        }
         // Recomputing a schema is slow for wide tables, so it starts with the first operator that can change a type.
         let mut has_new_types = false;
         let typed = plan.transform_up_with_subqueries(|operator| {
             let schema = merge_schema(&operator.inputs());
-            let typed = map_computed(operator, |expression| choose_types(expression, &schema))?;
+            let typed = map_computed(operator, |expression| choose_types(expression, &schema, self.0))?;
             has_new_types |= match typed.data {
                 LogicalPlan::Union(_) => true,
                 LogicalPlan::Filter(_) => false,
@@ -107,10 +118,7 @@ impl AnalyzerRule for ChooseTypes {
             if !has_new_types {
                 return Ok(typed);
             }
-            TypeCoercionRewriter::new(&schema)
-                .coerce_plan(typed.data)?
-                .recompute_schema()
-                .map(Transformed::yes)
+            with_new_schema(typed.data, &schema).map(Transformed::yes)
         });
         Ok(typed?.data)
     }
@@ -126,7 +134,7 @@ impl AnalyzerRule for CorrectValues {
         let mut has_new_columns = false;
         let corrected = plan.transform_up_with_subqueries(|operator| {
             let schema = merge_schema(&operator.inputs());
-            let corrected = map_computed(operator, |expression| correct_values(expression, &schema))?;
+            let corrected = map_computed(operator, |expression| correct_values(expression, &schema, self.0))?;
             has_new_columns |= corrected.transformed && !matches!(corrected.data, LogicalPlan::Filter(_));
             let ordered = ordering::in_operator(corrected.data, &schema)?;
             Ok(Transformed::yes(if has_new_columns { ordered.recompute_schema()? } else { ordered }))
@@ -135,14 +143,20 @@ impl AnalyzerRule for CorrectValues {
     }
 }
 
+/// Coerces an operator whose inputs have these columns, and finds its own again.
+fn with_new_schema(plan: LogicalPlan, inputs: &DFSchema) -> EngineResult<LogicalPlan> {
+    TypeCoercionRewriter::new(inputs).coerce_plan(plan)?.recompute_schema()
+}
+
 /// Converts operands to types in which the result is right, and coerces the rest as the engine does.
-pub(super) fn choose_types(expression: Expr, schema: &DFSchema) -> Rewritten {
+pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
     let mut coercion = TypeCoercionRewriter::new(schema);
     expression.transform_down_up(
-        |part| float_literals::narrow(part, schema),
+        |part| float_literals::narrow(part, schema, rules),
         |part| {
-            let part = arithmetic::choose_types(part, schema)?;
+            let part = arithmetic::choose_types(part, schema, rules)?;
             let part = decimals::compare_as_doubles(part, schema);
+            let part = if rules.keep_floats() { mixed_numbers::as_floats(part, schema)? } else { part };
             let part = times::compare_clocks(part, schema)?;
             let part = overloads::resolve(part, schema)?;
             Ok(Transformed::yes(coercion.f_up(part)?.data))
@@ -151,8 +165,8 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema) -> Rewritten {
 }
 
 /// Replaces the parts that the engine would compute or simplify wrongly.
-pub(super) fn correct_values(expression: Expr, schema: &DFSchema) -> Rewritten {
-    expression.rewrite(&mut Corrector { schema, operand_types: Vec::new() })
+pub(super) fn correct_values(expression: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
+    expression.rewrite(&mut Corrector { schema, rules, operand_types: Vec::new() })
 }
 
 /// Undoes the corrections that only matter for rare values, and names these values. `None` if it has no such corrections.
@@ -170,6 +184,7 @@ pub(super) fn without_rare_corrections(corrected: Expr, schema: &DFSchema) -> Op
 
 struct Corrector<'s> {
     schema: &'s DFSchema,
+    rules: Rules,
     /// For each part around the current one, the type of its first operand. It is noted on the way down, because the engine is slow to find
     /// the type of nested functions.
     operand_types: Vec<Option<DataType>>,
@@ -198,9 +213,9 @@ impl TreeNodeRewriter for Corrector<'_> {
         let part = ordering::correct(part, &first, self.schema)?;
         let part = patterns::correct(part, &first)?;
         let part = times::correct(part, &first, self.schema)?;
-        let part = decimals::correct(part, &first);
+        let part = decimals::correct(part, &first, self.rules);
         let part = simplifier::protect(part, &first, self.schema)?;
-        Ok(Transformed::yes(arithmetic::checked(part, &first)))
+        Ok(Transformed::yes(arithmetic::checked(part, &first, self.rules)))
     }
 }
 

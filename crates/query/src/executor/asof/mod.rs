@@ -35,7 +35,7 @@ use futures::{
 use join::AsofJoin;
 use operator::{AsofJoinExec, Side};
 
-use crate::{Error, error::passed_on};
+use crate::{Error, corrections::Rules, error::passed_on};
 
 /// The name of the operator in a plan.
 pub(crate) const OPERATOR: &str = "AsofJoinExec";
@@ -44,7 +44,7 @@ const USAGE: &str = "write `a ASOF JOIN b MATCH_CONDITION (a.time >= b.time) ON 
 
 /// Plans these joins. The parser has put each of them in parentheses.
 #[derive(Debug)]
-pub(crate) struct AsofJoins;
+pub(crate) struct AsofJoins(pub(crate) Rules);
 
 impl RelationPlanner for AsofJoins {
     fn plan_relation(
@@ -73,7 +73,7 @@ impl RelationPlanner for AsofJoins {
             false => TableFactor::NestedJoin { table_with_joins: tables, alias: None },
         };
         let (left, right) = (planner.plan(left)?, planner.plan(right)?);
-        let plan = plan(left, right, condition, constraint, planner)?;
+        let plan = plan(left, right, condition, constraint, planner, self.0)?;
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias))))
     }
 }
@@ -84,13 +84,14 @@ fn plan(
     condition: ast::Expr,
     constraint: JoinConstraint,
     planner: &mut dyn RelationPlannerContext,
+    rules: Rules,
 ) -> EngineResult<LogicalPlan> {
     let both = left.schema().join(right.schema())?;
     let of_left = left.schema().fields().len();
     let condition = planner.sql_to_expr(condition, &both)?;
     let (operator, times) = match compared(&condition, &left, &right) {
         Some((operator @ (Operator::Gt | Operator::GtEq | Operator::Lt | Operator::LtEq), times)) => {
-            (operator, comparable(times, &left, &right)?)
+            (operator, comparable(times, &left, &right, rules)?)
         }
         _ => {
             return Err(unsupported(
@@ -110,7 +111,7 @@ fn plan(
                         "`ON` only says which columns of both tables are equal",
                     ));
                 };
-                keys.push(comparable(key, &left, &right)?);
+                keys.push(comparable(key, &left, &right, rules)?);
             }
         }
         JoinConstraint::Using(names) => {
@@ -123,7 +124,7 @@ fn plan(
                     planner.sql_to_expr(name.clone(), left.schema())?,
                     planner.sql_to_expr(name, right.schema())?,
                 );
-                keys.push(comparable(key, &left, &right)?);
+                keys.push(comparable(key, &left, &right, rules)?);
             }
         }
         JoinConstraint::Natural => return Err(misused()),
@@ -162,6 +163,7 @@ fn comparable(
     (one, other): (Expr, Expr),
     left: &LogicalPlan,
     right: &LogicalPlan,
+    rules: Rules,
 ) -> EngineResult<(Expr, Expr)> {
     let (left, right) = (left.schema().as_ref(), right.schema().as_ref());
     let (type_of_one, type_of_other) = (one.get_type(left)?, other.get_type(right)?);
@@ -170,6 +172,10 @@ fn comparable(
             "`{one}` is {type_of_one} and `{other}` is {type_of_other}, which cannot be compared"
         )))
     })?;
+    if rules.keep_floats() {
+        // They are converted when their types are final.
+        return Ok((one, other));
+    }
     Ok((one.cast_to(&common, left)?, other.cast_to(&common, right)?))
 }
 

@@ -32,7 +32,7 @@ pub(super) fn register(state: &mut SessionState, session: &Arc<Session>) -> Resu
     times::register(state, session)?;
     // Later planners are asked first. The one for times refuses all other versions of a table.
     state.register_relation_planner(Arc::new(snapshots::Snapshots(session.clone())))?;
-    state.register_relation_planner(Arc::new(AsofJoins))?;
+    state.register_relation_planner(Arc::new(AsofJoins(crate::corrections::Rules::of(session.revision))))?;
     state.register_relation_planner(Arc::new(statistics::StatisticsFunctions(session.clone())))?;
     let training_sets = training_set::TrainingSets::new(session.clone(), state);
     Ok(state.register_relation_planner(Arc::new(training_sets))?)

@@ -78,7 +78,8 @@ impl Resolved {
         match of_views.chain(self.services.iter().map(|service| service.revision)).max() {
             None | Some(Revision::FIRST) => {}
             Some(Revision::SECOND) => return Level::REVISIONS,
-            Some(_) => return Level::REMAINING_ROWS,
+            Some(Revision::THIRD) => return Level::REMAINING_ROWS,
+            Some(_) => return Level::MIXED_NUMBERS,
         }
         if self.watches.is_some() {
             return Level::WATCHES;

@@ -27,14 +27,14 @@ use datafusion::{
 };
 use percentile::Percentile;
 
-use crate::corrections::scalar::decimals::{median_type, quotient_type};
+use crate::corrections::scalar::decimals::{in_256_bits, median_type, quotient_type};
 
-/// All aggregate functions of queries.
-pub(crate) fn aggregate_functions() -> Vec<Arc<AggregateUDF>> {
+/// All aggregate functions of queries. If they are wide, an average of decimals has 256 bits.
+pub(crate) fn aggregate_functions(is_wide: bool) -> Vec<Arc<AggregateUDF>> {
     let correct = |stock: Arc<AggregateUDF>| {
         let is_wrong = moments::statistic(stock.name()).is_some()
             || matches!(stock.name(), "min" | "max" | "median" | "percentile_cont" | "bit_xor");
-        if is_wrong { Arc::new(Corrected { stock }.into()) } else { stock }
+        if is_wrong { Arc::new(Corrected { stock, is_wide }.into()) } else { stock }
     };
     SessionStateDefaults::default_aggregate_functions().into_iter().map(correct).collect()
 }
@@ -42,6 +42,7 @@ pub(crate) fn aggregate_functions() -> Vec<Arc<AggregateUDF>> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Corrected {
     stock: Arc<AggregateUDF>,
+    is_wide: bool,
 }
 
 /// How the function of the engine is called in another type.
@@ -85,6 +86,9 @@ impl Corrected {
 impl AggregateUDFImpl for Corrected {
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
         match (self.name(), arguments) {
+            ("avg", [values]) if values.is_decimal() && self.is_wide => {
+                Ok(quotient_type(&in_256_bits(values)))
+            }
             ("avg", [values]) if values.is_decimal() => Ok(quotient_type(values)),
             ("median", [values]) if values.is_decimal() => Ok(median_type(values)),
             _ => self.stock.return_type(arguments),
