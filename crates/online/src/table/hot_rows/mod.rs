@@ -313,6 +313,10 @@ impl HotRows {
         if entry.since > reservation {
             return;
         }
+        // It was added after the reservation, from a source that is older than an erasure. With a later number, it would not be forgotten.
+        if coverage.may_have_erased(entry.since) {
+            return;
+        }
         // They were read for an earlier time, and the entry answers for longer.
         if entry.is_loaded && read.until() < entry.rows.until() {
             return;

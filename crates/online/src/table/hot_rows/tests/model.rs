@@ -285,6 +285,22 @@ fn steps(keys: u8, evictions: u32) -> impl Strategy<Value = Vec<(i64, Step)>> {
     vec((prop_oneof![3 => Just(0), 1 => 1..4_i64], step), 1..70)
 }
 
+#[test]
+fn a_lookup_does_not_adopt_an_erased_row_that_was_merged_while_it_read() {
+    let mut store = Store::new(&[], 1 << 20);
+    let (look, sweep) = (Step::Look(0, 0), Step::Sweep(1_000));
+    // The load is read, and its row is erased before it is offered.
+    let erased = [Step::Work, Step::Work, Step::Load(vec![(0, 0)]), Step::Work, Step::Erase(0)];
+    // The lookup loses its entry, and the erased row gets a new one.
+    let raced = [look.clone(), sweep.clone(), sweep, Step::Work, look.clone(), look, Step::Work];
+    for step in erased.iter().chain(&raced) {
+        store.now = TimestampUs(store.now.0 + 1);
+        store.take(step);
+        store.check();
+    }
+    assert!(!store.table.coverage.has_erased());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
