@@ -302,8 +302,9 @@ impl Coverage {
         if at < self.withdrawn.since && (since > self.withdrawn_clock || at < self.withdrawn_earlier) {
             return false;
         }
-        // A load that came after the check is not visible at `at`, and an erasure is concurrent with the lookup.
-        let is_checked = untouched.is_some_and(|Untouched(clock)| clock >= self.withdrawn_clock);
+        // A load that came after the check is not visible at `at`. An erasure can have removed the rows that the check was looking for.
+        let is_checked =
+            untouched.is_some_and(|Untouched(clock)| clock >= self.withdrawn_clock.max(self.admits_after));
         let unknown = if is_checked { self.unmerged } else { self.doubted };
         since >= self.newest_change
             || (at >= self.valid_from && (unknown.is_empty() || !unknown.has_key(key())))

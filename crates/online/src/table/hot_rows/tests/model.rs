@@ -301,6 +301,22 @@ fn a_lookup_does_not_adopt_an_erased_row_that_was_merged_while_it_read() {
     assert!(!store.table.coverage.has_erased());
 }
 
+#[test]
+fn a_check_does_not_count_if_an_erasure_came_while_it_read() {
+    let mut store = Store::new(&[(0, -2)], 1 << 20);
+    for step in [Step::Work, Step::Work, Step::Load(vec![(0, -1)])] {
+        store.now = TimestampUs(store.now.0 + 1);
+        store.take(&step);
+    }
+    let (_, untouched) = store.table.coverage.doubts();
+    // The check finds no row of the load any more. The entry has the one before, which wins neither before the erasure nor after it.
+    for step in [Step::Erase(0), Step::Erase(0)] {
+        store.now = TimestampUs(store.now.0 + 1);
+        store.take(&step);
+    }
+    assert_eq!(store.table.find_if(&[0], hash(&[0]), store.now, Some(untouched)), CachedRow::Unknown);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
