@@ -260,8 +260,8 @@ impl HotRows {
     }
 
     /// Prepares to add keys whose rows are about to be read for `now`, as far as there is room, and if they are in the ranges of the table.
-    /// Returns the reservation. Rows that are written from here on are added to their entries. An entry is reset if it ended by
-    /// `now`, or can have rows that no longer count.
+    /// Returns the reservation. Rows that are written from here on are added to their entries. An entry is reset if it cannot
+    /// answer for `now`, or can have rows that no longer count.
     pub(crate) fn reserve<'k>(
         &mut self,
         keys: impl Iterator<Item = (&'k [u8], u64)>,
@@ -279,7 +279,11 @@ impl HotRows {
             match shard_of(shards, hash).find_entry(place(tag), |entry| entry.is_of(tag, key)) {
                 Ok(mut occupied) => {
                     let entry = occupied.get_mut();
-                    if entry.rows.until() <= now
+                    // If its first row is not visible yet, no merge makes the time before that known.
+                    let begins_later =
+                        entry.since == 0 && !coverage.is_complete() && entry.rows.at(now) == Winner::Unknown;
+                    if begins_later
+                        || entry.rows.until() <= now
                         || entry.rows.any(|row| coverage.is_withdrawn(row))
                         || coverage.may_have_erased(entry.since)
                     {

@@ -45,6 +45,21 @@ fn an_entry_that_ended_begins_anew_and_a_lookup_of_earlier_does_not_end_it() {
 }
 
 #[test]
+fn a_key_whose_entry_began_with_a_future_row_is_known_once_it_is_read() {
+    let mut table = HotRows::new(1, Arc::new(Budget::new(1 << 20)));
+    table.begin(None, BucketRanges::ALL);
+    merged(&mut table);
+    table.coverage.lacks_keys();
+    let now = TimestampUs(20);
+    table.offer(row(100), HASH, None, now);
+    assert_eq!(table.find(KEY, HASH, now), CachedRow::Unknown);
+    let reservation = table.reserve([(KEY, HASH)].into_iter(), now);
+    table.merge(KeyRows::of(KEY, vec![row(10), row(100)], TimestampUs::MAX, false), HASH, reservation, now);
+    assert_eq!(table.find(KEY, HASH, now), CachedRow::Row(&row(10)));
+    assert_eq!(table.find(KEY, HASH, TimestampUs(100)), CachedRow::Row(&row(100)));
+}
+
+#[test]
 fn a_table_only_knows_the_keys_of_its_ranges() {
     let own = Bucket::of_key(KEY).range();
     let other = (0..u8::MAX).map(|byte| [byte]).find(|key| Bucket::of_key(key).range() != own);
