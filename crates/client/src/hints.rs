@@ -5,6 +5,8 @@
 //! - a lookup follows a hint only to a node that has answered since it last failed. Other nodes are probed in the background;
 //! - hints take a few bytes for each node, however many entities there are.
 //!
+//! Under load, lookups are [spread](crate::spread) instead.
+//!
 //! Deliberately absent: a node for each entity, which would help only if the entity is looked up again, and measuring which node is
 //! fastest, which needs many requests to the slower ones.
 
@@ -18,19 +20,21 @@ use std::{
 
 use futures::future::join_all;
 use lineate_proto::v1::{
-    EntityColumns, HealthRequest, admin_client::AdminClient, entity_column::Values,
+    EntityColumns, GetFeaturesRequest, HealthRequest, admin_client::AdminClient, entity_column::Values,
     get_features_reply::Nodes, get_features_request::Entities,
 };
 use lineate_types::{BucketRange, EntityKey, KeyValue, limits};
 use tokio::time::timeout;
 
 use crate::{
-    Client,
+    Client, Result,
     channels::{Channels, NodeChoice},
+    retry::Attempt,
+    spread::Spread,
 };
 
 /// The time between two searches for a node.
-const PAUSE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_secs(2);
 /// How long an answer may take in a search.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -45,6 +49,7 @@ pub(crate) struct Hints {
     holding: [AtomicU32; limits::BUCKET_RANGES as usize],
     /// When the last search for a node began.
     searched: Mutex<Option<Instant>>,
+    spread: Spread,
 }
 
 impl Hints {
@@ -56,6 +61,7 @@ impl Hints {
             leading: AtomicU32::default(),
             holding: Default::default(),
             searched: Mutex::default(),
+            spread: Spread::new(addresses),
         }
     }
 
@@ -65,6 +71,7 @@ impl Hints {
         self.leading.store(nodes.leading, Ordering::Relaxed);
         if let Some(holding) = self.holding.get(nodes.range as usize).filter(|_| nodes.holding != 0) {
             holding.store(nodes.holding, Ordering::Relaxed);
+            self.spread.note_lack(position, BucketRange(nodes.range as u16));
         }
     }
 
@@ -89,8 +96,7 @@ impl Hints {
         self.numbers.iter().position(|known| known.load(Ordering::Relaxed) == number)
     }
 
-    /// The node that should look up some entities. The leader gets the linearizable lookups of all clients that know it. If they are too
-    /// many, it refuses some, which other nodes then answer.
+    /// The node that should look up some entities soonest.
     fn wanted(&self, entities: &Entities, may_be_old: bool) -> u32 {
         if !may_be_old {
             return self.leading.load(Ordering::Relaxed);
@@ -117,6 +123,43 @@ impl Hints {
 }
 
 impl Client {
+    /// Sends a lookup to the best node, and again while nodes are unavailable. Also returns the node that answered.
+    pub(crate) async fn send_lookup<T, Call, Calling>(
+        &self,
+        request: &GetFeaturesRequest,
+        call: Call,
+    ) -> Result<(T, NodeChoice)>
+    where
+        Call: Fn(Attempt) -> Calling,
+        Calling: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
+    {
+        let (channels, mut retry, entities) =
+            (self.channels(), self.retry_lookup(), request.entities.as_ref());
+        let usual = || entities.map_or_else(|| channels.current(), |entities| self.choice_for(entities));
+        let mut first = usual();
+        // A lookup of the past reads segments, so its time says nothing about a node.
+        if channels.is_lone() || request.max_staleness_us > 0 || request.at_us.is_some() {
+            return retry.read_from(first, call).await;
+        }
+        let hints = &channels.hints;
+        let (answers, range) = (|position| hints.number(position) != 0, || entities.and_then(range_of));
+        let mut lookup = hints.spread.begin(channels.position(first), retry.timeout(), answers, range);
+        if !lookup.is_alone && hints.begin_search() {
+            tokio::spawn(search(channels.clone()));
+        }
+        if let Some(patience) = lookup.patience {
+            let (began, choice) = (retry.begin_in_time(), channels.choose(lookup.position));
+            if let Some(reply) = retry.read_once(choice, patience, &call).await {
+                return Ok((reply, choice));
+            }
+            (retry, first) = (retry.within(&began), usual());
+            lookup = hints.spread.begin_at(channels.position(first));
+        }
+        let answered = retry.read_from(first, call).await?;
+        lookup.answered();
+        Ok(answered)
+    }
+
     /// The node to ask first for a lookup. If its address is unknown, returns the node in use and starts a search.
     pub(crate) fn choice_for(&self, entities: &Entities) -> NodeChoice {
         let channels = self.channels();
@@ -141,7 +184,9 @@ async fn search(channels: Arc<Channels>) {
 
 async fn ask(channels: &Channels, position: usize) {
     let mut admin = AdminClient::new(channels.of(channels.choose(position)).main.clone());
-    if let Ok(Ok(health)) = timeout(PATIENCE, admin.health(HealthRequest {})).await {
+    if let Ok(Ok(health)) = timeout(PATIENCE, admin.health(HealthRequest {})).await
+        && health.get_ref().reads
+    {
         channels.hints.note(position, health.into_inner().node);
     }
 }

@@ -42,6 +42,7 @@ mod route;
 mod row_ranges;
 mod runs;
 mod silence;
+mod spread;
 mod sql;
 mod token;
 mod upload;

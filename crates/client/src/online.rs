@@ -120,13 +120,11 @@ impl Client {
             let refusal = tonic::Status::out_of_range("the lookup is too large for this server; split it");
             return Box::pin(self.large_lookup(&request, refusal.into())).await;
         }
-        let first =
-            request.entities.as_ref().map_or_else(|| self.channels().current(), |one| self.choice_for(one));
         let lookup = |attempt: Attempt| {
             let (mut online, request) = (service!(attempt, online_client::OnlineClient), request.clone());
             async move { online.get_features(request).await }
         };
-        let (reply, choice) = match self.retry_lookup().read_from(first, lookup).await {
+        let (reply, choice) = match self.send_lookup(&request, lookup).await {
             Err(refusal) if is_too_large(&refusal) => {
                 return Box::pin(self.large_lookup(&request, refusal)).await;
             }

@@ -199,6 +199,35 @@ impl Retry {
         }
     }
 
+    /// Sends a read-only request once, and waits no longer than `patience`. A node that fails, and is not only busy, gets no more lookups
+    /// until it answers a search.
+    pub(crate) async fn read_once<T, Calling>(
+        &self,
+        choice: NodeChoice,
+        patience: Duration,
+        call: impl FnOnce(Attempt) -> Calling,
+    ) -> Option<T>
+    where
+        Calling: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
+    {
+        let attempt = self.attempt(&Failures { choice, ..self.begin_in_time() }, self.timeout);
+        let error = match answer(patience, call(attempt)).await {
+            Ok(answered) => return Some(answered),
+            Err(error) => error,
+        };
+        let position = self.channels.position(choice);
+        tracing::debug!(address_index = position, ?error, "a lookup goes to the leader instead");
+        if error.kind() == ErrorKind::Unavailable && busy_for(&error).is_none() {
+            self.channels.hints.forget(position);
+        }
+        None
+    }
+
+    /// How long a request may take, with all its attempts.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// Asks for a stream of answers, and again while the server is unavailable.
     pub(crate) async fn stream<T, Call, Calling>(&self, call: Call) -> Result<Live<T>>
     where

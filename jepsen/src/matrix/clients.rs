@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     io,
+    ops::Range,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -10,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, stream};
+use futures::{Stream, future::try_join_all, stream};
 use lineate_client::{Client, Rows, RowsPayload, UploadSource, v1::PushAck};
 use lineate_types::{ErrorKind, HasKind};
 use tokio::task::JoinSet;
@@ -23,6 +24,8 @@ use crate::{Error, Result, random::Random, request::ask, workload::reference};
 
 const PUSHERS: usize = 2;
 const READERS: usize = 2;
+/// The last reader sends so many lookups at once, which its client spreads over the nodes.
+const AT_ONCE: usize = 3;
 /// How old the answers of one more reader may be.
 const STALENESS: Duration = Duration::from_secs(1);
 /// Batches of one push, at most.
@@ -50,8 +53,8 @@ impl Clients {
     pub(super) async fn start(operations: &Shared, nodes: &[&str], random: &mut Random) -> Result<Self> {
         let context =
             Context { operations: operations.clone(), datasets: Arc::default(), is_over: Arc::default() };
-        let mut tasks = JoinSet::new();
-        for number in 0..PUSHERS + READERS + 3 {
+        let (mut tasks, last) = (JoinSet::new(), PUSHERS + READERS + 2);
+        for number in 0..=last {
             let first = number % nodes.len();
             let (after, before) = (nodes.iter().skip(first), nodes.iter().take(first));
             let addresses: Vec<&str> = after.chain(before).copied().collect();
@@ -61,8 +64,11 @@ impl Clients {
                 None => tasks.spawn(push(context, client, random)),
                 Some(0) => tasks.spawn(load(context, client, random)),
                 Some(1) => tasks.spawn(train(context, client, number, random)),
-                Some(2) => tasks.spawn(read(context, client, number, STALENESS, random)),
-                Some(_) => tasks.spawn(read(context, client, number, Duration::ZERO, random)),
+                Some(2) => tasks.spawn(read(context, client, number..number + 1, STALENESS, random)),
+                Some(_) => {
+                    let numbers = number..number + if number == last { AT_ONCE } else { 1 };
+                    tasks.spawn(read(context, client, numbers, Duration::ZERO, random))
+                }
             };
         }
         Ok(Self { tasks, context })
@@ -177,10 +183,11 @@ async fn load(context: Context, client: Client, mut random: Random) -> Result<()
     Ok(())
 }
 
+/// Sends one lookup for each of `numbers` at a time. The history has them as different clients.
 async fn read(
     context: Context,
     client: Client,
-    number: usize,
+    numbers: Range<usize>,
     staleness: Duration,
     mut random: Random,
 ) -> Result<()> {
@@ -193,18 +200,33 @@ async fn read(
     tokio::time::sleep(staleness).await;
     while !context.is_over() {
         tokio::time::sleep(random.pause_ms(5, 40)).await;
-        let keys = some_keys(&mut random);
-        let begun = context.operations.lock().now();
-        match context.operations.timed("lookup", registers::look_up(&client, &keys)).await {
-            Ok((as_of_us, values)) => {
-                let mut operations = context.operations.lock();
-                let ended = operations.now();
-                operations.reads.push(Read { client: number, begun, ended, as_of_us, freshness, values });
-            }
-            Err(error) => context.go_on_after(error, &mut random).await?,
-        }
+        let lookups: Vec<_> = numbers
+            .clone()
+            .map(|number| look_up(&context, &client, number, freshness, random.fork()))
+            .collect();
+        try_join_all(lookups).await?;
     }
     Ok(())
+}
+
+async fn look_up(
+    context: &Context,
+    client: &Client,
+    number: usize,
+    freshness: Freshness,
+    mut random: Random,
+) -> Result<()> {
+    let keys = some_keys(&mut random);
+    let begun = context.operations.lock().now();
+    match context.operations.timed("lookup", registers::look_up(client, &keys)).await {
+        Ok((as_of_us, values)) => {
+            let mut operations = context.operations.lock();
+            let ended = operations.now();
+            operations.reads.push(Read { client: number, begun, ended, as_of_us, freshness, values });
+            Ok(())
+        }
+        Err(error) => context.go_on_after(error, &mut random).await,
+    }
 }
 
 async fn train(context: Context, client: Client, number: usize, mut random: Random) -> Result<()> {

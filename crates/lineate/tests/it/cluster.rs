@@ -6,6 +6,7 @@ mod disks;
 mod hostile;
 mod joins;
 mod operation;
+mod spread;
 
 use std::{
     collections::BTreeMap,
