@@ -42,6 +42,8 @@ pub struct Scale {
     pub stream: (u64, u64, Duration),
     /// Pushes of one row after that, before the server is killed.
     pub pushes_before_kill: u64,
+    /// The keys of a production day, a multiple of 800; its lookups in a second; and the quiet time around each of its steps.
+    pub day: (u64, f64, Duration),
     /// Rows with 50 features. There are a tenth as many with 1,000, and with a vector.
     pub wide_rows: u64,
     /// Commands that `redis-benchmark` sends in a run. Fewer if they are large.
@@ -98,6 +100,7 @@ impl Scale {
             leader_kills: 200,
             stream: (20, 300_000, Duration::from_secs(600)),
             pushes_before_kill: 1_000_000,
+            day: (2_000_000, 200.0, Duration::from_secs(20)),
             wide_rows: 100_000,
             redis_commands: 100_000,
             loop_time: Duration::from_secs(3),
@@ -127,6 +130,7 @@ impl Scale {
             leader_kills: 1,
             stream: (2, 2_000, Duration::from_secs(1)),
             pushes_before_kill: 160,
+            day: (4_000, 20.0, Duration::from_millis(300)),
             wide_rows: 1_000,
             redis_commands: 2_000,
             loop_time: Duration::from_millis(250),

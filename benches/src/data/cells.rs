@@ -51,6 +51,12 @@ pub async fn fill(client: &Client, keys: u64) -> Result<()> {
 
 /// A key to look up.
 pub fn entity(key: u64) -> EntityColumns {
-    let values = Some(Values::Integers(Integers { values: vec![key as i64] }));
+    entities([key])
+}
+
+/// Keys to look up.
+pub fn entities(keys: impl IntoIterator<Item = u64>) -> EntityColumns {
+    let values =
+        Some(Values::Integers(Integers { values: keys.into_iter().map(|key| key as i64).collect() }));
     EntityColumns { columns: vec![EntityColumn { name: "id".to_owned(), values }] }
 }

@@ -1,6 +1,7 @@
 //! What is stored and asked for: generated payments, where there is the data the flights of 2013, generated histories of any
 //! size, and the tables of TPC-H.
 
+pub(crate) mod accounts;
 pub mod cells;
 pub(crate) mod events;
 pub mod file;

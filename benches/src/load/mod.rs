@@ -24,6 +24,11 @@ use crate::{Error, Result};
 pub trait Target: Send + Sync + 'static {
     /// One operation; the number chooses what is asked and over which connection.
     fn call(&self, number: u64) -> impl Future<Output = Result<()>> + Send;
+
+    /// Whether an open loop ends before its time.
+    fn is_over(&self) -> bool {
+        false
+    }
 }
 
 /// What one run of a loop gave.

@@ -81,7 +81,7 @@ impl Open {
         let first_due = counted_from - self.warm_up;
         let operations = ((self.warm_up + self.time).as_secs_f64() * self.per_second) as u64;
         let mut counted = 0;
-        for number in 0..operations {
+        for number in (0..operations).take_while(|_| !target.is_over()) {
             let due = first_due + Duration::from_secs_f64(number as f64 / self.per_second);
             if let Some(wait) = due.checked_duration_since(Instant::now()) {
                 thread::sleep(wait);

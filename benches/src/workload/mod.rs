@@ -3,6 +3,7 @@
 mod beside;
 mod console;
 mod data_frame;
+mod day;
 mod endure;
 mod history_loads;
 mod ingest;
@@ -87,6 +88,8 @@ pub enum Workload {
     Lookup,
     /// Writes and reads of a cluster beside etcd, and lookups with more nodes.
     Replication,
+    /// A production day on three nodes: lookups and pushes beside loads, a withdrawal, an erasure, an `apply` and restarts.
+    Day,
     /// W1 while 5,000 rows a second are pushed.
     W6,
     /// Loading the histories of W1, beside DuckDB, which sorts them.
@@ -155,12 +158,13 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 21] = [
+    pub const SMOKE: [Self; 22] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
         Self::Lookup,
         Self::Replication,
+        Self::Day,
         Self::W6,
         Self::Loads,
         Self::DataFrame,
@@ -208,6 +212,7 @@ impl Workload {
             Self::Wide => lookup::run_wide(bench).await,
             Self::Lookup => lookup::run(bench).await,
             Self::Replication => replication::run(bench).await,
+            Self::Day => day::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,
             Self::Loads => history_loads::run(bench).await,
             Self::Variants => variants::run(bench).await,

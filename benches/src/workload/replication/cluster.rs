@@ -98,10 +98,10 @@ impl Cluster {
                 Ok(match request {
                     Request::Write => Requests::Pushes(Pushes::new(clients, 1, keys)?),
                     Request::Batch => Requests::Pushes(Pushes::new(clients, batch_rows, keys)?),
-                    Request::Read => Requests::Lookups(Lookups { clients, keys }),
+                    Request::Read => Requests::Lookups(Lookups { clients, keys, entities: 1 }),
                     Request::OldRead => {
                         let clients = clients.into_iter().map(|client| client.reading_within(OLD)).collect();
-                        Requests::Lookups(Lookups { clients, keys })
+                        Requests::Lookups(Lookups { clients, keys, entities: 1 })
                     }
                 })
             }
@@ -115,13 +115,14 @@ impl Cluster {
         }
     }
 
-    /// Lookups of clients that know all nodes, and so can ask the one that answers soonest. Each begins with another node.
+    /// Lookups of clients that know all nodes, and so choose among them. Each begins with another node.
     pub(super) async fn routed_lookups(
         &self,
         bench: &Bench,
         request: Request,
+        entities: u64,
         count: usize,
-    ) -> Result<Requests> {
+    ) -> Result<Lookups> {
         let Self::Lineate(cluster) = self else {
             return Err(Error::Wrong("only clients of Lineate choose their nodes".into()));
         };
@@ -137,7 +138,7 @@ impl Cluster {
             });
             addresses.rotate_left(1);
         }
-        Ok(Requests::Lookups(Lookups { clients, keys: bench.scale.data.customers }))
+        Ok(Lookups { clients, keys: bench.scale.data.customers, entities })
     }
 
     /// Waits for a leader.

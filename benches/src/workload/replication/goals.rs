@@ -1,6 +1,9 @@
 //! The goals for clusters.
 
-use super::{Idle, Load, Outages, Request, scaling::Lookups};
+use super::{
+    Idle, Load, Outages, Request,
+    scaling::{Lookups, READS_OF_100},
+};
 use crate::{
     load::Spread,
     report::{Goal, whole},
@@ -51,7 +54,21 @@ pub(super) fn of_nodes(idle: &[Idle], lookups: &[Lookups]) -> impl Iterator<Item
         let what = "one lookup at a time: p50 on three nodes, which takes a round trip more, times one node";
         Goal::at_most(2.0, "x", what, three.over(one))
     });
-    idle.into_iter().chain(of_three).chain(round_trips)
+    idle.into_iter().chain(of_three).chain(round_trips).chain(with_shares(lookups))
+}
+
+/// If each node has its share of the processors, more nodes answer more default lookups.
+fn with_shares(lookups: &[Lookups]) -> impl Iterator<Item = Goal> {
+    let rate = |nodes: u16, name: &str| {
+        let ways = &lookups.iter().find(|lookups| lookups.nodes == nodes)?.with_shares;
+        Some(ways.iter().find(|way| way.name == name && way.failed == 0)?.per_second)
+    };
+    let single = Request::Read.name();
+    let wanted = [(single, 3, 1.0), (single, 5, 1.0), (READS_OF_100, 3, 2.0), (READS_OF_100, 5, 2.0)];
+    wanted.into_iter().filter_map(move |(name, nodes, least)| {
+        let what = format!("{name} per second on {nodes} nodes, each with its share, times one node");
+        Some(Goal::at_least(least, "x", what, rate(nodes, name)?.over(rate(1, name)?)))
+    })
 }
 
 /// At most two timeouts without writes, in nearly all cases.

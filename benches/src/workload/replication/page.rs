@@ -4,7 +4,7 @@ use super::{
     Idle, Load, Outages,
     cluster::NODES,
     goals,
-    scaling::{Lookups, share_percent},
+    scaling::{Lookups, share_percent, under_way},
 };
 use crate::{
     report::{Goal, Section, Table, cell, figure, ratio, whole},
@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) fn section(bench: &Bench, goals: Vec<Goal>, tables: Vec<Table>) -> Section {
     let batch_rows = whole(bench.scale.cluster_batch_rows);
-    let percent = share_percent(&bench.scale);
+    let (percent, under_way) = (share_percent(&bench.scale), under_way(&bench.scale));
     Section {
         title: "Replication".into(),
         paragraphs: vec![
@@ -26,7 +26,7 @@ pub(super) fn section(bench: &Bench, goals: Vec<Goal>, tables: Vec<Table>) -> Se
                  nodes sync every write and have their default settings."
             ),
             format!(
-                "*With more nodes*, clients know all addresses, and the clusters take turns. \
+                "*With more nodes*, clients know all addresses, {under_way} lookups are under way for each node, and the clusters take turns. \
                  All nodes share the processors of this machine, so lookups get no faster. So they are \
                  also counted while each node has *its share*: {percent} % of one processor, and no more."
             ),

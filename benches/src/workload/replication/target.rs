@@ -28,10 +28,11 @@ pub(super) enum Requests {
     },
 }
 
-/// Lookups of one key below `keys`.
+/// Lookups of so many keys below `keys`.
 pub(super) struct Lookups {
     pub(super) clients: Vec<Client>,
     pub(super) keys: u64,
+    pub(super) entities: u64,
 }
 
 /// Pushes of a few rows. Each takes a stream that is idle, or opens one.
@@ -71,11 +72,12 @@ impl Target for Requests {
 
 impl Target for Lookups {
     async fn call(&self, number: u64) -> Result<()> {
-        let key = number % self.keys;
-        let answer = turn(&self.clients, number)?.get_features(cells::NAME, cells::entity(key), None).await?;
-        match answer.features.columns().iter().any(|column| column.null_count() < column.len()) {
+        let key = number * self.entities % self.keys;
+        let entities = cells::entities((key..key + self.entities).map(|key| key % self.keys));
+        let answer = turn(&self.clients, number)?.get_features(cells::NAME, entities, None).await?;
+        match answer.features.columns().iter().any(|column| column.null_count() == 0) {
             true => Ok(()),
-            false => Err(Error::Wrong(format!("there is no value of key {key}"))),
+            false => Err(Error::Wrong(format!("a value is missing, of key {key} or those after it"))),
         }
     }
 }
