@@ -130,7 +130,7 @@ impl Scale {
             leader_kills: 1,
             stream: (2, 2_000, Duration::from_secs(1)),
             pushes_before_kill: 160,
-            day: (4_000, 20.0, Duration::from_millis(300)),
+            day: (1_600, 5.0, Duration::from_millis(300)),
             wide_rows: 1_000,
             redis_commands: 2_000,
             loop_time: Duration::from_millis(250),

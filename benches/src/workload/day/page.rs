@@ -4,7 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use super::{
     CACHE_BYTES_PER_KEY, NODES, Played,
-    traffic::{PUSH_PAUSE, Timed, Times},
+    traffic::{LOOKUPS_PER_PUSH, Timed, Times},
 };
 use crate::{
     data::accounts::{LOOKED_UP, PUSHED_ROWS, Step},
@@ -38,13 +38,13 @@ pub(super) fn section(bench: &Bench, played: &[Played], times: &Times, in_memory
         paragraphs: vec![
             format!(
                 "{NODES} nodes serve {} keys with 11 features, each node with a cache of {} MB. A client sends {} lookups a second, of \
-                 {LOOKED_UP} keys each. Most keys are among an active tenth. Another client pushes {PUSHED_ROWS} rows every {} ms. \
+                 {LOOKED_UP} keys each. Most keys are among an active tenth. Another client pushes {PUSHED_ROWS} rows {} times a second. \
                  Latency counts from the time when a request was due. Every value is compared with an oracle, and the workload fails if \
                  one is wrong or a request fails. This is one run.",
                 whole(keys),
                 figure((keys * CACHE_BYTES_PER_KEY) as f64 / 1e6),
                 figure(per_second),
-                PUSH_PAUSE.as_millis(),
+                figure(per_second / f64::from(LOOKUPS_PER_PUSH)),
             ),
             "Lookups over time: `#` is the median, and `|` reaches up to the slowest. Below are the first letters of the steps.".into(),
             format!("```text\n{}```", plot(&times.lookups, played, end)),

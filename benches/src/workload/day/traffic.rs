@@ -19,8 +19,8 @@ use crate::{
     load::{Open, Outcome, Target},
 };
 
-/// The time between two pushes.
-pub(super) const PUSH_PAUSE: Duration = Duration::from_millis(50);
+/// There is one push for so many lookups.
+pub(super) const LOOKUPS_PER_PUSH: u32 = 4;
 /// Longer than any day.
 const LONGEST: Duration = Duration::from_secs(3_600);
 
@@ -144,8 +144,9 @@ impl Target for Day {
 }
 
 async fn push(day: Arc<Day>, client: Client) -> Result<()> {
-    let batches = stream::unfold((day.clone(), 1), |(day, number): (Arc<Day>, u32)| async move {
-        sleep_until((day.began + PUSH_PAUSE * number).into()).await;
+    let pause = Duration::from_secs_f64(f64::from(LOOKUPS_PER_PUSH) / day.per_second);
+    let batches = stream::unfold((day.clone(), 1), move |(day, number): (Arc<Day>, u32)| async move {
+        sleep_until((day.began + pause * number).into()).await;
         if day.is_over() {
             return None;
         }
@@ -156,7 +157,7 @@ async fn push(day: Arc<Day>, client: Client) -> Result<()> {
     let mut acknowledged = 0;
     let take = move |_: &PushAck| {
         acknowledged += 1;
-        let timed = day.timed(PUSH_PAUSE * acknowledged);
+        let timed = day.timed(pause * acknowledged);
         day.progress().times.pushes.push(timed);
     };
     client.push(accounts::NAME, batches, take).await?;
