@@ -83,7 +83,7 @@ def address(served) -> str:
 
 @pytest.fixture
 def jdbc(java, address):
-    java("connect", url(address, "&catalog=lineate&lineate-project=trips"))
+    java("connect", url(address, "&lineate-project=trips"))
     yield java
     java("close")
 
@@ -205,7 +205,12 @@ def test_what_the_database_says_about_itself_is_true(jdbc, fact, statement):
     assert f"{fact}={works}" in jdbc("facts")
 
 
-def test_another_catalog_is_refused_with_advice(java, address):
+def test_the_address_can_name_the_only_catalog(java, address):
+    java("connect", url(address, "&catalog=lineate"))
+    assert java("values", "SELECT 1") == ["1"]
+    # The driver closes the session, and then tries that again on its closed channel.
+    with pytest.raises(Failed, match="Channel shutdown invoked"):
+        java("close")
     with pytest.raises(Failed, match="lineate-project=NAME"):
         java("connect", url(address, "&catalog=trips"))
 
@@ -214,7 +219,7 @@ def test_a_token_is_an_option_or_a_password(java, place):
     prepare(place)
     token = place.json("access", "grant", "ann", "--role", "operate")["token"]
     with serving(place.directory) as server:
-        for login in ([url(server.address), "anyone", token], [url(server.address, f"&catalog=lineate&token={token}")]):
+        for login in ([url(server.address), "anyone", token], [url(server.address, f"&token={token}")]):
             java("connect", *login)
             assert selected(java, "true") == [1, 2, 3]
             java("close")
@@ -229,5 +234,4 @@ def test_every_node_of_a_cluster_knows_the_driver(java, tmp_path):
         for address in addresses:
             java("connect", url(address, "&catalog=lineate"))
             assert selected(java, "t < ?", "timestamp 2025-01-01 00:00:00") == [1, 2]
-            java("close")
             test_other_drivers_keep_their_types_and_every_digit(address)

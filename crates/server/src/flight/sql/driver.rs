@@ -70,6 +70,18 @@ impl Driver {
     }
 }
 
+/// Converts times of day to nanoseconds, since the query engine compares none of different units.
+///
+/// # Errors
+/// Arrow cannot convert a value.
+pub(super) fn comparable(parameters: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let fields = parameters.schema_ref().fields().iter().map(|field| match field.data_type() {
+        DataType::Time32(_) => Arc::new(retyped(field, DataType::Time64(TimeUnit::Nanosecond))),
+        _ => field.clone(),
+    });
+    converted(parameters, &Arc::new(Schema::new(fields.collect::<Vec<FieldRef>>())))
+}
+
 /// JDBC writes its own number into whichever type is announced: milliseconds for times, days for dates, and the low bits of integers.
 fn parameter(field: &FieldRef) -> FieldRef {
     let data_type = match field.data_type() {

@@ -10,7 +10,7 @@ use lineate_service::{App, Error, Result, sql, streams::Incoming};
 use prost::Message;
 use uuid::Uuid;
 
-use super::Driver;
+use super::{Driver, driver::comparable};
 
 /// The ticket or handle that a client sends back.
 ///
@@ -59,7 +59,8 @@ pub(super) async fn bound(handle: &[u8], mut incoming: Incoming) -> Result<DoPut
     if incoming.next().await?.is_some_and(|more| more.batch.num_rows() > 0) {
         return Err(one());
     }
-    let statement = SqlTicket { parameters: encode_ipc(&parameters.batch)?, ..statement };
+    let parameters = comparable(&parameters.batch).map_err(|cause| Error::Segment(cause.into()))?;
+    let statement = SqlTicket { parameters: encode_ipc(&parameters)?, ..statement };
     Ok(DoPutPreparedStatementResult {
         prepared_statement_handle: Some(Bytes::from(statement.encode_to_vec())),
     })
