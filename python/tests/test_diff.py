@@ -134,6 +134,6 @@ def test_a_retention_between_two_sets_is_named(p):
     view = PLAIN % ("pay", ", ttl: 30d, retention: 30d")
     p.store.apply(f"project: {p.name}\nviews: [{view}]\nservices: [{{name: s, features: [pay.amount]}}]", yes=True)
     p.store.retire("service:s@v1", yes=True)
-    eventually(lambda: p.store.history("pay").to_arrow().num_rows == 1)
+    eventually(lambda: p.store.history("pay").to_arrow().num_rows, lambda rows: rows == 1)
     joined(p)
     assert caveats(p, "dataset:s@v1", "dataset:s@v2") == {f"view:pay@v1: its retention has removed rows, {ONE_SIDE}"}

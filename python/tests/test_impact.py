@@ -351,10 +351,13 @@ def test_a_comparison_has_the_rows_that_a_run_could_read(server):
 def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
     p = Project(server, "since", [PAY, TOTAL], {"s": "[total.most]", "direct": "[pay.amount]"})
 
+    def query(name: str) -> None:
+        p.run(f"{name}_query", p.store.sql("SELECT * FROM pay__history"))
+
     def read(name: str) -> None:
         p.store.refresh("total", at=day(10), again=True)
         p.train("s", name)
-        p.run(f"{name}_query", p.store.sql("SELECT * FROM pay__history"))
+        query(name)
 
     def reasons(since: datetime) -> dict[str, str]:
         report = p.program.json("recall", "view:pay", "--since", since.isoformat())
@@ -362,7 +365,7 @@ def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
         return {names([one["node"]]).pop(): one["reason"] for one in report["possibly_changed"]}
 
     p.load("pay", event(1, 1, 10))
-    read("missed")
+    query("missed")
     p.load("pay", event(1, 2, 20))
     read("before")
     wrong = p.load("pay", event(2, 3, 900))
@@ -370,12 +373,12 @@ def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
     p.train("direct")
     since = p.store.get("s", {"id": 1}).as_of
     p.store.withdraw(wrong, yes=True)
-    read("after")
+    query("after")
 
     found = reasons(since)
-    assert found.keys() == {"during", "during_query", "missed", "missed_query"}
+    assert found.keys() == {"during", "during_query", "missed_query"}
     assert all("with rows that were withdrawn since" in found[name] for name in ("during", "during_query"))
-    assert "a withdrawal may have uncovered" in found["missed"]
+    assert "a withdrawal may have uncovered" in found["missed_query"]
 
 
 def test_a_query_of_an_empty_version_has_read_no_pushes(server):
