@@ -74,6 +74,32 @@ def test_an_erasure_in_the_set_of_two_models_is_named(p):
     assert caveats(p, "model:m@v2", "model:m@v3") == {f"dataset:s@v1: an erasure took 1 row from it, {ONE_SIDE}"}
 
 
+def test_a_base_model_is_compared_with_what_was_made_from_it(p):
+    p.load("pay", paid(1, 1, 5), paid(2, 1, 6))
+    made = joined(p)
+    p.run("m", made.node)
+    p.run("first", "model:m@v1")
+    erase(p, 2)
+    p.run("m", made.node, "model:m@v1")
+    p.run("tuned", made.node, "model:m@v1")
+    p.run("second", "model:m@v2")
+    taken = {f"dataset:s@v1: an erasure took 1 row from it, {ONE_SIDE}"}
+    assert caveats(p, "model:m@v1", "model:m@v2") == taken
+    assert caveats(p, "model:m@v1", "model:tuned") == taken
+    assert caveats(p, "model:first", "model:second") == taken
+    p.run("resumed", made.node, "run:m@v1")
+    assert caveats(p, "run:m@v1", "run:resumed") == taken
+    assert not p.store.diff("model:m@v2", "model:m@v2") and not p.store.diff("run:m@v2", "run:m@v2")
+
+
+def test_a_set_is_compared_with_one_that_took_its_labels(p):
+    p.load("pay", paid(1, 1, 5), paid(2, 1, 6))
+    joined(p, "a")
+    p.load("pay", paid(1, 2, 7))
+    p.store.training_set(p.store.sql('SELECT id, "at" FROM a__dataset'), "s", time="at", name="b")
+    assert caveats(p, "dataset:a", "dataset:b") == {"dataset:b@v1: its values differ from dataset:a@v1 in pay__amount"}
+
+
 def test_unsealed_pushes_between_two_runs_are_named(p):
     p.load("pay", paid(1, 1, 5))
     p.run("m", "view:pay")

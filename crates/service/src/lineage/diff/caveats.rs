@@ -29,10 +29,20 @@ pub(super) struct Caveats<'a> {
 }
 
 impl<'a> Caveats<'a> {
-    /// Those about what the records of one side have read. No shared record of `diff` may be paired yet.
+    /// Those about what the records of one side have read. A compared or paired record counts even if the other side was made from it.
     pub(super) fn of_reads(app: &'a App, size: u64, diff: &Diff) -> Self {
-        let left: Vec<&Node> = diff.only_a.iter().chain(diff.changed.iter().map(|pair| &pair.0)).collect();
-        let right: Vec<&Node> = diff.only_b.iter().chain(diff.changed.iter().map(|pair| &pair.1)).collect();
+        let [left_end, right_end] = [&diff.a, &diff.b].map(|node| {
+            let meta = app.node().meta().read();
+            let last_event =
+                meta.ledger().last_of_run(&node.id).and_then(|id| meta.ledger().graph().node(id));
+            last_event.unwrap_or_else(|| node.clone())
+        });
+        let [of_left, of_right] =
+            [&left_end, &right_end].map(|node| (left_end.id != right_end.id).then_some(node));
+        let left: Vec<&Node> =
+            diff.only_a.iter().chain(diff.changed.iter().map(|pair| &pair.0)).chain(of_left).collect();
+        let right: Vec<&Node> =
+            diff.only_b.iter().chain(diff.changed.iter().map(|pair| &pair.1)).chain(of_right).collect();
         let own: BTreeSet<Hash> = left.iter().chain(&right).map(|node| node.id).collect();
         let [left, right] = [(&diff.a, left), (&diff.b, right)].map(|(compared, nodes)| {
             let is_step = |node: &Node| matches!(node.kind, Some(Kind::Run | Kind::RunEvent));
@@ -83,7 +93,13 @@ impl<'a> Caveats<'a> {
             let sets: Vec<&Node> = nodes.iter().filter(is_set).collect();
             sets.iter().find(|set| set.id == compared.id || sets.len() == 1).map(|set| Node::clone(set))
         };
-        let sets = unpaired(&diff.a, &diff.only_a).zip(unpaired(&diff.b, &diff.only_b));
+        let have_one_name = diff.a.project == diff.b.project && diff.a.name == diff.b.name;
+        // One of the compared sets is shared if the other one took its labels from it.
+        let sets = if [&diff.a, &diff.b].iter().all(is_set) && !have_one_name {
+            Some((diff.a.clone(), diff.b.clone()))
+        } else {
+            unpaired(&diff.a, &diff.only_a).zip(unpaired(&diff.b, &diff.only_b))
+        };
         let Some((left, right)) = sets else { return };
         let (Some(of_left), Some(of_right)) = (self.values(&left), self.values(&right)) else { return };
         let names: BTreeSet<&String> = of_left.keys().chain(of_right.keys()).collect();

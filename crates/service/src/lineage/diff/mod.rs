@@ -82,10 +82,10 @@ pub fn nodes(app: &App, request: &DiffRequest, progress: &dyn Fn(Progress)) -> R
     }
     let is_cut_off = differ.is_cut_off();
     let mut diff = differ.finish();
-    let mut caveats = Caveats::of_reads(app, checkpoint.size, &diff);
-    caveats.is_cut_off |= is_cut_off;
     pair_views(&mut diff);
     pair_nearest(app, &mut diff);
+    let mut caveats = Caveats::of_reads(app, checkpoint.size, &diff);
+    caveats.is_cut_off |= is_cut_off;
     caveats.compare_values(&diff);
     let data = remarks(app, checkpoint.size, &diff, caveats);
     let named = |node: &Node| lineage::message(node, lineage::note(app, node.id));
