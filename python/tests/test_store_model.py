@@ -81,6 +81,29 @@ def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
     assert named[0] in str(failed.error)
 
 
+def test_the_claim_about_diff_meets_each_outcome():
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")
+    push, diff = OPERATIONS["Push"], OPERATIONS["Diff"]
+    operations = [
+        push("pay", [{"card": 1, "time": -2, "amount": 5}]),
+        OPERATIONS["Compare"](0, ["training_sets"]),
+        diff(2, True),
+        push("limits", [{"card": 1, "time": -2, "amount": 3}]),
+        diff(2, True),
+        diff(2, False),
+        OPERATIONS["Erase"]("card", 1),
+        diff(2, True),
+        OPERATIONS["Erase"]("card", 1),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    outcomes = [effect for name, effect in run.effects if name == "Diff"]
+    assert outcomes == ["joined again", "same values", "other values", "another name", "not compared"]
+
+
 def try_new_seeds(minutes: float) -> None:
     began, totals = time.monotonic(), Counter()
     while (elapsed := (time.monotonic() - began) / 60) < minutes:

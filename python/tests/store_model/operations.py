@@ -625,7 +625,7 @@ class Certify:
             yield from claims.certificate(session, stored)
 
 
-@operation(0, "other values", "same values", "not compared", "another name")
+@operation(0, "joined again")
 class Diff:
     """Joins the labels of the training set that is `age` sets before the newest one again, and compares the two."""
 
@@ -634,13 +634,12 @@ class Diff:
 
     @classmethod
     def draw(cls, session, random):
-        # It takes no number from `random`, so the other operations of each seed stay as they are.
-        own = Random(session.operation)
-        return cls(own.randrange(own.choice([8, 30])), own.random() < 0.7) if own.random() < 0.6 else None
+        return cls(random.randrange(random.choice([12, 50])), random.random() < 0.7)
 
     def run(self, session):
         stored = _aged(session.model.training_sets, self.age)
         if stored and stored.service.reference in session.model.services:
+            yield "joined again"
             yield from claims.diff(session, stored, has_same_name=self.has_same_name)
 
 
@@ -652,8 +651,7 @@ class Rehash:
 
     @classmethod
     def draw(cls, session, random):
-        own = Random(session.operation)
-        return cls(own.choice([*WRITTEN, *INPUTS])) if session.model.erasures and own.random() < 0.3 else None
+        return cls(random.choice([*WRITTEN, *INPUTS]))
 
     def run(self, session):
         report = session.server.client.json("rehash", self.view)

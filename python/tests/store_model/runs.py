@@ -31,8 +31,10 @@ from .upgrades import Upgrade
 Numbered = tuple[int, object]
 """An operation, and the number by which later ones refer to it."""
 BEFORE_COMPARING = (Recall,)
-AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade, Diff, Rehash)
+AFTER_COMPARING = (JoinGrades, Train, TrainOnView, Promote, Certify, Upgrade)
 """The operations of every step that change no rows. Those before the comparison meet unsealed rows."""
+AT_THE_END = (Diff,) * 8 + (Rehash,) * 2
+"""Those that look back over a whole run."""
 
 
 @dataclass
@@ -125,7 +127,7 @@ def _draw(session: Session, random: Random, of_claims: Random, steps: int) -> It
     Each seed favours other kinds, so that rare combinations are frequent in some runs. Operations that change no rows
     are drawn with `of_claims`, so that a new one leaves the writes of each seed as they are.
     """
-    kinds = [kind for kind in OPERATIONS.values() if kind not in BEFORE_COMPARING + AFTER_COMPARING]
+    kinds = [kind for kind in OPERATIONS.values() if kind not in BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])
     yield Load.draw(session, random)
@@ -137,6 +139,7 @@ def _draw(session: Session, random: Random, of_claims: Random, steps: int) -> It
         yield from filter(None, (kind.draw(session, of_claims) for kind in BEFORE_COMPARING))
         yield Compare.draw(session, random)
         yield from filter(None, (kind.draw(session, of_claims) for kind in AFTER_COMPARING))
+    yield from (kind.draw(session, of_claims) for kind in AT_THE_END)
     yield Verify()
 
 
