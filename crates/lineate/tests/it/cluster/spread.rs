@@ -16,7 +16,7 @@ use crate::program::Place;
 
 const ANSWERED: &str = "lineate_requests_total{method=\"/lineate.v1.Online/GetFeatures\",code=\"Ok\"}";
 const CONFIRMATIONS: &str = "lineate_read_confirmations_total";
-const AT_ONCE: usize = 24;
+const AT_ONCE: usize = 48;
 
 /// A cluster whose network can be cut, and clients of it.
 struct Busy {
