@@ -221,7 +221,8 @@ async fn live_rows_displace_expired_ones_which_still_have_their_status() {
         let (_, notices) = load_at(&node, ids, TimestampUs(time)).await;
         assert!(!notices.iter().any(|notice| notice.contains("cache_bytes")), "{notices:?}");
     }
-    let line = |id| format!("{}\n", json!({"id": id, "happened": now.to_string(), "value": 1}));
+    let line =
+        |id| format!("{}\n", json!({"id": id, "happened": now.to_string(), "value": 1, "label": "text"}));
     push(&node, &view(&node), pushed.iter().map(line).collect()).await;
     assert_eq!(misses_of(&node, live).await, 0);
     assert_eq!(node.lookups().memory_warning(), None);
