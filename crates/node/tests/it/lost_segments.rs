@@ -5,7 +5,9 @@ use std::fs;
 use lineate_node::CompactionBounds;
 use lineate_types::{BucketRange, limits};
 
-use crate::store::{blob_path, folded, line, load, look, lookup_request, open, segments, values, view};
+use crate::store::{
+    blob_path, erase, folded, line, load, look, lookup_request, open, push, seal, segments, values, view,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_are_merged_without_a_lost_segment_which_is_reported() {
@@ -58,5 +60,23 @@ async fn keys_that_a_lost_segment_cannot_have_are_still_looked_up_in_memory() {
     let stats = node.lookups().cache_stats();
     assert_eq!((stats.hits, stats.misses), (1, 0));
     node.lookups().lookup(&lookup_request(&ids[..1], None)).await.expect_err("its segment is lost");
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_reaches_rows_that_are_only_left_in_memory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), limits::CACHE_BYTES).await;
+    let ids = ["a".to_owned()];
+    folded(&node).await;
+    // The table gets a pushed row without opening its segment.
+    push(&node, &view(&node), line("a", 1)).await;
+    seal(&node).await;
+    fs::remove_file(blob_path(directory.path(), &segments(&node)[0])).expect("loses the segment");
+    assert_eq!(values(&look(&node, &ids).await), [Some(1)]);
+    erase(&node, "a").await;
+    folded(&node).await;
+    let found = node.lookups().lookup(&lookup_request(&ids, None)).await;
+    assert_ne!(found.ok().map(|reply| values(&reply)), Some(vec![Some(1)]));
     node.shutdown().await.expect("stops");
 }

@@ -163,6 +163,7 @@ impl Online {
                 self.forget_withdrawn(&Filling { withdrawn: Some(spans), ..filling }, spans)
             }
             ChangeKind::Erased(replacement) => self.forget_erased(&filling, replacement),
+            ChangeKind::ErasedExceptLost => self.check_segments(&filling),
             ChangeKind::Removed => {
                 self.forget_removed(table);
                 Ok(())

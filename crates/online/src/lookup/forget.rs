@@ -7,7 +7,10 @@ use std::ops::Range;
 
 use foldhash::HashMap;
 use lineate_replica::Result;
-use lineate_segment::run::{KeyRef, RowSource, RunKeys};
+use lineate_segment::{
+    run::{KeyRef, RowSource, RunKeys},
+    segment::SegmentInfo,
+};
 use lineate_types::{Bucket, BucketRange, TimestampUs, Withdrawals, limits};
 
 use super::{
@@ -81,6 +84,20 @@ impl Online {
             }
         }
         Ok(())
+    }
+
+    /// Fails if a segment of a table is lost, because nothing tells then which of its entries have erased rows.
+    pub(super) fn check_segments(&self, filling: &Filling<'_>) -> Result<()> {
+        // Protects the segments from removal until they are open.
+        let _pin = self.replica.blobs.pin();
+        let segments: Vec<SegmentInfo> = {
+            let rows = self.replica.rows();
+            let history = rows.history(filling.table.read_history());
+            let sealed = history.into_iter().flat_map(|history| history.sealed.values());
+            sealed.map(|sealed| sealed.segment.clone()).collect()
+        };
+        let mut own = segments.iter().filter(|info| !ranges_of(info).common(filling.ranges).is_empty());
+        own.try_for_each(|info| self.replica.blobs.open_segment(info).map(drop))
     }
 
     /// Drops the rows that a retention has removed, one shard at a time.

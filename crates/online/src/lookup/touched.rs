@@ -93,7 +93,7 @@ impl Online {
                 let (before, after) = (self.count_rows(before, &keys)?, self.count_rows(after, &keys)?);
                 before.into_iter().zip(after).map(|(before, after)| before != after).collect()
             }
-            ChangeKind::Existing(_) | ChangeKind::Removed => return Ok(keys),
+            ChangeKind::Existing(_) | ChangeKind::Removed | ChangeKind::ErasedExceptLost => return Ok(keys),
         };
         Ok(keys.into_iter().zip(touched).filter_map(|(key, is_touched)| is_touched.then_some(key)).collect())
     }

@@ -34,6 +34,8 @@ pub(crate) enum ChangeKind {
     Erased(Replacement),
     /// Rows were removed because they were too old.
     Removed,
+    /// An erasure has left out lost segments, of any history. The table may have got their rows before they were lost.
+    ErasedExceptLost,
 }
 
 /// The segments that an erasure has replaced. It has touched the keys that have fewer rows afterwards, whichever column had the erased key.

@@ -204,9 +204,18 @@ impl Coverage {
         self.waiting.len() > waiting
     }
 
+    /// Notes that an erasure has left out lost segments.
+    pub(super) fn note_lost_erasure(&mut self) {
+        if self.has_begun() {
+            self.add(BucketRanges::NONE, ChangeKind::ErasedExceptLost);
+        }
+    }
+
     /// Whether rows that were erased or removed can still be in the table.
     pub(super) fn has_erased(&self) -> bool {
-        self.waiting.iter().any(|change| matches!(change.kind, ChangeKind::Erased(_) | ChangeKind::Removed))
+        self.waiting.iter().any(|change| {
+            matches!(change.kind, ChangeKind::Erased(_) | ChangeKind::ErasedExceptLost | ChangeKind::Removed)
+        })
     }
 
     /// Whether an entry can have erased rows. `since` is the reservation with which it was read, or 0.

@@ -39,7 +39,12 @@ use foldhash::quality::RandomState;
 use lineate_aggregate::tree::{EventBatch, EventRow};
 use lineate_replica::{Error, Result, expressions::CompileExpression};
 use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema, versions::RowOrder};
-use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
+use lineate_state::{
+    PreparedPart,
+    catalog::Catalog,
+    meta::Meta,
+    rows::{RowErasure, Rows},
+};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId, Withdrawals,
 };
@@ -71,6 +76,8 @@ pub(crate) struct HotTable {
     hashing: RandomState,
     /// The last value of [`Rows::generation`].
     generation: AtomicU64,
+    /// The number of the last erasure.
+    erasures: AtomicU64,
     /// The next shard to evict entries from, counted over all histories.
     hand: Mutex<usize>,
     /// Expired keys are not searched for before this time.
@@ -146,6 +153,7 @@ impl HotTable {
             budget: Arc::new(Budget::new(capacity)),
             hashing: RandomState::default(),
             generation: AtomicU64::new(0),
+            erasures: AtomicU64::new(0),
             hand: Mutex::new(0),
             next_expiry: AtomicI64::new(TimestampUs::MIN.0),
             keep_files: OnceLock::new(),
@@ -293,6 +301,7 @@ impl HotTable {
 
     /// Observes a change of the rows, before it becomes readable.
     pub(crate) fn follow_rows(&self, rows: &Rows) {
+        self.follow_erasures(rows);
         // Writes do not change the counter. Their rows are offered.
         if self.generation.swap(rows.generation(), Ordering::Relaxed) == rows.generation() {
             return;
@@ -309,6 +318,18 @@ impl HotTable {
             }
         }
         if has_work {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Observes the erasure without keys that ends in place of one that waits for lost segments. Its only tag is all zeros.
+    fn follow_erasures(&self, rows: &Rows) {
+        let last = rows.erasures().begun();
+        let is_placeholder = |erasure: &RowErasure| erasure.keys.keys().all(|tag| *tag.as_bytes() == [0; 32]);
+        if self.erasures.swap(last, Ordering::Relaxed) != last
+            && rows.erasures().get(last).is_some_and(is_placeholder)
+        {
+            self.tables().iter().for_each(|table| table.change_coverage(Coverage::note_lost_erasure));
             self.changed.notify_one();
         }
     }
