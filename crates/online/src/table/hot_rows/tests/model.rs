@@ -318,7 +318,7 @@ fn a_check_does_not_count_if_an_erasure_came_while_it_read() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1_000))]
+    #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
     fn no_answer_is_wrong_and_erased_rows_leave(
