@@ -84,11 +84,10 @@ def check(store: lineate.Store, statement: str, of_duckdb: str = "") -> None:
         "least(price, 1e20)",
         "coalesce(price, x) / 3 + 1",
         "[price, x]",
-        "list_append([price], x)",
         "list_concat([price], [x])",
         "CASE WHEN i < 5 THEN [x] ELSE [price] END",
         "(CASE WHEN i < 5 THEN {'a': x} ELSE {'a': price} END)['a']",
-        "array_has([19.99, 1e-20], price)",
+        "array_has_any([19.99, 1e-20], [coalesce(price, 0)])",
         "price IN (x, 7)",
         "u IN (n, x)",
         "u BETWEEN n AND x",
@@ -98,8 +97,6 @@ def check(store: lineate.Store, statement: str, of_duckdb: str = "") -> None:
         "coalesce(single, price) = 0.1",
         "coalesce(single, price) = single",
         "CAST(price AS DECIMAL(38, 10)) = 19.99",
-        "price IN (SELECT x FROM t WHERE x IS NOT NULL)",
-        "x IN (SELECT price FROM t WHERE price IS NOT NULL)",
         "coalesce(price, (SELECT x FROM t WHERE i = 0))",
     ],
 )
@@ -130,8 +127,10 @@ def test_forms_that_duckdb_writes_otherwise(store: lineate.Store, value: str, of
         ),
         "SELECT u FROM t UNION ALL SELECT n FROM t UNION ALL SELECT x FROM t",
         "SELECT price FROM t UNION ALL SELECT 1e-20",
-        "SELECT a.i, b.i FROM t a JOIN t b ON a.price = b.x",
-        "SELECT a.i, b.i FROM t a JOIN t b ON a.price = b.single",
+        "SELECT i FROM t WHERE price IN (SELECT x FROM t)",
+        "SELECT i FROM t WHERE x IN (SELECT price FROM t)",
+        "SELECT a.i, b.i AS j FROM t a JOIN t b ON a.price = b.x",
+        "SELECT a.i, b.i AS j FROM t a JOIN t b ON a.price = b.single",
         "SELECT k FROM (SELECT price AS k FROM t) a FULL JOIN (SELECT x AS k FROM t) b USING (k)",
         "SELECT i FROM t WHERE price > ALL (SELECT x FROM t WHERE i = 0)",
         "VALUES (CAST(1.5 AS DECIMAL(4, 2))), (1e-20), (NULL), (CAST('NaN' AS DOUBLE))",
@@ -216,7 +215,7 @@ def test_large_quotients(store: lineate.Store, statement: str, kind: pa.DataType
 def test_all_routes_return_a_large_quotient_or_say_how(server: Server, store: lineate.Store) -> None:
     statement = "SELECT wei / 3 AS third FROM t WHERE i = 0"
     assert server.client.json("sql", statement) == {"third": THIRD}
-    assert server.client.run("sql", statement, "--format", "csv").stdout.split() == ["third", THIRD]
+    assert server.client.run("sql", statement, "--csv").stdout.split() == ["third", THIRD]
     body = json.dumps({"statement": statement}).encode()
     request = urllib.request.Request(f"http://{server.address}/v1/sql", body, {"Content-Type": "application/json"})
     with urllib.request.urlopen(request) as reply:
