@@ -156,6 +156,15 @@ def test_predictions_of_every_library_are_logged(store):
         log.add(features, [0.25, "much"])
 
 
+@pytest.mark.parametrize("output", [None, "struct<label:string,top_score:float64>"])
+def test_the_fields_of_a_prediction_may_have_capitals_and_punctuation(store, output):
+    log = store.log_predictions("churn", output=output)
+    log.add(store.get(SERVICE, {"k": 1}), [{"Label": "stays", "top-score": 0.5}])
+    assert log.flush(60) and log.left_out == 0
+    logged = store.history(log.view).to_arrow(columns=["output"]).to_pylist()
+    assert logged == [{"output": {"label": "stays", "top_score": 0.5}}]
+
+
 def test_what_waits_is_limited_and_sampled_and_written_at_the_end(store):
     log = store.log_predictions("churn", sample=0.5, most_waiting=600)
     features = store.get(SERVICE, [{"k": 1}] * 1_000)

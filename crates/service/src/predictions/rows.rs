@@ -171,8 +171,8 @@ impl Destination {
         let (layout, mut columns) = self.log.define(app, place).await?;
         columns.push(repeated(LogLayout::MODEL, &self.model, rows));
         let view = VersionedName { name: self.log.name.clone(), version: None };
-        let strict = Reading { is_strict: true, ..Reading::default() };
-        let pusher = push::open_view(app, Some(self.log.project.clone()), &view, &strict)?;
+        // A strict reading would refuse outputs whose fields have capitals.
+        let pusher = push::open_view(app, Some(self.log.project.clone()), &view, &Reading::default())?;
         // They belong to other services, or to outputs of other types.
         let features = pusher.view().into_iter().flat_map(|view| &view.features);
         let mut absent: BTreeSet<&str> = features.map(|feature| feature.name.as_str()).collect();
