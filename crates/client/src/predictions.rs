@@ -52,7 +52,12 @@ impl Predictions {
         outputs: ArrayRef,
         ids: Vec<String>,
     ) -> Result<Self> {
-        let parts = [entities, &answer.features];
+        // The lookup has ignored a column with the name of a feature, such as one of a training set.
+        let is_feature = |name: &str| answer.features.column_by_name(name).is_some();
+        let sent = entities.schema_ref().fields().iter().enumerate();
+        let own: Vec<usize> = sent.filter(|(_, field)| !is_feature(field.name())).map(|(at, _)| at).collect();
+        let entities = entities.project(&own).map_err(invalid)?;
+        let parts = [&entities, &answer.features];
         let fields: Vec<_> =
             parts.iter().flat_map(|part| part.schema_ref().fields().iter().cloned()).collect();
         let columns = parts.iter().flat_map(|part| part.columns()).cloned().collect();

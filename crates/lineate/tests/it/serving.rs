@@ -35,9 +35,12 @@ async fn predictions_of_a_lookup_and_of_a_batch_are_logged_with_their_values() {
     }
     let time: TimestampUs = "2013-06-01T11:30:00Z".parse().expect("a time");
     let at = Some(PastTime { time, mode: Some(MatchMode::Known) });
-    let answer = client.get_features_of("model:m@v1", &entities, at).await.expect("answers");
-    let mut shown =
-        Predictions::of_lookup(&entities, &answer, scores(&[0.25]), vec!["a".into()]).expect("fits");
+    // The log must have the feature, and not what was sent under its name.
+    let (origin, dest) = (entities.column(0).clone(), entities.column(1).clone());
+    let sent = [("origin", origin), ("dest", dest), ("dest__temp", scores(&[1.0, 2.0]))];
+    let sent = RecordBatch::try_from_iter(sent).expect("equal lengths");
+    let answer = client.get_features_of("model:m@v1", &sent, at).await.expect("answers");
+    let mut shown = Predictions::of_lookup(&sent, &answer, scores(&[0.25]), vec!["a".into()]).expect("fits");
     assert!(
         client.log_predictions(&shown).await.is_err_and(|error| error.to_string().contains("2 entities"))
     );
