@@ -54,6 +54,22 @@ def crate(name: str, version: str, features: str) -> Path:
     return directory(name, " ".join(words), install) / "bin"
 
 
+def go(module: Path) -> Path | None:
+    """Returns a `go` that is new enough for a module: that of the machine, or else one from conda-forge. Debian's is too old."""
+    own = shutil.which("go")
+    if own and subprocess.run([own, "list", "-m"], cwd=module, capture_output=True).returncode == 0:
+        return Path(own)
+    if not shutil.which("micromamba"):
+        return None
+    package = "go-nocgo=1.26"
+
+    def install(path: Path) -> None:
+        create = ["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]
+        subprocess.run(["micromamba", *create, "--prefix", path / "prefix", package], check=True)
+
+    return directory("go", package, install) / "prefix/bin/go"
+
+
 def jar(group: str, name: str, version: str) -> Path:
     """Returns a jar from Maven, without its dependencies."""
     artifact = f"{group}:{name}:{version}"
