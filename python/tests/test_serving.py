@@ -150,7 +150,8 @@ def test_columns_have_the_values_and_statuses_of_rows_in_at_most_twice_their_byt
     items = [3, ABSENT, EXPIRED, 4]
     rows = shop.post("/v1/lookup/ranking", entities=[{"user_id": 7, "item_id": item, "budget": 4} for item in items])
     features = [entity["features"] for entity in rows["entities"]]
-    assert [entity["features"] for entity in shop.rank("ranking", 7, items)["entities"]] == features
+    # The event time of an aggregate is that of the lookup.
+    assert [entity["features"] for entity in shop.rank("ranking", 7, items, at=rows["as_of"])["entities"]] == features
     columns = shop.rank("ranking", 7, items, format="columns")["columns"]
     assert [column["name"] for column in columns] == list(features[0])
     for column in columns:
