@@ -137,6 +137,8 @@ def test_forms_that_duckdb_writes_otherwise(store: lineate.Store, value: str, of
         "VALUES (CAST(1.256 AS DECIMAL(4, 2))), (CAST(CAST(0.111 AS DOUBLE) AS DECIMAL(4, 2)))",
         "VALUES (coalesce(CAST(NULL AS DECIMAL(4, 2)), 1e-20)), (CAST(2 AS DECIMAL(4, 2)))",
         "VALUES (CASE WHEN false THEN 1 ELSE 0.5 END), (2)",
+        "VALUES (+0.111::DECIMAL(4, 2))",
+        "VALUES (DOUBLE '0.1'), (0.5::REAL)",
     ],
 )
 def test_operators_keep_floats(store: lineate.Store, statement: str) -> None:

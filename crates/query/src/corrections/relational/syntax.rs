@@ -5,7 +5,8 @@ use std::{mem, ops::ControlFlow};
 use datafusion::sql::{
     parser::Statement,
     sqlparser::ast::{
-        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut,
+        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, VisitMut,
+        VisitorMut,
     },
 };
 
@@ -31,7 +32,8 @@ pub(super) fn prepare(statement: &mut Statement, doubles_casts: bool) -> Result<
 /// Writes a cast twice, if the planner can put one of its own around it. The outer one can then be removed when the types are final.
 fn double_cast(value: &mut Expr) {
     match value {
-        Expr::Nested(inner) => double_cast(inner),
+        // The planner drops a plus sign.
+        Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => double_cast(inner),
         Expr::Cast { .. } => {
             let written = value.clone();
             if let Expr::Cast { expr, .. } = value {

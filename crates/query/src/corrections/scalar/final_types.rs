@@ -232,12 +232,14 @@ fn of_values(Values { schema, mut values }: Values) -> EngineResult<Values> {
 
 /// Removes the cast with which the planner has converted a value. A written one stays, because `relational::prepare` has doubled it.
 fn without_added_cast(value: Expr, planned: &DataType) -> Expr {
+    // `DOUBLE '0.1'` is planned as one cast of a text.
+    let is_text = |inner: &Expr| inner.as_literal().is_some_and(|it| it.data_type().is_string());
     match value {
         Expr::Alias(mut alias) => {
             *alias.expr = without_added_cast(*alias.expr, planned);
             Expr::Alias(alias)
         }
-        Expr::Cast(cast) if cast.field.data_type() == planned => *cast.expr,
+        Expr::Cast(cast) if cast.field.data_type() == planned && !is_text(&cast.expr) => *cast.expr,
         other => other,
     }
 }
