@@ -26,7 +26,7 @@ use datafusion::{
         tree_node::{TreeNode, TreeNodeRecursion},
     },
     execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
-    logical_expr::{Expr, LogicalPlan, ScalarUDF, simplify::SimplifyContext},
+    logical_expr::{Expr, LogicalPlan, Operator, ScalarUDF, simplify::SimplifyContext},
     optimizer::{
         Optimizer, OptimizerRule,
         analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercion},
@@ -171,20 +171,42 @@ pub(crate) fn can_need_wide_rules(rules: Rules, planned: Expr, schema: &DFSchema
 pub(crate) fn has_quotients(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     plan.apply_with_subqueries(|operator| {
-        let is_average = |part: &Expr| {
-            let name = match part {
-                Expr::AggregateFunction(call) => call.func.name(),
-                Expr::WindowFunction(call) => call.fun.name(),
-                _ => return false,
-            };
-            name == "avg" && operator.schema().fields().iter().any(|field| field.data_type().is_decimal())
-        };
+        let has_decimals = || operator.schema().fields().iter().any(|field| field.data_type().is_decimal());
         operator.apply_expressions(|expression| {
-            found |= expression.exists(|part| Ok(is_rounded_call(part) || is_average(part)))?;
+            found |= expression
+                .exists(|part| Ok(is_rounded_call(part) || (is_average(part) && has_decimals())))?;
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
     Ok(found)
+}
+
+/// Whether a plan divides or averages, and has values that can turn out to be decimals when it is analyzed.
+///
+/// # Errors
+/// It cannot be visited.
+pub(crate) fn can_get_quotients(plan: &LogicalPlan) -> Result<bool> {
+    let (mut divides, mut has_late_types) = (false, false);
+    plan.apply_with_subqueries(|operator| {
+        has_late_types |= matches!(operator, LogicalPlan::Union(_));
+        operator.apply_expressions(|expression| {
+            expression.apply(|part| {
+                divides |= is_average(part);
+                divides |= matches!(part, Expr::BinaryExpr(both) if both.op == Operator::Divide);
+                has_late_types |= matches!(part, Expr::Case(_) | Expr::Placeholder(_));
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(divides && has_late_types)
+}
+
+fn is_average(part: &Expr) -> bool {
+    match part {
+        Expr::AggregateFunction(call) => call.func.name() == "avg",
+        Expr::WindowFunction(call) => call.fun.name() == "avg",
+        _ => false,
+    }
 }
 
 /// An error message of the planner, without the functions and tables that corrections have added.

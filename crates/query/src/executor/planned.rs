@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    corrections::{has_float, has_quotients, relational, warnings, with_written_names},
+    corrections::{can_get_quotients, has_float, has_quotients, relational, warnings, with_written_names},
     plan_checks,
     protocol::Sources,
     statement::{self, Parsed},
@@ -102,7 +102,19 @@ impl Planned {
 
     /// Whether it has quotients or averages that could be computed with more bits.
     pub(super) fn can_widen(&self) -> Result<bool> {
-        Ok(!self.session.revision.is_first() && has_quotients(&self.plan)?)
+        if self.session.revision.is_first() {
+            return Ok(false);
+        }
+        if !can_get_quotients(&self.plan)? {
+            return has_quotients(&self.plan);
+        }
+        let (plan, values) = (self.plan.clone(), self.session.parameters.clone());
+        let bound = if values.is_empty() { Ok(plan) } else { plan.with_param_values(values) };
+        let analyzed = bound.and_then(|plan| {
+            self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {})
+        });
+        // A failure is reported when the operators are planned.
+        has_quotients(analyzed.as_ref().unwrap_or(&self.plan))
     }
 
     /// The operators that compute the rows, with so much space for temporary files.
