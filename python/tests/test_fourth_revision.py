@@ -109,6 +109,7 @@ def test_a_float_keeps_its_value_beside_a_decimal(store: lineate.Store, value: s
     [
         ("coalesce(price, single)", "coalesce(price, CAST(single AS DOUBLE))"),
         ("nvl2(n, price, x)", "CASE WHEN n IS NOT NULL THEN price ELSE x END"),
+        ("nvl2(CAST(n AS TEXT), price, x)", "CASE WHEN n IS NOT NULL THEN price ELSE x END"),
         ("nvl2(x, price, 0)", "CASE WHEN x IS NOT NULL THEN price ELSE 0 END"),
         ("CAST(price AS DECIMAL(60, 10)) = 19.99", "price = 19.99"),
     ],

@@ -129,6 +129,8 @@ pub(super) fn as_floats(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr>
         }
         return Ok(part);
     }
+    // Before the conversion, so that the tested value has no say in it, and again for the type that it has chosen.
+    let mut part = only_tested(part, schema)?;
     convert(&mut part, compared, Use::Compared, schema)?;
     let usage = match &part {
         Expr::ScalarFunction(call) if SEARCHES.contains(&call.name()) => {
