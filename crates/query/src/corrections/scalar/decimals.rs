@@ -40,7 +40,7 @@ const ADDED_SCALE: i8 = 4;
 /// What a quotient adds to the scale of a product or another quotient: as much as the engine's quotient of cents does.
 const COUNTED_SCALE: i8 = 2 + ADDED_SCALE;
 /// The least scale of a double that the engine compares with a decimal.
-const COMPARED_SCALE: i8 = 15;
+pub(super) const COMPARED_SCALE: i8 = 15;
 /// The most digits of a wide quotient. The engine does not check sums of 256 bits, and the others leave room for them.
 const WIDE_DIGITS: u8 = 64;
 /// Smaller doubles are 0 in every decimal of 128 bits.

@@ -20,7 +20,7 @@ use datafusion::{
     optimizer::analyzer::type_coercion::TypeCoercionRewriter,
 };
 
-use super::{compared, decimals::digits_of, float_literals::SEARCHES};
+use super::{compared, decimals::digits_of, float_literals::SEARCHES, nullif};
 
 /// One of the values that get a common type.
 pub(super) struct Operand {
@@ -128,6 +128,16 @@ pub(super) fn as_floats(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr>
             *subquery = cast_subquery(subquery.clone(), &common)?;
         }
         return Ok(part);
+    }
+    if let Expr::ScalarFunction(call) = &mut part
+        && call.name() == "nullif"
+        && let [first, second] = call.args.as_slice()
+    {
+        let operands = [Operand::of(first, schema)?, Operand::of(second, schema)?];
+        let common = common_type(&operands, comparison_coercion, Use::Returned);
+        if operands[0].given.is_decimal() && common.is_some_and(|common| common.is_floating()) {
+            return Ok(nullif::of_decimal(std::mem::take(&mut call.args)));
+        }
     }
     // Before the conversion, so that the tested value has no say in it, and again for the type that it has chosen.
     let mut part = only_tested(part, schema)?;

@@ -12,6 +12,7 @@ mod kernel;
 mod magnitudes;
 mod mixed_numbers;
 mod names;
+mod nullif;
 mod ordering;
 mod overloads;
 mod patterns;
