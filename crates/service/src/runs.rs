@@ -7,7 +7,7 @@ use lineate_ledger::{
     graph::{At, Direction},
     record::{self, InputRole, Kind, Role, RunState},
 };
-use lineate_node::{api, impact};
+use lineate_node::api;
 use lineate_proto::v1::{ListRunsRequest, Run, RunEventRequest, RunInput, RunListing, StartRunRequest};
 use lineate_state::meta::{Meta, RunFacts};
 use lineate_types::{Hash, NodeRef, Requester, RunRef, limits};
@@ -44,13 +44,6 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
         parameters: request.parameters.into_iter().collect(),
         foreign: parse::foreign_metadata(request.foreign),
     };
-    // A query without rows among its inputs counts as having read none, unless the ledger has some from before it.
-    if run.job.as_str() == impact::QUERY_JOB && run.state == RunState::Completed {
-        let named = run.inputs.iter().zip(&request.inputs).filter(|(_, sent)| sent.up_to_us.is_none());
-        for ((node, _), _) in named {
-            app.node().records().seal_rows_of(node).await?;
-        }
-    }
     let record = record_start(app, requester, run).await?;
     shown(app, record).await
 }

@@ -19,7 +19,7 @@ use lineate_state::{
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
 /// The job under which clients record queries.
-pub const QUERY_JOB: &str = "sql";
+const QUERY_JOB: &str = "sql";
 
 /// How a record depends on another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -374,28 +374,21 @@ impl Dependencies {
         self.readers.get(&history).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a query names no rows of a history because there were none. A run that only shares the name of the job is told apart by being
-    /// imported or unfinished. Otherwise the rows that it could read were sealed before its record, so none of them are overlooked.
-    fn found_no_rows(&self, meta: &Meta, query: &Node, history: HistoryId) -> bool {
-        let view =
-            self.index(meta).by_history.get(&history).and_then(|views| self.view(meta, *views.first()?));
-        let rows = view.and_then(|view| meta.records_of_read_rows(view.id, query.commit_time).ok()?);
-        rows.is_some_and(|rows| rows.is_empty())
-            && matches!(
-                meta.ledger().record(&query.id),
-                Ok(Some(Record::Run(run))) if run.state == RunState::Completed && run.foreign.is_none()
-            )
-    }
-
     /// `None` for a query that says which rows of the history it has read. Another run can name a load, and read others too.
     fn reader(&self, meta: &Meta, record: Hash, history: HistoryId) -> Option<Reader> {
         let (graph, entry) = (meta.ledger().graph(), meta.ledger().entry(&record)?);
         let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
-        if let Some(query) = graph.node(record).filter(is_query)
-            && (rows.any(|input| self.history_of(meta, input.far) == Some(history))
-                || self.found_no_rows(meta, &query, history))
-        {
-            return None;
+        if graph.node(record).is_some_and(|node| is_query(&node)) {
+            if rows.any(|input| self.history_of(meta, input.far) == Some(history)) {
+                return None;
+            }
+            // It has found no rows, or only shares the name of the job. In both cases it has not read what came after its end.
+            if let Ok(Some(Record::Run(run))) = meta.ledger().record(&record)
+                && run.state == RunState::Completed
+                && run.foreign.is_none()
+            {
+                return Some(Reader { record, first: entry.commit_time, last: entry.commit_time });
+            }
         }
         // A run can name its inputs first, and read them at any time before its last output.
         let steps = self.with_events(meta, self.run_of(meta, record)).into_iter();

@@ -29,7 +29,7 @@ use lineate_replica::Shared;
 use lineate_state::{command::WithdrawnRows, meta::Meta};
 use lineate_types::{Hash, ViewId};
 
-pub use dependencies::{Dependencies, QUERY_JOB, load_of};
+pub use dependencies::{Dependencies, load_of};
 pub use origin::Origin;
 pub use reads::{Period, Read, Reads};
 pub use searched::views_keeping_keys_apart;

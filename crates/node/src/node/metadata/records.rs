@@ -101,16 +101,6 @@ impl RecordsHandle<'_> {
         Ok(records)
     }
 
-    /// Seals the streamed rows of a view or service. Does nothing for any other node. Internal.
-    ///
-    /// # Errors
-    /// A run cannot be sealed.
-    #[doc(hidden)]
-    pub async fn seal_rows_of(self, read: &NodeRef) -> Result<()> {
-        let Ok(views) = meta::histories_of(&self.node.inner.replica, read) else { return Ok(()) };
-        self.node.reads().snapshot(None, &views.into_keys().collect::<Vec<_>>()).await.map(drop)
-    }
-
     /// Registers a model, its training run and its metrics.
     ///
     /// # Errors
