@@ -75,7 +75,8 @@ impl Following {
     }
 
     pub(super) fn push(&mut self, read: Read) {
-        let can_join = |asked: &&mut Asked| read.on_follower.is_some_and(|wanted| wanted.from <= asked.since);
+        // If the clock shows the same instant, the read may have arrived after the question.
+        let can_join = |asked: &&mut Asked| read.on_follower.is_some_and(|wanted| wanted.from < asked.since);
         match self.asked.as_mut().filter(can_join) {
             Some(asked) => asked.reads.push(read),
             None => self.waiting.push(read),
