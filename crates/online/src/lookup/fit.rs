@@ -13,7 +13,7 @@ impl Online {
     #[doc(hidden)]
     pub fn memory_warning(&self) -> Option<String> {
         let now = self.present().at;
-        self.hot().tables().iter().any(|table| table.lacks_live_keys(now)).then(|| self.advice())
+        self.advice().filter(|_| self.hot().tables().iter().any(|table| table.lacks_live_keys(now)))
     }
 
     /// Whether every table is filled, and has all keys that have not expired. Internal.
@@ -24,19 +24,20 @@ impl Online {
         self.hot().tables().iter().all(|table| is_filled(table) && !table.lacks_live_keys(now))
     }
 
-    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their least size is estimated. Internal.
+    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their least size is
+    /// estimated. Internal.
     #[doc(hidden)]
     pub fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
         let (now, mut is_served, mut bytes) = (self.present().at, false, 0);
         for table in self.hot().tables() {
             let segments = self.segments_of_load(table.read_history(), commit_time);
             if !segments.is_empty() && table.lacks_live_keys(now) {
-                return Some(self.advice());
+                return self.advice();
             }
             is_served |= !segments.is_empty();
             bytes += least_bytes(&table, &segments, self.nodes.filled_ranges(), now);
         }
-        (is_served && bytes > self.hot().usable_bytes() as u64).then(|| self.advice())
+        self.advice().filter(|_| is_served && bytes > self.hot().usable_bytes() as u64)
     }
 
     fn segments_of_load(&self, history: HistoryId, commit_time: TimestampUs) -> Vec<SegmentInfo> {
@@ -46,12 +47,14 @@ impl Online {
         segments.filter(|info| info.commit == SegmentCommit::At(commit_time)).cloned().collect()
     }
 
-    fn advice(&self) -> String {
-        format!(
+    /// `None` if the store was opened without a cache, as it is for a single command.
+    fn advice(&self) -> Option<String> {
+        let capacity = Some(self.hot().capacity_bytes()).filter(|bytes| *bytes > 0)?;
+        Some(format!(
             "the rows that services read do not fit into the {:.1} MiB of `cache_bytes`, so keys that were not looked up lately are \
              read from disk, which is much slower; raise `cache_bytes`, or serve fewer rows with a shorter `ttl` or shorter windows",
-            self.hot().capacity_bytes() as f64 / MIB
-        )
+            capacity as f64 / MIB
+        ))
     }
 }
 
