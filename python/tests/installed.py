@@ -55,7 +55,7 @@ def crate(name: str, version: str, features: str) -> Path:
 
 
 def go(module: Path) -> Path | None:
-    """Returns a `go` that is new enough for a module: that of the machine, or else one from conda-forge. Debian's is too old."""
+    """A `go` that is new enough for a module, unlike Debian's: that of the machine, or one from conda-forge."""
     own = shutil.which("go")
     if own and subprocess.run([own, "list", "-m"], cwd=module, capture_output=True).returncode == 0:
         return Path(own)
