@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use lineate_node::Error as NodeError;
+use lineate_node::{Error as NodeError, sql::BESIDE_OTHER_QUERIES};
 use lineate_proto::{
     CODE, MISSING_NODES, status,
     v1::{ErrorDetail, error_detail::Remedy},
@@ -192,13 +192,10 @@ impl Error {
             (Self::State(error), _) | (_, Some(NodeError::State(error))) => {
                 matches!(error, lineate_state::Error::ResourceExhausted(_))
             }
+            (_, Some(NodeError::Query { why, .. })) => !why.contains(BESIDE_OTHER_QUERIES),
             (_, of_node) => matches!(
                 of_node,
-                Some(
-                    NodeError::TooManyEntities { .. }
-                        | NodeError::Query { .. }
-                        | NodeError::Refused(Refusal::Other { .. })
-                )
+                Some(NodeError::TooManyEntities { .. } | NodeError::Refused(Refusal::Other { .. }))
             ),
         };
         is_about_request && self.kind() == ErrorKind::ResourceExhausted
@@ -242,5 +239,20 @@ impl From<Error> for tonic::Status {
             kind => tracing::debug!(%kind, %error, "request rejected"),
         }
         status::from_detail(error.detail())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_that_lacks_the_memory_of_others_can_be_repeated() {
+        let is_final = |why: String| {
+            let error = Error::Node(NodeError::Query { kind: ErrorKind::ResourceExhausted, why });
+            error.detail().details.contains_key(FINAL)
+        };
+        assert!(!is_final(format!("the query needs more memory {BESIDE_OTHER_QUERIES}")));
+        assert!(is_final("the query was stopped after 60 s".to_owned()));
     }
 }

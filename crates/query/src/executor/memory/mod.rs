@@ -14,6 +14,7 @@ use datafusion::{
     error::{DataFusionError, Result as EngineResult},
     execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation},
 };
+use lineate_node::sql::BESIDE_OTHER_QUERIES;
 use sorts::SortHeadroomPool;
 
 use super::host::Host;
@@ -102,7 +103,7 @@ impl MemoryPool for SharedPool {
         }
         self.shrink(reservation, additional);
         Err(DataFusionError::ResourcesExhausted(format!(
-            "the query needs more than its {allowed} bytes of memory while other queries run; try again later"
+            "the query needs more than its {allowed} bytes of memory {BESIDE_OTHER_QUERIES}"
         )))
     }
 
