@@ -381,16 +381,21 @@ def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
     assert "a withdrawal may have uncovered" in found["missed_query"]
 
 
-def test_a_query_of_an_empty_version_has_read_no_pushes(server):
+def test_a_query_of_an_empty_version_has_read_no_later_pushes(server):
     p = Project(server, "emptied", [PLAIN % ("pay", "")], {})
     p.store.push("pay", [paid(1, 1, 5)])
     p.store.apply(f"project: emptied\nviews: [{(PLAIN % ('pay', '')).replace('int64', 'float64')}]", yes=True)
-    p.run("empty", p.store.sql("SELECT * FROM pay__history"))
-    p.store.push("pay", [paid(1, 2, 6)])
+    with p.store.run("empty", code="1") as run:
+        run.inputs(p.store.sql("SELECT * FROM pay__history"))
+        since = datetime.now(UTC)
+        p.store.push("pay", [paid(1, 2, 6)])
+        p.store.promote(run.model("empty"), "live")
     # A run that only looks like a query names no rows either, although there are some.
     start = _wire.StartRunRequest(job="emptied/sql", state="completed", inputs=[{"node": "view:emptied/pay"}])
     p.run("alike", p.store._client.change("Runs.Start", start).record)
-    assert p.withdrawal("view:pay", "--since", day(1).isoformat()) == (set(), {"alike"})
+    assert p.withdrawal("view:pay", "--since", since.isoformat()) == (set(), {"alike"})
+    # The ledger does not prove that nothing was pushed before the query.
+    assert p.withdrawal("view:pay", "--since", day(1).isoformat()) == (set(), {"alike", "empty"})
 
 
 HISTORY = "pay__history"
