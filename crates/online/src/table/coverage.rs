@@ -167,6 +167,16 @@ impl Coverage {
         history.removal != self.last_removal && !self.last_removal.is_none_or(is_earlier)
     }
 
+    /// Whether a new removal has left old rows, because they arrived while it worked. They may have lost to rows that are gone now.
+    pub(super) fn has_overtaken_removal(&self, history: &History) -> bool {
+        history.removal != self.last_removal
+            && history.removal.is_some_and(|removal| {
+                let sealed = history.sealed.values().map(|run| run.segment.event_times.min);
+                let unsealed = history.unsealed().filter_map(|(_, run)| run.rows.earliest_event_time());
+                sealed.chain(unsealed).any(|earliest| earliest < removal.before)
+            })
+    }
+
     /// Follows what one command has changed in the history. Returns whether there is background work.
     pub(super) fn follow(&mut self, history: &History, keep: Option<&KeepFiles>) -> bool {
         if !self.has_begun() {

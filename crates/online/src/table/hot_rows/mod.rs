@@ -398,7 +398,9 @@ impl HotRows {
 
     /// Follows a change of the history. Returns whether there is background work.
     pub(super) fn follow(&mut self, history: &History, keep: Option<&KeepFiles>) -> bool {
-        if self.coverage.has_begun() && self.coverage.has_unknown_removal(history) {
+        if self.coverage.has_begun()
+            && (self.coverage.has_unknown_removal(history) || self.coverage.has_overtaken_removal(history))
+        {
             self.end(false);
         }
         self.coverage.follow(history, keep)

@@ -317,6 +317,36 @@ fn a_check_does_not_count_if_an_erasure_came_while_it_read() {
     assert_eq!(store.table.find_if(&[0], hash(&[0]), store.now, Some(untouched)), CachedRow::Unknown);
 }
 
+#[test]
+fn a_late_row_wins_once_a_retention_has_removed_the_one_that_it_lost_to() {
+    for has_late_row in [false, true] {
+        let mut store = Store::new(&[(0, -5)], 1 << 20);
+        store.work();
+        store.work();
+        let (before, up_to) = (TimestampUs(store.now.0 - 4 * TICK), store.now);
+        store.now = TimestampUs(store.now.0 + 1);
+        if has_late_row {
+            store.take(&Step::Load(vec![(0, -6)]));
+            store.work();
+            store.work();
+        }
+        let removal = codec::encode(&(before, store.now, store.history.next_sealed(), up_to));
+        store.history.removal = Some(codec::decode("removal", &removal).expect("fits"));
+        store.history.sealed.pop_first();
+        store.rows.remove(0);
+        assert!(store.table.follow(&store.history, None));
+        assert_eq!(store.table.coverage.is_outdated(), has_late_row);
+        if has_late_row {
+            store.table.begin(Some(&store.history), BucketRanges::ALL);
+            store.note_change(store.rows.clone());
+            store.work();
+            store.work();
+        }
+        let expected = store.rows.first().map_or(CachedRow::Nothing, CachedRow::Row);
+        assert_eq!(store.table.find(&[0], hash(&[0]), store.now), expected);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
