@@ -17,12 +17,16 @@ Source = TrainingSet | Reading
 
 @dataclass(eq=False)
 class Experiment:
-    """A store in which the rows `without` never came, and all readers see the rows `late` up to the commit `up_to`."""
+    """A store in which the rows `without` never came, and all readers see the rows `late` up to the commit `up_to`.
+
+    That holds for readers before `end`. Late rows that were withdrawn after `end` are wrong, and so left out.
+    """
 
     model: Model
     without: frozenset = frozenset()
     late: frozenset = frozenset()
     up_to: int = 0
+    end: int = 0
     recomputes: bool = True
     _results: dict = field(default_factory=dict, init=False)
 
@@ -54,8 +58,10 @@ class _Altered(Point):
 
     def sees(self, row) -> bool:
         experiment = self.experiment
-        if row in experiment.late and self.snapshot < experiment.up_to:
-            return Point(self.time, self.mode, experiment.up_to).sees(row)
+        if row in experiment.late and self.snapshot < experiment.end:
+            if experiment.end < row.withdrawn <= (self.time if self.mode == "served" else answers.NEWEST):
+                return False
+            return Point(self.time, self.mode, max(self.snapshot, experiment.up_to)).sees(row)
         return row not in experiment.without and super().sees(row)
 
     def result(self, view, refresh) -> dict:
@@ -89,9 +95,9 @@ def late_changes(model: Model, view: str, after: int, up_to: int) -> dict[Source
     """The changes if readers had waited for the writes and withdrawals of a view between two commit times."""
     late = frozenset(rows_of(model, view))
     usual = Experiment(model, recomputes=False)
-    direct = [Experiment(model, late=late, up_to=end, recomputes=False) for end in (after, up_to)]
+    direct = [Experiment(model, late=late, up_to=commit, end=up_to, recomputes=False) for commit in (after, up_to)]
     recomputed = [replace(experiment, recomputes=True) for experiment in direct]
-    made_again = Experiment(model, late=frozenset(rows_of(model, *WRITTEN)), up_to=up_to, recomputes=False)
+    made_again = replace(direct[1], late=frozenset(rows_of(model, *WRITTEN)))
 
     def change(source: Source) -> LateChange:
         stored = source.rows if isinstance(source, TrainingSet) else usual.values(source)
