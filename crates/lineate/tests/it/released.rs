@@ -100,12 +100,15 @@ impl Fixture {
     }
 }
 
-/// Checks that an answer has all that an earlier one had. A later release may add fields.
+/// Checks that an answer has all that an earlier one had. A later release may add fields, and warn about a revision.
 fn assert_has(answer: &Value, earlier: &Value, path: &str) {
     match (answer, earlier) {
         (Value::Object(answer), Value::Object(earlier)) => {
             for (name, earlier) in earlier {
                 let answer = answer.get(name).unwrap_or_else(|| panic!("{path}: `{name}` is missing"));
+                if name == "revision_warning" && earlier.is_null() {
+                    continue;
+                }
                 assert_has(answer, earlier, &format!("{path} .{name}"));
             }
         }
