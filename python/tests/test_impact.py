@@ -381,7 +381,7 @@ def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
     assert "a withdrawal may have uncovered" in found["missed_query"]
 
 
-def test_a_query_of_an_empty_version_has_read_no_later_pushes(server):
+def test_a_query_of_an_empty_version_has_read_no_pushes(server):
     p = Project(server, "emptied", [PLAIN % ("pay", "")], {})
     p.store.push("pay", [paid(1, 1, 5)])
     p.store.apply(f"project: emptied\nviews: [{(PLAIN % ('pay', '')).replace('int64', 'float64')}]", yes=True)
@@ -394,8 +394,24 @@ def test_a_query_of_an_empty_version_has_read_no_later_pushes(server):
     start = _wire.StartRunRequest(job="emptied/sql", state="completed", inputs=[{"node": "view:emptied/pay"}])
     p.run("alike", p.store._client.change("Runs.Start", start).record)
     assert p.withdrawal("view:pay", "--since", since.isoformat()) == (set(), {"alike"})
-    # The ledger does not prove that nothing was pushed before the query.
-    assert p.withdrawal("view:pay", "--since", day(1).isoformat()) == (set(), {"alike", "empty"})
+    assert p.withdrawal("view:pay", "--since", day(1).isoformat()) == (set(), {"alike"})
+
+
+def test_a_run_of_the_job_sql_that_registers_a_model_can_have_read_until_then(server):
+    p = Project(server, "by_hand", [PLAIN % ("pay", "")], {})
+
+    def start(*inputs: dict) -> str:
+        request = _wire.StartRunRequest(job="by_hand/sql", state="completed", inputs=inputs)
+        return p.store._client.change("Runs.Start", request).run_id
+
+    view, planned = {"node": "view:by_hand/pay"}, p.store.sql("SELECT * FROM pay__history")
+    runs = {"empty": start(*_wire.QueryInputs.FromString(planned._info.app_metadata).inputs)}
+    runs |= {"named": start(view), "listed": start(view, {"node": p.load("pay", paid(1, 1, 5))})}
+    later = p.load("pay", paid(1, 2, 6))
+    for name, run in runs.items():
+        p.program.json("model", "register", name, "--run", run)
+    assert p.withdrawal(later) == (set(), runs.keys())
+    assert p.withdrawal(p.load("pay", paid(1, 3, 7))) == (set(), set())
 
 
 HISTORY = "pay__history"

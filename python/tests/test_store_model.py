@@ -81,6 +81,30 @@ def test_a_set_that_a_withdrawal_leaves_out_is_found(monkeypatch):
     assert named[0] in str(failed.error)
 
 
+def test_withdrawals_of_held_rows_equal_the_model():
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")
+    train, withdraw = OPERATIONS["TrainOnView"], OPERATIONS["Withdraw"]
+    passing, held = ({"card": card, "time": -2, "amount": amount} for card, amount in ((1, 5), (2, 80)))
+    operations = [
+        # The query finds no rows, although the withdrawal covers its view at that time.
+        OPERATIONS["Push"]("pay", [held]),
+        train("pay", True),
+        withdraw(0, "pay"),
+        # The next query reads only what the second load of this command has held.
+        OPERATIONS["Load"]("pay", [passing, held], None),
+        OPERATIONS["ChangeSchema"]("pay", "widened"),
+        OPERATIONS["Release"]("pay", 85),
+        train("pay", True),
+        withdraw(3, "pay"),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert run.effects["Withdraw", "named the model of a query"] == 1
+
+
 def test_the_claim_about_diff_meets_each_outcome():
     shape = {"has_created": False, "has_extra": False}
     setup = runs.Setup(shape, shape | {"identity": "id"}, "pay", "256MiB")

@@ -32,7 +32,7 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
             return Err(Error::Invalid(said));
         }
     };
-    let run = api::RunRequest {
+    let mut run = api::RunRequest {
         project: app.project(project)?,
         job,
         uuid,
@@ -44,6 +44,14 @@ pub async fn start(app: &App, request: StartRunRequest) -> Result<Run> {
         parameters: request.parameters.into_iter().collect(),
         foreign: parse::foreign_metadata(request.foreign),
     };
+    let mut empty: BTreeMap<String, String> = BTreeMap::new();
+    for ((node, _), sent) in run.inputs.iter().zip(&request.inputs) {
+        if let Some(up_to) = parse::time(sent.up_to_us) {
+            empty.extend(app.node().records().empty_inputs(&run.job, node, up_to)?);
+        }
+    }
+    run.parameters.retain(|(name, _)| !empty.contains_key(name));
+    run.parameters.extend(empty);
     let record = record_start(app, requester, run).await?;
     shown(app, record).await
 }

@@ -9,7 +9,7 @@ use std::{
 use lineate_ledger::{
     Record,
     graph::{Direction, Node, Relation},
-    record::{Kind, Role, RunState},
+    record::{Kind, Role},
 };
 use lineate_state::{
     LoadId,
@@ -18,8 +18,7 @@ use lineate_state::{
 };
 use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 
-/// The job under which clients record queries.
-const QUERY_JOB: &str = "sql";
+use crate::meta::{QUERY_JOB, empty_parameter};
 
 /// How a record depends on another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -374,21 +373,30 @@ impl Dependencies {
         self.readers.get(&history).map_or(&[], Vec::as_slice)
     }
 
-    /// `None` for a query that says which rows of the history it has read. Another run can name a load, and read others too.
+    /// Whether a record is a query that lists all that it has read of a history. Another run can name a load, and read others too.
+    fn lists_its_rows(&self, meta: &Meta, record: Hash, history: HistoryId) -> bool {
+        let graph = meta.ledger().graph();
+        // A run that goes on, or registers a model, only shares the name of the job.
+        let goes_on =
+            |user: Relation| is_event(&user) || (user.role, user.kind) == (Role::WasGeneratedBy, Kind::Model);
+        if !graph.node(record).is_some_and(|node| is_query(&node))
+            || graph.relations(record, Direction::Down, self.size).any(goes_on)
+        {
+            return false;
+        }
+        let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
+        rows.any(|input| self.history_of(meta, input.far) == Some(history))
+            || matches!(
+                meta.ledger().record(&record),
+                Ok(Some(Record::Run(run))) if run.parameters.contains_key(&empty_parameter(history))
+            )
+    }
+
+    /// `None` for a query that says which rows of the history it has read.
     fn reader(&self, meta: &Meta, record: Hash, history: HistoryId) -> Option<Reader> {
         let (graph, entry) = (meta.ledger().graph(), meta.ledger().entry(&record)?);
-        let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
-        if graph.node(record).is_some_and(|node| is_query(&node)) {
-            if rows.any(|input| self.history_of(meta, input.far) == Some(history)) {
-                return None;
-            }
-            // It has found no rows, or only shares the name of the job. In both cases it has not read what came after its end.
-            if let Ok(Some(Record::Run(run))) = meta.ledger().record(&record)
-                && run.state == RunState::Completed
-                && run.foreign.is_none()
-            {
-                return Some(Reader { record, first: entry.commit_time, last: entry.commit_time });
-            }
+        if self.lists_its_rows(meta, record, history) {
+            return None;
         }
         // A run can name its inputs first, and read them at any time before its last output.
         let steps = self.with_events(meta, self.run_of(meta, record)).into_iter();

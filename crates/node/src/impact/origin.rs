@@ -143,11 +143,12 @@ pub(super) fn withdrawn_starts(
 ) -> Vec<Arrival> {
     let mut starts: Vec<Arrival> =
         own.into_iter().map(|record| (record, Part::OwnRows, Verdict::Affected)).collect();
+    let original = match withdrawal.rows {
+        WithdrawnRows::Load(id) => meta.copied_refresh(id).and_then(|original| meta.load(original)),
+        WithdrawnRows::Pushed { .. } => None,
+    };
     starts.extend(match withdrawal.rows {
-        WithdrawnRows::Load(id) => {
-            let original = meta.copied_refresh(id).and_then(|original| meta.load(original));
-            original.map(|load| (load.record, Part::OwnRows, Verdict::Affected))
-        }
+        WithdrawnRows::Load(_) => original.map(|load| (load.record, Part::OwnRows, Verdict::Affected)),
         // A later query that reads an earlier snapshot has the record of the withdrawal as an input.
         WithdrawnRows::Pushed { .. } => {
             withdrawal.record.map(|record| (record, Part::Whole, Verdict::Affected))
@@ -155,7 +156,9 @@ pub(super) fn withdrawn_starts(
     });
     // By their history, because pushed rows have no record until they are sealed.
     for (history, spans) in &withdrawal.spans {
-        let first = spans.iter().map(|span| span.first).min().unwrap_or(withdrawal.at);
+        // The rows of a copy could be read since its original was committed.
+        let times = spans.iter().map(|span| span.first).chain(original.map(|load| load.commit_time));
+        let first = times.min().unwrap_or(withdrawal.at);
         let views = dependencies.views_of(meta, *history).into_iter();
         starts.extend(views.map(|view| (view, Part::Answers, Verdict::Affected)));
         let readers = dependencies.could_read(meta, *history, &(first..withdrawal.at)).into_iter();

@@ -22,7 +22,9 @@ pub use erasure::{Erased, ErasedText};
 pub use records::approvals::Approved;
 pub(crate) use records::approvals::approve;
 pub(crate) use records::models::{promote, register_model};
-pub(crate) use records::read_rows::{histories_of, records_of_rows, withdrawals_since};
+pub(crate) use records::read_rows::{
+    QUERY_JOB, empty_parameter, histories_of, records_of_rows, withdrawals_since,
+};
 pub(crate) use records::runs::{import, imported, imported_from, link, record_run_event, start_run};
 pub(crate) use records::signing_key::use_signing_key;
 pub use records::unsealed::UnsealedRuns;

@@ -13,6 +13,14 @@ use lineate_types::{
 
 use crate::{Error, Result};
 
+/// The job under which clients record queries.
+pub(crate) const QUERY_JOB: &str = "sql";
+
+/// The name of the parameter by which the store notes that a query has found no rows in a history. It is stored, so it must not change.
+pub(crate) fn empty_parameter(history: HistoryId) -> String {
+    format!("empty_input_{}", history.0)
+}
+
 /// The histories whose records have the rows of a view or service, each with a view version that reads it.
 ///
 /// # Errors

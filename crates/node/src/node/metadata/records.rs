@@ -101,6 +101,30 @@ impl RecordsHandle<'_> {
         Ok(records)
     }
 
+    /// The parameters that say which inputs of a query had no rows up to a commit time; none for another job. Call [`Self::of_rows`]
+    /// first, because pushed rows have no record until it seals them. Internal.
+    ///
+    /// # Errors
+    /// The node is not a view or service that exists.
+    #[doc(hidden)]
+    pub fn empty_inputs(
+        self,
+        job: &Name,
+        read: &NodeRef,
+        up_to: TimestampUs,
+    ) -> Result<Vec<(String, String)>> {
+        let (replica, mut parameters) = (&self.node.inner.replica, Vec::new());
+        if job.as_str() != meta::QUERY_JOB {
+            return Ok(parameters);
+        }
+        for (history, view) in meta::histories_of(replica, read)? {
+            if replica.meta().records_of_read_rows(view, up_to)?.is_some_and(|rows| rows.is_empty()) {
+                parameters.push((meta::empty_parameter(history), read.to_string()));
+            }
+        }
+        Ok(parameters)
+    }
+
     /// Registers a model, its training run and its metrics.
     ///
     /// # Errors
