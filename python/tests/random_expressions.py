@@ -149,6 +149,8 @@ FORMS = {
         "<decimal> <is> <single>",
         "<decimal> <in> (<decimal>, <single>)",
         "<decimal> - <decimal> <than> 1e-20",
+        "<decimal> <is> 32.020000000000000001",
+        "<small> + 100000000000000000000 <is> 100000000000000000001",
         "<narrow> <is> <wide>",
         "<span> <is> <length>",
         "<time> - <time> <than> <length>",

@@ -38,7 +38,7 @@ use lineate_types::Revision;
 use optional_seconds::{OptionalSeconds, complete_times};
 use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
-pub(crate) use scalar::{has_float, with_written_names};
+pub(crate) use scalar::{has_float, has_long_number, keep_digits, with_written_names};
 use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, type_limits::TypeLimits};
@@ -57,7 +57,7 @@ impl Rules {
         Self { revision, is_wide: false }
     }
 
-    /// Whether a float stays one beside a decimal. Types are then only final after planning.
+    /// Whether a float stays one beside a decimal, and a constant keeps its digits. Types are then only final after planning.
     pub(crate) fn keep_floats(self) -> bool {
         self.revision > Revision::THIRD
     }
@@ -120,7 +120,8 @@ pub(crate) fn for_expressions(
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
         config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
         planners.insert(0, Arc::new(scalar::ChooseTypes(rules)));
-        functions = functions.into_iter().map(|stock| scalar::overloaded(stock, config.options())).collect();
+        functions =
+            functions.into_iter().map(|stock| scalar::overloaded(stock, config.options(), rules)).collect();
     }
     SessionStateBuilder::new()
         .with_config(config)

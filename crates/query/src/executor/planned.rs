@@ -87,14 +87,15 @@ impl Planned {
         columns_of(&state, plan).await
     }
 
-    /// The columns as they were planned, except for those that turn out to be floats.
+    /// The columns as they were planned, except for those that are floats before or after their analysis.
     fn columns_without_values(self) -> SchemaRef {
         let planned = self.plan.schema().inner().clone();
         let analyzed =
             self.state.analyzer().execute_and_check(self.plan, self.state.config_options(), |_, _| {});
         let Ok(analyzed) = analyzed else { return planned };
         let fields = planned.fields().iter().zip(analyzed.schema().fields()).map(|(planned, last)| {
-            let chosen = if has_float(last.data_type()) { last } else { planned };
+            let chosen =
+                if has_float(last.data_type()) || has_float(planned.data_type()) { last } else { planned };
             planned.as_ref().clone().with_data_type(chosen.data_type().clone())
         });
         Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), planned.metadata().clone()))

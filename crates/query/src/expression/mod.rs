@@ -245,6 +245,11 @@ impl Expression for Computed {
         };
         let (first, latest) = (read(Revision::FIRST), read(Revision::LATEST));
         let since_second = match read(Revision::THIRD) != latest {
+            true if planned(Rules::of(Revision::LATEST), text, schema)
+                .is_ok_and(|it| corrections::has_long_number(&it)) =>
+            {
+                Some("for digits that a float64 does not hold")
+            }
             true => Some("for a float beside a decimal"),
             false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
         };

@@ -24,7 +24,7 @@ pub(crate) use selection::Selection;
 
 use crate::{
     BATCH_ROWS, Error, Result,
-    corrections::{optional_seconds::add_seconds, syntax::refuse_samples},
+    corrections::{Rules, keep_digits, optional_seconds::add_seconds, syntax::refuse_samples},
 };
 
 /// The schema of the SQL standard that lists all others.
@@ -84,6 +84,9 @@ pub(crate) fn parse_in(sql: &str, revision: Revision) -> Result<Parsed> {
     }
     nest_asof_joins(&mut parsed.statement);
     add_seconds(&mut parsed.statement);
+    if Rules::of(revision).keep_floats() {
+        keep_digits(&mut parsed.statement);
+    }
     Ok(parsed)
 }
 
@@ -104,6 +107,9 @@ pub(crate) fn parse_expression(text: &str, revision: Revision) -> Result<ast::Ex
     }
     let parts = expansion(&parsed.statement).parts;
     within("parts of expressions, with their copies for `ALL` and `ANY`", parts, PARTS)?;
+    if Rules::of(revision).keep_floats() {
+        keep_digits(&mut parsed.statement);
+    }
     let Parsed { statement: Statement::Statement(statement), parameters: 0 } = parsed else {
         return Err(wrong());
     };

@@ -10,15 +10,15 @@ use super::Catalog;
 /// A number with so many digits can be a `uint64`, or have more places than a decimal keeps of a float.
 const LONG_DIGITS: usize = 16;
 const DECIMAL_TYPES: &str = "decimal numeric dec bignumeric bigdecimal";
-/// What makes a `uint64` of other values. With a signed integer, that gives a decimal.
-const UNSIGNED: &str = "unsigned row_number rank dense_rank ntile approx_distinct regr_count cardinality";
+/// The functions that make a `uint64` of other values. With a signed integer, that gives a decimal.
+const UNSIGNED: &str = "row_number rank dense_rank ntile approx_distinct regr_count cardinality";
 const SINGLE_TYPES: &str = "float float4 real";
 /// What can stand before a bracket without making a float.
 const EXACT_CALLS: &str = "abs and as by case cast coalesce count decimal else exists filter from greatest ifnull in join least max min \
                            not nullif numeric nvl on or over select sum then using values when where";
-/// What gives several values one type, other than an operator.
-const UNITING: &str = "case coalesce ifnull nvl nvl2 nullif greatest least union intersect except values in any all some between \
-                       using natural asof struct named_struct [ {";
+/// What gives several values one type, other than an operator or a function.
+const UNITING: &str = "case union intersect except values in any all some between using natural asof [ {";
+const UNITING_CALLS: &str = "coalesce ifnull nvl nvl2 nullif greatest least struct named_struct lag lead";
 const OPERATORS: [&str; 8] = ["+", "-", "*", "%", "^", "<", ">", "/"];
 
 /// Says what a revision could get wrong in a query, unless the latest one gives the same values.
@@ -48,33 +48,57 @@ fn has_mixed_numbers(words: &[&str], columns: &[DataType]) -> bool {
     let reads = |is_wanted: fn(&DataType) -> bool| columns.iter().any(|column| has_type(column, is_wanted));
     let is_number = |word: &str| word.starts_with(|letter: char| letter.is_ascii_digit());
     let is_name = |word: &str| word.starts_with(char::is_alphabetic);
-    let has_rare_number =
-        words.iter().any(|word| is_number(word) && (word.len() >= LONG_DIGITS || word.contains('e')));
-    let has_nested = words.iter().any(|word| ["array", "list", "map"].iter().any(|part| word.contains(part)))
+    // A comment can stand before the bracket, and a type can have other brackets.
+    let called = || words.windows(2).filter(|pair| is_in(pair[1], "( < [ { - /")).map(|pair| pair[0]);
+    let calls = |list: &str| called().any(|name| is_in(name, list));
+    let calls_any = |parts: &[&str]| called().any(|name| parts.iter().any(|part| name.contains(part)));
+    let has_rare_number = words.iter().any(|word| is_number(word) && (word.len() >= LONG_DIGITS || word.contains('e')))
+        || words.windows(3).any(|three| {
+            matches!(three, [whole, ".", places] if is_number(whole) && (whole.len() + places.len() >= LONG_DIGITS || places.starts_with('e')))
+        });
+    let has_point =
+        words.windows(2).any(|pair| matches!(pair, [".", digits] | [digits, "."] if is_number(digits)));
+    // A decimal is compared with such a constant as with any float.
+    let has_indirect_constant = has_point
+        && (words.iter().filter(|word| **word == "select").count() > 1
+            || words.windows(3).any(|three| match three {
+                [left, operator, right] if is_in(operator, "+ - * /") => {
+                    (is_number(left) || is_in(left, ") . = < >"))
+                        && (is_number(right) || is_in(right, "( . -"))
+                        && !(is_in(left, "= < >") && is_number(right))
+                }
+                _ => false,
+            }));
+    let has_nested = calls_any(&["array", "list", "map"])
         || reads(|column| matches!(column, DataType::List(_) | DataType::Map(_) | DataType::Struct(_)));
     let has_single = names(SINGLE_TYPES) || reads(|column| *column == DataType::Float32);
     let has_float = has_single
         || has_rare_number
         || names("double float8")
         || reads(|column| matches!(column, DataType::Float64 | DataType::Vector { .. }))
-        || words.windows(2).any(|pair| match pair {
-            [".", digits] | [digits, "."] => is_number(digits),
-            [name, "("] => is_name(name) && !is_in(name, EXACT_CALLS),
-            _ => false,
-        });
+        || has_point
+        || words
+            .windows(2)
+            .any(|pair| matches!(pair, [name, "("] if is_name(name) && !is_in(name, EXACT_CALLS)));
     let has_decimal = has_rare_number
         || names(DECIMAL_TYPES)
-        || names(UNSIGNED)
-        || words
-            .iter()
-            .any(|word| ["_length", "dims", "_position", "_indexof"].iter().any(|end| word.contains(end)))
+        || names("unsigned")
+        || calls(UNSIGNED)
+        || calls_any(&["_length", "dims", "_position", "_indexof"])
         || reads(|column| matches!(column, DataType::Decimal { .. } | DataType::UInt64));
     let has_256_bits = words.windows(3).any(|three| {
         matches!(three, [name, "(", digits] if is_in(name, DECIMAL_TYPES) && digits.parse().is_ok_and(|n: u8| n > 38))
     });
-    let unites = names(UNITING) || has_nested || has_single || has_rare_number;
+    let unites = names(UNITING)
+        || calls(UNITING_CALLS)
+        || has_nested
+        || has_single
+        || has_rare_number
+        || has_indirect_constant;
     let keeps_first_type = names("case union") && names("values recursive asof");
-    has_256_bits || (has_float && ((has_decimal && unites) || keeps_first_type))
+    has_256_bits
+        || (has_decimal && names("case union") && names("values recursive"))
+        || (has_float && ((has_decimal && unites) || keeps_first_type || calls("nvl2")))
 }
 
 fn has_type(data_type: &DataType, is_wanted: fn(&DataType) -> bool) -> bool {
@@ -163,6 +187,15 @@ mod tests {
             ("select id, a > x, a * 1.5 from t", "decimal(12,2) float64", false),
             ("select id, coalesce(sum(a), 0) / count(*) from t group by id", "decimal(12,2)", false),
             ("select id, coalesce(n, x) from t", "int64 float64", false),
+            ("select id, a * x as least, a as playlist from t", "decimal(12,2) float64", false),
+            ("select id, coalesce(n, x) as rank from t", "int64 float64", false),
+            ("select id, least /* of both */ (a, x) from t", "decimal(12,2) float64", true),
+            ("select id, n + 100000000000000000001 from t", "int64", true),
+            ("select id, a = 1234567890.123456789 from t", "decimal(38,18)", true),
+            ("select id, a > (select 0.5) from t", "decimal(38,18)", true),
+            ("select id, a > 1.0 / 2 from t", "decimal(38,18)", true),
+            ("select id, a > -0.5 from t", "decimal(38,18)", false),
+            ("select id, nvl2(x, n, 0) from t", "int64 float64", true),
         ] {
             let types: Vec<DataType> = columns.split(' ').map(|name| name.parse().expect(name)).collect();
             assert_eq!(has_mixed_numbers(&words(sql), &types), is_revised, "{sql}");

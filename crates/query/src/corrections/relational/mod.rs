@@ -42,7 +42,7 @@ use crate::{Error, Result, error::passed_on};
 /// The first rule of the analyzer, so that the expressions which it writes are coerced and corrected like any other.
 pub(super) const BEFORE_COERCION: Rewrites = Rewrites {
     name: "operators_before_coercion",
-    rewrites: &[using::remove_marker, correlated::correct, frames::read_offsets],
+    rewrites: &[using::remove_marker, correlated::correct, frames::read_offsets, null_subqueries::keep_names],
 };
 
 /// The rule of the analyzer that needs the final types.

@@ -44,6 +44,23 @@ impl OptimizerRule for NullSubqueries {
     }
 }
 
+/// Names the columns that have `ANY` or `ALL` with a subquery. The optimizer would rename them, and fail before it says that they are
+/// not supported.
+pub(super) fn keep_names(plan: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    if !matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)) {
+        return Ok(Transformed::no(plan));
+    }
+    plan.map_expressions(|value| {
+        if matches!(value, Expr::Alias(_) | Expr::GroupingSet(_))
+            || !value.exists(|part| Ok(matches!(part, Expr::SetComparison(_))))?
+        {
+            return Ok(Transformed::no(value));
+        }
+        let name = value.schema_name().to_string();
+        Ok(Transformed::yes(value.alias(name)))
+    })
+}
+
 /// Whether a term is `column NOT IN (SELECT …)`, with a subquery that is the same for all rows.
 fn is_plain_exclusion(term: &Expr) -> bool {
     let (Expr::InSubquery(test), is_negated) = without_not(term) else { return false };

@@ -22,6 +22,8 @@ use super::{kernel::Kernel, replace};
 /// Holds signed and unsigned integers.
 const WIDE: DataType = DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0);
 
+const OF_BITS: &str = "`&`, `|`, `<<` and `>>` take whole numbers; use `round` or `trunc` first";
+
 /// Makes an operator fail for a fraction. Whole floats are allowed, as in `flags & power(2, n)`.
 pub(super) fn check_operands(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
     let Expr::BinaryExpr(both) = &mut part else { return Ok(part) };
@@ -30,7 +32,7 @@ pub(super) fn check_operands(mut part: Expr, schema: &DFSchema) -> EngineResult<
         BitwiseAnd | BitwiseOr | BitwiseShiftLeft | BitwiseShiftRight => {
             for operand in [both.left.as_mut(), both.right.as_mut()] {
                 if can_have_fraction(operand, schema) {
-                    replace(operand, |number| Whole.call(number));
+                    replace(operand, |number| Whole(OF_BITS).call(number));
                 }
             }
         }
@@ -80,15 +82,15 @@ fn each_row(values: &ArrayRef, rows: usize) -> impl Iterator<Item = Option<i128>
     (0..rows).flat_map(move |_| values.as_primitive::<Decimal128Type>().iter()).take(rows)
 }
 
-fn can_have_fraction(operand: &Expr, schema: &DFSchema) -> bool {
+pub(super) fn can_have_fraction(operand: &Expr, schema: &DFSchema) -> bool {
     operand.get_type(schema).is_ok_and(|found| {
         found.is_floating() || matches!(found, DataType::Decimal128(_, 1..) | DataType::Decimal256(_, 1..))
     })
 }
 
-/// Returns its argument, and fails for a fraction.
+/// Returns its argument, and fails for a fraction with this message.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Whole;
+pub(super) struct Whole(pub(super) &'static str);
 
 impl Kernel for Whole {
     const NAME: &'static str = "whole";
@@ -101,7 +103,7 @@ impl Kernel for Whole {
             cast(&cast(values, &WIDE)?, values.data_type())?.to_data() != values.to_data()
         };
         match has_fraction {
-            true => exec_err!("`&`, `|`, `<<` and `>>` take whole numbers; use `round` or `trunc` first"),
+            true => exec_err!("{}", self.0),
             false => Ok(values.clone()),
         }
     }

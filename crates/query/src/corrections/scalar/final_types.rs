@@ -27,7 +27,13 @@ use datafusion::{
 };
 
 use super::{
-    Rewritten, choose_types, map_computed,
+    Rewritten,
+    bits::{Whole, can_have_fraction},
+    choose_types,
+    constants::{noted, with_outer_notes},
+    exact_constants::exact_type,
+    kernel::Kernel,
+    map_computed,
     mixed_numbers::{Operand, Use, common_type, has, has_float},
     with_new_schema,
 };
@@ -37,10 +43,16 @@ use crate::corrections::Rules;
 pub(super) struct FinalTypes {
     rules: Rules,
     /// The columns of the queries around the current one. The nearest is the last.
-    scopes: Vec<DFSchemaRef>,
+    scopes: Vec<Scope>,
     /// The names and columns of the recursive queries around it.
     recursions: Vec<(String, DFSchemaRef)>,
     has_new_types: bool,
+}
+
+struct Scope {
+    columns: DFSchemaRef,
+    /// The same, [`noted`].
+    noted: DFSchemaRef,
 }
 
 impl FinalTypes {
@@ -53,7 +65,8 @@ impl FinalTypes {
             LogicalPlan::RecursiveQuery(query) => return self.of_recursion(query),
             LogicalPlan::Join(mut join) if is_lateral(&join.right) => {
                 join.left = Arc::new(self.of(Arc::unwrap_or_clone(join.left))?);
-                self.scopes.push(join.left.schema().clone());
+                let columns = join.left.schema().clone();
+                self.scopes.push(Scope { noted: noted(&columns, &[join.left.as_ref()]), columns });
                 join.right = Arc::new(self.of(Arc::unwrap_or_clone(join.right))?);
                 self.scopes.pop();
                 LogicalPlan::Join(join)
@@ -61,16 +74,23 @@ impl FinalTypes {
             other => other.map_children(|input| self.of(input).map(Transformed::yes))?.data,
         };
         let schema = Arc::new(merge_schema(&plan.inputs()));
-        self.scopes.push(schema.clone());
+        let inputs = noted(&schema, &plan.inputs());
+        self.scopes.push(Scope { columns: schema.clone(), noted: inputs.clone() });
         let plan = plan.map_subqueries(|subquery| self.of(subquery).map(Transformed::yes))?.data;
         self.scopes.pop();
-        self.of_operator(plan, &schema)
+        let inputs = with_outer_notes(inputs, self.scopes.iter().map(|scope| &scope.noted));
+        self.of_operator(plan, &schema, &inputs)
     }
 
-    /// Takes an operator whose inputs and subqueries have their final types.
-    fn of_operator(&mut self, plan: LogicalPlan, schema: &DFSchema) -> EngineResult<LogicalPlan> {
+    /// Takes an operator whose inputs and subqueries have their final types. `inputs` is `schema` with notes on constants.
+    fn of_operator(
+        &mut self,
+        plan: LogicalPlan,
+        schema: &DFSchema,
+        inputs: &DFSchema,
+    ) -> EngineResult<LogicalPlan> {
         let typed = map_computed(plan, |expression| {
-            choose_types(self.with_outer_types(expression)?.data, schema, self.rules)
+            choose_types(self.with_outer_types(expression)?.data, inputs, self.rules)
         })?;
         self.has_new_types |= match typed.data {
             LogicalPlan::Union(_) | LogicalPlan::Values(_) => true,
@@ -81,8 +101,10 @@ impl FinalTypes {
             LogicalPlan::Union(union) => LogicalPlan::Union(of_union(union)?),
             LogicalPlan::Values(values) => LogicalPlan::Values(of_values(values)?),
             LogicalPlan::Join(mut join) => {
+                let [of_left, of_right] =
+                    [&join.left, &join.right].map(|side| noted(side.schema(), &[side.as_ref()]));
                 for (left, right) in &mut join.on {
-                    comparable(left, join.left.schema(), right, join.right.schema())?;
+                    comparable(left, &of_left, right, &of_right)?;
                 }
                 LogicalPlan::Join(join)
             }
@@ -90,7 +112,7 @@ impl FinalTypes {
             LogicalPlan::Extension(Extension { node }) => {
                 let mut keys = node.expressions();
                 for [left, right] in keys.as_chunks_mut::<2>().0 {
-                    comparable(left, schema, right, schema)?;
+                    comparable(left, inputs, right, inputs)?;
                 }
                 let inputs = node.inputs().into_iter().cloned().collect();
                 LogicalPlan::Extension(Extension { node: node.with_exprs_and_inputs(keys, inputs)? })
@@ -123,7 +145,7 @@ impl FinalTypes {
         if let LogicalPlan::Projection(list) = next {
             let types = planned.fields().iter().zip(first.schema().fields());
             let values = list.expr.into_iter().zip(types).map(|(value, (planned, last))| {
-                match planned.data_type() == last.data_type() {
+                match planned.data_type() == last.data_type() && !last.data_type().is_integer() {
                     true => value,
                     false => without_added_cast(value, planned.data_type()),
                 }
@@ -132,7 +154,8 @@ impl FinalTypes {
         }
         self.has_new_types = true;
         self.recursions.push((query.name.clone(), first.schema().clone()));
-        let next = coerce_plan_expr_for_schema(self.of(next)?, first.schema())?;
+        let next =
+            coerce_plan_expr_for_schema(keeping_fractions(self.of(next)?, first.schema())?, first.schema())?;
         self.recursions.pop();
         LogicalPlanBuilder::from(first).to_recursive_query(query.name, next, query.is_distinct)?.build()
     }
@@ -143,7 +166,7 @@ impl FinalTypes {
         }
         expression.transform_up(|part| {
             let Expr::OuterReferenceColumn(planned, column) = &part else { return Ok(Transformed::no(part)) };
-            let mut columns = self.scopes.iter().rev().flat_map(|scope| scope.iter());
+            let mut columns = self.scopes.iter().rev().flat_map(|scope| scope.columns.iter());
             let found = columns
                 .find(|(table, field)| *table == column.relation.as_ref() && *field.name() == column.name);
             Ok(match found.filter(|(_, last)| last.data_type() != planned.data_type()) {
@@ -162,6 +185,24 @@ fn is_lateral(side: &LogicalPlan) -> bool {
     }
 }
 
+/// Makes a later round of a recursive query fail for a fraction in a column of integers.
+fn keeping_fractions(round: LogicalPlan, first: &DFSchema) -> EngineResult<LogicalPlan> {
+    const WHY: &str = "a column of a recursive query has the type of its first `SELECT`, which is an integer here and holds no fraction; cast that value to DOUBLE or to a decimal";
+    let columns = round.schema().clone();
+    let values = columns.iter().zip(first.fields()).map(|((table, field), wanted)| {
+        let value = Expr::from((table, field));
+        match wanted.data_type().is_integer() && can_have_fraction(&value, &columns) {
+            true => Whole(WHY).call(value).alias_qualified(table.cloned(), field.name()),
+            false => value,
+        }
+    });
+    let values: Vec<Expr> = values.collect();
+    if values.iter().all(|value| matches!(value, Expr::Column(_))) {
+        return Ok(round);
+    }
+    Projection::try_new(values, Arc::new(round)).map(LogicalPlan::Projection)
+}
+
 fn work_table(name: &str, columns: &DFSchema) -> EngineResult<LogicalPlan> {
     let fields: Vec<Field> =
         columns.fields().iter().map(|it| it.as_ref().clone().with_nullable(true)).collect();
@@ -178,7 +219,11 @@ fn comparable(
     of_right: &DFSchema,
 ) -> EngineResult<()> {
     let operands = [Operand::of(left, of_left)?, Operand::of(right, of_right)?];
-    if let Some(common) = common_type(&operands, comparison_coercion, Use::Compared) {
+    let common = match exact_type(&operands, Use::Compared, false)? {
+        None => common_type(&operands, comparison_coercion, Use::Compared)?,
+        exact => exact,
+    };
+    if let Some(common) = common {
         *left = std::mem::take(left).cast_to(&common, of_left)?;
         *right = std::mem::take(right).cast_to(&common, of_right)?;
     }
@@ -186,14 +231,23 @@ fn comparable(
 }
 
 fn of_union(mut union: Union) -> EngineResult<Union> {
+    // The engine gives the names of the result only to projections. Its optimizer expects them in each input if unions are nested.
+    for input in &mut union.inputs {
+        let mut names = input.schema().fields().iter().zip(union.schema.fields());
+        if !matches!(**input, LogicalPlan::Projection(_))
+            && names.any(|(own, wanted)| own.name() != wanted.name())
+        {
+            *input = Arc::new(LogicalPlan::Projection(Projection::new_from_schema(
+                input.clone(),
+                input.schema().clone(),
+            )));
+        }
+    }
+    let mut inputs: Vec<_> = union.inputs.iter().map(|input| Operand::columns(input).into_iter()).collect();
     let mut floats = Vec::new();
-    for position in 0..union.schema.fields().len() {
-        let operands = union.inputs.iter().map(|input| match input.as_ref() {
-            LogicalPlan::Projection(list) => Operand::of(&list.expr[position], list.input.schema()),
-            other => Ok(Operand::column(other.schema().field(position).data_type().clone())),
-        });
-        let operands = operands.collect::<EngineResult<Vec<_>>>()?;
-        floats.push(common_type(&operands, type_union_coercion, Use::Returned).filter(has_float));
+    for _ in union.schema.fields() {
+        let operands: Vec<Operand> = inputs.iter_mut().filter_map(Iterator::next).collect();
+        floats.push(common_type(&operands, type_union_coercion, Use::Returned)?.filter(has_float));
     }
     if floats.iter().any(Option::is_some) {
         for input in &mut union.inputs {
@@ -205,7 +259,7 @@ fn of_union(mut union: Union) -> EngineResult<Union> {
     Ok(union)
 }
 
-/// Chooses the types of the columns of numbers again, if they have a float.
+/// Chooses the types of the columns of numbers again, if they have a float or a decimal.
 fn of_values(Values { schema, mut values }: Values) -> EngineResult<Values> {
     let (nothing, mut types) = (DFSchema::empty(), Vec::new());
     for (position, field) in schema.fields().iter().enumerate() {
@@ -215,11 +269,11 @@ fn of_values(Values { schema, mut values }: Values) -> EngineResult<Values> {
         // The planner has given its type to each null.
         let typed = column.iter().filter(|value| !value.as_literal().is_some_and(|it| it.is_null()));
         let operands = typed.map(|value| Operand::of(value, &nothing)).collect::<EngineResult<Vec<_>>>()?;
-        let is_mixed =
-            has(field.data_type(), DataType::is_numeric) && operands.iter().any(Operand::has_float);
+        let is_mixed = has(field.data_type(), DataType::is_numeric)
+            && operands.iter().any(|operand| operand.has_float() || operand.given.is_decimal());
         let resolution =
             |one: &DataType, other: &DataType| type_union_resolution(&[one.clone(), other.clone()]);
-        let common = is_mixed.then(|| common_type(&operands, resolution, Use::Returned)).flatten();
+        let common = if is_mixed { common_type(&operands, resolution, Use::Returned)? } else { None };
         if let Some(common) = &common {
             for (row, value) in values.iter_mut().zip(column) {
                 row[position] = value.cast_to(common, &nothing)?;

@@ -6,7 +6,7 @@ use datafusion::{
     logical_expr::{Expr, ExprSchemable, cast},
 };
 
-use super::{Rewritten, alternatives, compared, replace};
+use super::{Rewritten, alternatives, compared, long_numbers::LongNumber, replace};
 use crate::corrections::Rules;
 
 /// The functions that compare their first argument, or its items, with another one.
@@ -31,8 +31,10 @@ pub(super) fn narrow(mut part: Expr, schema: &DFSchema, rules: Rules) -> Rewritt
         return Ok(Transformed::yes(part));
     }
     let (constants, others): (Vec<_>, Vec<_>) =
-        compared(&mut part).into_iter().partition(|operand| operand.as_literal().is_some());
-    let has_double = constants.iter().any(|value| matches!(value, Expr::Literal(ScalarValue::Float64(_), _)));
+        compared(&mut part).into_iter().partition(|operand| is_constant(operand));
+    let has_double = constants.iter().any(|value| {
+        LongNumber::of(value).is_some() || matches!(value, Expr::Literal(ScalarValue::Float64(_), _))
+    });
     if !has_double || others.is_empty() || !others.iter().all(|value| is_float32(value, schema, rules)) {
         return Ok(Transformed::no(part));
     }
@@ -44,10 +46,14 @@ pub(super) fn narrow(mut part: Expr, schema: &DFSchema, rules: Rules) -> Rewritt
     Ok(Transformed::yes(part))
 }
 
+fn is_constant(value: &Expr) -> bool {
+    value.as_literal().is_some() || LongNumber::of(value).is_some()
+}
+
 /// Whether all values that an expression can return are `float32`, lists of them, constants, or decimals beside a `float32`.
 fn is_float32(value: &Expr, schema: &DFSchema, rules: Rules) -> bool {
     let mut choices = alternatives(value);
-    choices.retain(|choice| choice.as_literal().is_none());
+    choices.retain(|choice| !is_constant(choice));
     let is_decimal = |choice: &&Expr| choice.get_type(schema).is_ok_and(|found| found.is_decimal());
     if rules.keep_floats() && !choices.iter().all(is_decimal) {
         choices.retain(|choice| !is_decimal(choice));
@@ -63,6 +69,9 @@ fn is_float32(value: &Expr, schema: &DFSchema, rules: Rules) -> bool {
 
 /// Rounds a double to the nearest `float32`, unless that is infinity or zero. Its type stays.
 fn round(constant: &mut Expr) {
+    if let Some(number) = LongNumber::of(constant) {
+        *constant = number.as_double();
+    }
     match constant {
         Expr::Literal(ScalarValue::Float64(Some(value)), _) => {
             let rounded = *value as f32;

@@ -7,10 +7,10 @@
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, FieldRef};
 use datafusion::{
-    common::{DFSchema, ScalarValue, tree_node::TreeNodeRewriter},
+    common::{DFSchema, tree_node::TreeNodeRewriter},
     error::Result as EngineResult,
     logical_expr::{
-        Expr, ExprSchemable, cast,
+        Expr, ExprSchemable, LogicalPlan, cast,
         expr::{InSubquery, SetComparison},
         expr_schema::cast_subquery,
         lit,
@@ -20,13 +20,22 @@ use datafusion::{
     optimizer::analyzer::type_coercion::TypeCoercionRewriter,
 };
 
-use super::{compared, decimals::digits_of, float_literals::SEARCHES, nullif};
+use super::{
+    compared,
+    constants::{self, Digits},
+    exact_constants::{converted, exact_type, is_long_decimal, refuse_rounded},
+    float_literals::SEARCHES,
+    long_numbers::{DOUBLE_DIGITS, LongNumber},
+    nullif,
+};
 
 /// One of the values that get a common type.
 pub(super) struct Operand {
-    given: DataType,
-    /// Its value, if it is a constant double. Null counts as 0.
-    constant: Option<f64>,
+    pub(super) given: DataType,
+    /// Their digits, if it only has constant doubles or is a long number.
+    pub(super) constants: Option<Digits>,
+    /// Whether it is such a constant itself.
+    pub(super) is_literal: bool,
 }
 
 /// What is done with some operands.
@@ -46,17 +55,20 @@ struct Replacement {
 
 impl Operand {
     pub(super) fn of(value: &Expr, schema: &DFSchema) -> EngineResult<Self> {
-        Ok(match value {
-            Expr::Alias(alias) => Self::of(&alias.expr, schema)?,
-            Expr::Literal(ScalarValue::Float64(constant), _) => {
-                Self { given: DataType::Float64, constant: Some(constant.unwrap_or_default()) }
-            }
-            _ => Self::column(value.get_type(schema)?),
-        })
+        if let Expr::Alias(alias) = value {
+            return Self::of(&alias.expr, schema);
+        }
+        let (given, is_long) = (value.get_type(schema)?, LongNumber::of(value).is_some());
+        let constants = (is_long || has_float(&given)).then(|| constants::of_value(value, schema)).flatten();
+        Ok(Self { given, constants, is_literal: is_long || value.as_literal().is_some() })
     }
 
-    pub(super) fn column(given: DataType) -> Self {
-        Self { given, constant: None }
+    /// One for each column of a plan.
+    pub(super) fn columns(plan: &LogicalPlan) -> Vec<Self> {
+        let columns = plan.schema().fields().iter().zip(constants::of_columns(plan));
+        columns
+            .map(|(field, constants)| Self { given: field.data_type().clone(), constants, is_literal: false })
+            .collect()
     }
 
     pub(super) fn has_float(&self) -> bool {
@@ -65,17 +77,15 @@ impl Operand {
 
     /// Whether a decimal type keeps its value.
     fn stays_in(&self, decimal: &DataType, usage: Use) -> bool {
-        let Some(constant) = self.constant.filter(|constant| constant.is_finite()) else { return false };
+        let Some(constants) = self.constants.filter(|digits| !digits.is_rounded) else { return false };
         let (DataType::Decimal128(digits, scale) | DataType::Decimal256(digits, scale)) = *decimal else {
             return false;
         };
-        let text = digits_of(constant.abs());
-        let (whole, fraction) = text.split_once('.').unwrap_or((text.as_str(), ""));
         let room = |digits: i16| usize::try_from(digits).unwrap_or_default();
         // A constant that is too large for such a type fails. As doubles, long decimals next to it would equal it.
         let may_fail = usage == Use::Compared && digits == DECIMAL128_MAX_PRECISION;
-        fraction.len() <= room(scale.into())
-            && (may_fail || whole.len() <= room(i16::from(digits) - i16::from(scale)))
+        constants.places <= room(scale.into())
+            && (may_fail || constants.whole <= room(i16::from(digits) - i16::from(scale)))
     }
 }
 
@@ -100,6 +110,29 @@ impl Replacement {
         Self { decimals, float: if is_double { DataType::Float64 } else { DataType::Float32 } }
     }
 
+    /// Fails if only constants would make floats of decimals, and digits of one or the other would be lost.
+    fn check(&self, operands: &[Operand], usage: Use) -> EngineResult<()> {
+        let floats = || operands.iter().filter(|operand| operand.has_float());
+        let has_long = operands.iter().any(|operand| has(&operand.given, is_long_decimal));
+        let loses_digits = |it: &Operand| match it.constants {
+            Some(_) if it.given.is_decimal() => true,
+            Some(digits) => {
+                let is_long = usage == Use::Returned
+                    && (digits.places > DOUBLE_DIGITS || digits.whole > constants::INTEGER.whole);
+                // The engine does not convert the items of a list by their digits.
+                digits.is_rounded || (has_long && (is_long || it.given.is_nested()))
+            }
+            None => false,
+        };
+        match !self.decimals.is_empty()
+            && floats().all(|it| it.constants.is_some())
+            && operands.iter().any(loses_digits)
+        {
+            true => refuse_rounded(),
+            false => Ok(()),
+        }
+    }
+
     fn apply(&self, wanted: &DataType) -> DataType {
         let field = |part: &FieldRef| {
             FieldRef::new(part.as_ref().clone().with_data_type(self.apply(part.data_type())))
@@ -121,9 +154,15 @@ pub(super) fn as_floats(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr>
     if let Expr::InSubquery(InSubquery { expr, subquery, .. })
     | Expr::SetComparison(SetComparison { expr, subquery, .. }) = &mut part
     {
-        let rows = Operand::column(subquery.subquery.schema().field(0).data_type().clone());
-        let operands = [Operand::of(expr, schema)?, rows];
-        if let Some(common) = common_type(&operands, comparison_coercion, Use::Compared).filter(has_float) {
+        let mut operands = vec![Operand::of(expr, schema)?];
+        operands.extend(Operand::columns(&subquery.subquery).into_iter().take(1));
+        let is_needed = LongNumber::of(expr).is_some() && operands.iter().any(|it| it.given.is_decimal());
+        if let Some(exact) = exact_type(&operands, Use::Compared, is_needed)? {
+            **expr = converted(expr, &exact, schema)?;
+            *subquery = cast_subquery(subquery.clone(), &exact)?;
+        } else if let Some(common) =
+            common_type(&operands, comparison_coercion, Use::Compared)?.filter(has_float)
+        {
             **expr = std::mem::take(expr.as_mut()).cast_to(&common, schema)?;
             *subquery = cast_subquery(subquery.clone(), &common)?;
         }
@@ -135,7 +174,11 @@ pub(super) fn as_floats(mut part: Expr, schema: &DFSchema) -> EngineResult<Expr>
     {
         let operands = [Operand::of(first, schema)?, Operand::of(second, schema)?];
         let common = common_type(&operands, comparison_coercion, Use::Returned);
-        if operands[0].given.is_decimal() && common.is_some_and(|common| common.is_floating()) {
+        // It is only refused because the result would be a float.
+        let is_float = common.map_or(operands[1].constants.is_some_and(|it| !it.is_rounded), |common| {
+            common.is_some_and(|it| it.is_floating())
+        });
+        if operands[0].given.is_decimal() && is_float {
             return Ok(nullif::of_decimal(std::mem::take(&mut call.args)));
         }
     }
@@ -162,11 +205,13 @@ pub(super) fn common_type(
     operands: &[Operand],
     coercion: fn(&DataType, &DataType) -> Option<DataType>,
     usage: Use,
-) -> Option<DataType> {
-    let (first, others) = operands.split_first()?;
-    let wanted =
-        others.iter().try_fold(first.given.clone(), |common, next| coercion(&common, &next.given))?;
-    Some(Replacement::of(operands.iter().map(|operand| (operand, &wanted)), usage).apply(&wanted))
+) -> EngineResult<Option<DataType>> {
+    let Some((first, others)) = operands.split_first() else { return Ok(None) };
+    let wanted = others.iter().try_fold(first.given.clone(), |common, next| coercion(&common, &next.given));
+    let Some(wanted) = wanted else { return Ok(None) };
+    let replacement = Replacement::of(operands.iter().map(|operand| (operand, &wanted)), usage);
+    replacement.check(operands, usage)?;
+    Ok(Some(replacement.apply(&wanted)))
 }
 
 /// Whether a type is a float or contains one.
@@ -178,7 +223,7 @@ pub(super) fn has(data_type: &DataType, is_wanted: fn(&DataType) -> bool) -> boo
     is_wanted(data_type) || parts(data_type).iter().any(|part| has(part.data_type(), is_wanted))
 }
 
-fn parts(data_type: &DataType) -> &[FieldRef] {
+pub(super) fn parts(data_type: &DataType) -> &[FieldRef] {
     match data_type {
         DataType::List(part)
         | DataType::LargeList(part)
@@ -209,6 +254,7 @@ fn convert(
     let Ok(mut coerced) = TypeCoercionRewriter::new(schema).f_up(part.clone()) else { return Ok(()) };
     let wanted: Vec<DataType> = described(&mut coerced.data)?.into_iter().map(|it| it.given).collect();
     let replacement = Replacement::of(operands.iter().zip(&wanted), usage);
+    replacement.check(&operands, usage)?;
     for (value, wanted) in chosen(part).into_iter().zip(&wanted) {
         let float = replacement.apply(wanted);
         if float != *wanted {
@@ -219,7 +265,7 @@ fn convert(
 }
 
 /// The arguments of a function that has several, or the results of a `CASE`.
-fn arguments(part: &mut Expr) -> Vec<&mut Expr> {
+pub(super) fn arguments(part: &mut Expr) -> Vec<&mut Expr> {
     match part {
         Expr::ScalarFunction(call) if call.args.len() > 1 => {
             let tested = usize::from(call.name() == "nvl2");

@@ -5,10 +5,13 @@
 
 mod arithmetic;
 mod bits;
+mod constants;
 pub(super) mod decimals;
+mod exact_constants;
 mod final_types;
 mod float_literals;
 mod kernel;
+mod long_numbers;
 mod magnitudes;
 mod mixed_numbers;
 mod names;
@@ -39,6 +42,8 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
     sql::sqlparser::ast::BinaryOperator,
 };
+use long_numbers::LongNumber;
+pub(crate) use long_numbers::keep_digits;
 pub(super) use magnitudes::can_outgrow;
 pub(crate) use mixed_numbers::has_float;
 pub(crate) use names::with_written_names;
@@ -64,14 +69,20 @@ pub(super) struct CorrectValues(pub(super) Rules);
 impl ExprPlanner for ChooseTypes {
     fn plan_binary_op(
         &self,
-        written: RawBinaryExpr,
+        mut written: RawBinaryExpr,
         schema: &DFSchema,
     ) -> EngineResult<PlannerResult<RawBinaryExpr>> {
+        if let Some(number) = long_numbers::planned(&written) {
+            return Ok(PlannerResult::Planned(number));
+        }
         let operator = match written.op {
             BinaryOperator::Plus => Operator::Plus,
             BinaryOperator::Minus => Operator::Minus,
             BinaryOperator::Multiply => Operator::Multiply,
-            BinaryOperator::Divide => Operator::Divide,
+            BinaryOperator::Divide => {
+                written.right = exact_constants::divisor(&written.left, written.right, schema);
+                Operator::Divide
+            }
             BinaryOperator::BitwiseXor => {
                 bits::refuse_power([&written.left, &written.right], schema)?;
                 return Ok(PlannerResult::Original(written));
@@ -155,6 +166,7 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
     expression.transform_down_up(
         |part| float_literals::narrow(part, schema, rules),
         |part| {
+            let part = if rules.keep_floats() { exact_constants::as_decimals(part, schema)? } else { part };
             let part = arithmetic::choose_types(part, schema, rules)?;
             let part = decimals::compare_as_doubles(part, schema);
             let part = if rules.keep_floats() { mixed_numbers::as_floats(part, schema)? } else { part };
@@ -195,6 +207,10 @@ impl TreeNodeRewriter for Corrector<'_> {
     type Node = Expr;
 
     fn f_down(&mut self, part: Expr) -> Rewritten {
+        if let Some(number) = LongNumber::of(&part) {
+            self.operand_types.push(None);
+            return Ok(Transformed::yes(Expr::Literal(number.value()?, None)));
+        }
         let mut first = None;
         if let Expr::BinaryExpr(both) = &part {
             // Both operands are of one kind by now, and the right one is the short one in a chain.
@@ -277,6 +293,11 @@ fn alternatives(part: &Expr) -> Vec<&Expr> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Whether a planned expression has a number that a double would round.
+pub(crate) fn has_long_number(planned: &Expr) -> bool {
+    contains(planned, |part| LongNumber::of(part).is_some())
 }
 
 /// Whether an expression has a wanted part.

@@ -9,7 +9,7 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, Projection, binary_expr},
 };
 
-use super::{arithmetic, decimals, kernel::Kernel};
+use super::{arithmetic, decimals, kernel::Kernel, long_numbers::LongNumber};
 
 /// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
 const ADDED_CALLS: [(&str, &str); 11] = [
@@ -109,6 +109,9 @@ fn clauses(expression: &Expr) -> Vec<&Expr> {
 
 /// Undoes what [`super::ChooseTypes`] does while a statement is planned.
 fn as_written(part: Expr) -> Transformed<Expr> {
+    if let Some(number) = LongNumber::of(&part).filter(|number| !number.has_extra_digits()) {
+        return Transformed::yes(number.as_double());
+    }
     let Expr::ScalarFunction(call) = &part else { return Transformed::no(part) };
     match (decimals::rounded_operator(&call.func), call.args.as_slice()) {
         (Some(operator), [left, right]) => {

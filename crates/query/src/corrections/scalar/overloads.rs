@@ -1,5 +1,5 @@
 //! Functions that need another implementation for some arguments. The engine converts the arguments of `ifnull` and `length` to text, and
-//! returns the instant of `from_unixtime` without a zone.
+//! returns the instant of `from_unixtime` without a zone. It gives the tested value of `nvl2` one type with the results.
 
 use std::sync::Arc;
 
@@ -11,22 +11,28 @@ use datafusion::{
     functions::{core::coalesce, datetime::to_timestamp::ToTimestampSecondsFunc},
     functions_nested::length::array_length_udf,
     logical_expr::{
-        ColumnarValue, Documentation, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-        ScalarUDFImpl, Signature, Volatility, cast,
+        Case, ColumnarValue, Documentation, Expr, ExprSchemable, ReturnFieldArgs, ScalarFunctionArgs,
+        ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast,
         simplify::{ExprSimplifyResult, SimplifyContext},
-        type_coercion::functions::fields_with_udf,
+        type_coercion::{binary::type_union_coercion, functions::fields_with_udf},
     },
 };
 
-use crate::corrections::optional_seconds::with_seconds;
+use crate::corrections::{Rules, optional_seconds::with_seconds};
 
 const IFNULL: &str = "nvl";
+const NVL2: &str = "nvl2";
 const FROM_UNIXTIME: &str = "from_unixtime";
 
 /// Returns the function that statements get in place of one of the engine.
-pub(in crate::corrections) fn overloaded(stock: Arc<ScalarUDF>, config: &ConfigOptions) -> Arc<ScalarUDF> {
+pub(in crate::corrections) fn overloaded(
+    stock: Arc<ScalarUDF>,
+    config: &ConfigOptions,
+    rules: Rules,
+) -> Arc<ScalarUDF> {
     let other = match stock.name() {
         IFNULL => coalesce(),
+        NVL2 if rules.keep_floats() => stock.clone(),
         FROM_UNIXTIME => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
         name if name.starts_with("to_timestamp") => {
             stock.inner().with_updated_config(config).map_or_else(|| stock.clone(), Arc::new)
@@ -53,6 +59,17 @@ pub(super) fn resolve(part: Expr, schema: &DFSchema) -> EngineResult<Expr> {
         let arguments =
             call.args.into_iter().zip(&types).map(|(argument, wanted)| argument.cast_to(wanted, schema));
         return Ok(function.chosen(&types).call(arguments.collect::<EngineResult<_>>()?));
+    }
+    if let Some(function) = call.func.inner().downcast_ref::<Overloaded>()
+        && function.name() == NVL2
+    {
+        return match (function.tests_apart(&types()?), call.args.as_slice()) {
+            (true, [tested, first, second]) => {
+                let branch = (tested.clone().is_not_null().into(), first.clone().into());
+                Ok(Expr::Case(Case::new(None, vec![branch], Some(second.clone().into()))))
+            }
+            _ => Ok(function.stock.call(call.args)),
+        };
     }
     if call.name() == "character_length" {
         match types()?.as_slice() {
@@ -88,6 +105,15 @@ impl Overloaded {
         Some(if text.is_some_and(fits) { other.clone() } else { DataType::Utf8 })
     }
 
+    /// Whether the tested value of `nvl2` has no type in common with the results, or one that would round them.
+    fn tests_apart(&self, arguments: &[DataType]) -> bool {
+        let [tested, first, second] = arguments else { return false };
+        let is_whole = |result: &DataType| result.is_integer() || result.is_null();
+        self.name() == NVL2
+            && (self.stock.coerce_types(arguments).is_err()
+                || (tested.is_floating() && is_whole(first) && is_whole(second)))
+    }
+
     fn chosen(&self, arguments: &[DataType]) -> &ScalarUDF {
         let is_wrong = match self.stock.name() {
             IFNULL => arguments.len() == 2 && !arguments.iter().all(is_kept),
@@ -119,6 +145,14 @@ impl ScalarUDFImpl for Overloaded {
         // Their type depends on the text, so `resolve` converts them.
         if self.type_with_text(arguments, &[]).is_some() {
             return Ok(arguments.to_vec());
+        }
+        if let [tested, first, second] = arguments
+            && self.tests_apart(arguments)
+        {
+            return match type_union_coercion(first, second) {
+                Some(common) => Ok(vec![tested.clone(), common.clone(), common]),
+                None => plan_err!("the last two values of `nvl2` must have one type; cast one of them"),
+            };
         }
         let fields: Vec<FieldRef> =
             arguments.iter().map(|given| Field::new("", given.clone(), true).into()).collect();
