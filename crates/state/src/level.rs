@@ -35,7 +35,7 @@ impl Level {
     pub const REVISIONS: Self = Self(7);
     /// The level with hashes of the rows that an erasure leaves, with revision 3, and with revoking the roles of one project.
     pub const REMAINING_ROWS: Self = Self(8);
-    /// The level with revision 4.
+    /// The level with revision 4, and with sessions of their own for predictions.
     pub const MIXED_NUMBERS: Self = Self(9);
     /// The greatest level that this release supports.
     pub const SUPPORTED: Self = Self::MIXED_NUMBERS;

@@ -60,7 +60,7 @@ pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<Lo
     let Unpacked { destination, predictions, output, ids, secret } = unpacking.await?;
     // The request is its own idempotency key. Its receipt is random, so the stored hashes say nothing about the values.
     let found_by = Fingerprint::of(secret.as_bytes(), b"session");
-    let (session, epoch) = app.node().writes().keyed_session(app.principal(), found_by).await?;
+    let (session, epoch) = app.node().writes().predictions_session(app.principal(), found_by).await?;
     let position = SessionPosition { session, epoch, sequence: 1, fingerprint: Fingerprint::default() };
     let reply = memory.scope(destination.write(app, predictions, output, Some(position))).await?;
     Ok(LogPredictionsReply { prediction_ids: ids, ..reply })

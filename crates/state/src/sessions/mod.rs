@@ -18,15 +18,19 @@ use lineate_types::{Fingerprint, Hash, SessionId, SessionPosition, TimestampUs, 
 
 use crate::Refusal;
 
+/// How the key of a request with predictions begins. Other keys are hashes.
+const OF_PREDICTIONS: [u8; 5] = [0xff; 5];
+
+type Uses = BTreeSet<(TimestampUs, SessionId)>;
+
 /// All open sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sessions {
     bounds: Bounds,
     sessions: BTreeMap<SessionId, Session>,
-    /// The sessions without a key, by the time of their last use.
-    uses: BTreeSet<(TimestampUs, SessionId)>,
-    /// The same for those with a key. There is one for each push, so they must not evict the others.
-    keyed_uses: BTreeSet<(TimestampUs, SessionId)>,
+    /// The sessions by the time of their last use: those without a key, those of pushes, and those of predictions. Each kind is opened far
+    /// more often than the one before it, and must not evict it.
+    uses: [Uses; 3],
     /// The sessions that have a key, by their agent and this key.
     keyed: BTreeMap<(Hash, [u8; 16]), SessionId>,
     last_issued: SessionId,
@@ -38,7 +42,7 @@ pub struct Sessions {
 /// The limits of what is remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// The number of sessions with a key, and of those without.
+    /// The number of sessions without a key, of those for predictions, and of the others.
     pub sessions: usize,
     /// The number of replies per session.
     pub replies_per_session: usize,
@@ -92,6 +96,14 @@ impl Session {
     const fn new(agent: Hash, epoch: u32, at: TimestampUs) -> Self {
         Self { agent, epoch, last_sequence: 0, last_used: at, replies: VecDeque::new(), key: None }
     }
+
+    fn uses_among<'u>(&self, [unkeyed, keyed, of_predictions]: &'u mut [Uses; 3]) -> &'u mut Uses {
+        match self.key {
+            None => unkeyed,
+            Some(key) if key.0.starts_with(&OF_PREDICTIONS) => of_predictions,
+            Some(_) => keyed,
+        }
+    }
 }
 
 impl Default for Sessions {
@@ -110,13 +122,19 @@ impl Sessions {
         Self {
             bounds,
             sessions: BTreeMap::new(),
-            uses: BTreeSet::new(),
-            keyed_uses: BTreeSet::new(),
+            uses: [const { BTreeSet::new() }; 3],
             keyed: BTreeMap::new(),
             last_issued: SessionId(0),
             replies: 0,
             changes: Changes { changed: BTreeSet::new(), issued: false },
         }
+    }
+
+    /// Marks a key as that of a request with predictions. Only for stores of level 9. Internal.
+    #[doc(hidden)]
+    pub fn key_of_predictions(mut key: Fingerprint) -> Fingerprint {
+        key.0.iter_mut().zip(OF_PREDICTIONS).for_each(|(byte, mark)| *byte = mark);
+        key
     }
 
     /// Returns a session, unless it was evicted.
@@ -195,7 +213,7 @@ impl Sessions {
         let id = position.session;
         // The request itself may have opened another session, which evicted this one.
         let Some(session) = self.sessions.get_mut(&id) else { return };
-        let uses = if session.key.is_some() { &mut self.keyed_uses } else { &mut self.uses };
+        let uses = session.uses_among(&mut self.uses);
         uses.remove(&(session.last_used, id));
         uses.insert((at, id));
         (session.last_used, session.last_sequence) = (at, position.sequence);
@@ -226,7 +244,7 @@ impl Sessions {
     /// Adds or replaces a session.
     fn put(&mut self, id: SessionId, session: Session) {
         self.remove(id);
-        self.uses_of(&session).insert((session.last_used, id));
+        session.uses_among(&mut self.uses).insert((session.last_used, id));
         self.replies += session.replies.len();
         self.keyed.extend(session.key.map(|key| ((session.agent, key.0), id)));
         self.sessions.insert(id, session);
@@ -235,7 +253,7 @@ impl Sessions {
 
     fn remove(&mut self, id: SessionId) {
         if let Some(session) = self.sessions.remove(&id) {
-            self.uses_of(&session).remove(&(session.last_used, id));
+            session.uses_among(&mut self.uses).remove(&(session.last_used, id));
             self.replies -= session.replies.len();
             if let Some(key) = session.key {
                 self.keyed.remove(&(session.agent, key.0));
@@ -244,15 +262,11 @@ impl Sessions {
         }
     }
 
-    const fn uses_of(&mut self, session: &Session) -> &mut BTreeSet<(TimestampUs, SessionId)> {
-        if session.key.is_some() { &mut self.keyed_uses } else { &mut self.uses }
-    }
-
     fn forget_oldest(&mut self) {
         loop {
             let is_over =
                 |uses: &&BTreeSet<_>| uses.len() > self.bounds.sessions || self.replies > self.bounds.replies;
-            let over = [&self.uses, &self.keyed_uses].into_iter().filter(is_over);
+            let over = self.uses.iter().filter(is_over);
             let Some((_, oldest)) = over.filter_map(BTreeSet::first).min().copied() else { return };
             self.remove(oldest);
         }

@@ -136,3 +136,13 @@ fn keys_and_the_sessions_of_clients_do_not_evict_each_other() {
     }
     assert_eq!(keyed.map(|id| sessions.get(id).is_some()), [false, false, true, true, true]);
 }
+
+#[test]
+fn predictions_evict_only_each_other() {
+    let (mut sessions, ann) = (Sessions::with_bounds(BOUNDS), agent("ann"));
+    let (push, _) = sessions.open_keyed(ann, Fingerprint([1; 16]), TimestampUs(0));
+    let keys = [1, 2, 3, 4, 5].map(|key| Sessions::key_of_predictions(Fingerprint([key; 16])));
+    let logged = keys.map(|key| sessions.open_keyed(ann, key, TimestampUs(1)).0);
+    assert!(sessions.get(push).is_some());
+    assert_eq!(logged.map(|id| sessions.get(id).is_some()), [false, false, true, true, true]);
+}

@@ -258,6 +258,20 @@ impl<'a> WritesHandle<'a> {
         self.open(principal, Command::OpenKeyedSession(key)).await
     }
 
+    /// Like [`Self::keyed_session`], for a request with predictions. These sessions evict no others. Internal.
+    ///
+    /// # Errors
+    /// Some nodes run an earlier release, or this node does not lead.
+    #[doc(hidden)]
+    pub async fn predictions_session(
+        self,
+        principal: &Principal,
+        key: Fingerprint,
+    ) -> Result<(SessionId, u32)> {
+        self.node.inner.replica.require_level(Level::MIXED_NUMBERS).await?;
+        self.keyed_session(principal, lineate_state::sessions::Sessions::key_of_predictions(key)).await
+    }
+
     async fn open(self, principal: &Principal, command: Command) -> Result<(SessionId, u32)> {
         match self.node.inner.replica.commands.propose(principal, None, command).await?.reply {
             Reply::Session { session, epoch } => Ok((session, epoch)),
