@@ -46,7 +46,10 @@ const LAYERS: &[Layer] = &[
             "delta",
         ],
     },
-    Layer { name: "online", may_import: &["types", "segment", "aggregate", "intake", "state", "replica"] },
+    Layer {
+        name: "online",
+        may_import: &["types", "storage", "segment", "aggregate", "intake", "state", "replica"],
+    },
     Layer {
         name: "bulk",
         may_import: &["types", "storage", "ledger", "segment", "intake", "state", "replica"],

@@ -2,8 +2,8 @@
 //! (`docs/design/lookups.md#the-hot-table`).
 //!
 //! A lookup obtains its time (`moment`), resolves its plan (`plan`), encodes its keys (`keys`), and finds the row of each entity
-//! in the hot table (`table`). What the table does not know is read from runs and segments on a blocking thread (`lookup::stored_rows`). The
-//! caller then makes a reply of the packed rows (`found_rows`).
+//! in the hot table (`table`). What the table does not know is read on a blocking thread (`lookup::stored_rows`), from runs,
+//! segments, and local copies of their current rows (`row_files`). The caller then makes a reply of the packed rows (`found_rows`).
 //!
 //! Aggregates are computed from trees of events (`table::events`), and become packed rows, too. A service with aggregates or with keys
 //! from features (`key_features`) is looked up in steps (`lookup::steps`).
@@ -28,6 +28,7 @@ mod lookup;
 mod moment;
 mod plan;
 mod row;
+mod row_files;
 mod skyline;
 mod table;
 

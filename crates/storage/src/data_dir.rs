@@ -41,6 +41,7 @@ const LOG: &str = "log";
 const KV: &str = "kv";
 const BLOBS: &str = "blobs";
 const TMP: &str = "tmp";
+const ROW_FILES: &str = "rows";
 const DELTA: &str = "delta";
 const KEPT: &str = "kept";
 pub(crate) const CLOCK: &str = "CLOCK";
@@ -299,6 +300,12 @@ impl DataDir {
         self.path.join(TMP)
     }
 
+    /// The directory of row files, which are only a cache. It is in `tmp`, so releases that do not know them delete them. Internal.
+    #[doc(hidden)]
+    pub fn row_files_dir(&self) -> PathBuf {
+        self.tmp_dir().join(ROW_FILES)
+    }
+
     /// Writes the address of this process to `LOCK`. If another process tries to open the store, its error contains the
     /// address.
     ///
@@ -324,7 +331,7 @@ impl DataDir {
         written.map_err(|source| Error::io("write", self.path.join(LOCK), source))
     }
 
-    /// Deletes all temporary files. They contain nothing that was acknowledged. Call this after the store was verified,
+    /// Deletes all temporary files but the row files. They contain nothing that was acknowledged. Call this after the store was verified,
     /// and before new temporary files are created.
     ///
     /// # Errors
@@ -332,7 +339,8 @@ impl DataDir {
     pub fn empty_tmp(&self) -> Result<()> {
         let tmp = self.tmp_dir();
         make_directory(&tmp)?;
-        for path in children(&tmp)? {
+        for path in children(&tmp)?.into_iter().filter(|path| *path != self.row_files_dir() || !path.is_dir())
+        {
             let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
             removed.map_err(|source| Error::io("remove", path, source))?;
         }

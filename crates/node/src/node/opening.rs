@@ -221,7 +221,7 @@ impl Inner {
                 DeltaTables::new(replica.clone(), &dir, on_disk, place),
                 running.clone(),
             ),
-            online: Online::new(replica.clone(), caches, peers),
+            online: Online::new(replica.clone(), caches, peers).with_row_files(dir.row_files_dir()),
             uploads: Arc::new(Uploads::new(dir.tmp_dir(), reserve)),
             notices: RecentNotices::default(),
             fair_queue: FairQueue::default(),

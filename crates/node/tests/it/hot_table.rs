@@ -9,9 +9,12 @@ use lineate_types::{TimestampUs, limits};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::{Value, json};
 
-use crate::store::{
-    compact, erase, folded, line, load_request, look, look_at, open, open_with, push, push_as, seal, tester,
-    view, withdraw,
+use crate::{
+    row_files::files,
+    store::{
+        compact, erase, folded, line, load_request, look, look_at, open, open_with, push, push_as, seal,
+        tester, view, withdraw,
+    },
 };
 
 const KEYS: usize = 4;
@@ -185,19 +188,21 @@ impl Run<'_> {
     }
 }
 
-fn check(cache_bytes: usize, cases: u32) {
+/// Returns how many steps began with row files.
+fn check(cache_bytes: usize, cases: u32) -> usize {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     let directory = tempfile::tempdir().expect("a directory");
     let mut run = Run { path: directory.path(), cache_bytes, node: None, additional: 0, commits: Vec::new() };
     runtime.block_on(run.open());
     let run = std::cell::RefCell::new(run);
     let mut runner = TestRunner::new(ProptestConfig { cases, max_shrink_iters: 50, ..Default::default() });
-    let case = Cell::new(0);
+    let (case, with_files) = (Cell::new(0), Cell::new(0));
     let result = runner.run(&steps(), |steps| {
         case.set(case.get() + 1);
         let mut run = run.borrow_mut();
         runtime.block_on(async {
             for step in &steps {
+                with_files.update(|steps| steps + usize::from(!files(run.path).is_empty()));
                 run.take(case.get(), step).await;
             }
             run.look(case.get()).await;
@@ -206,6 +211,7 @@ fn check(cache_bytes: usize, cases: u32) {
     });
     runtime.block_on(run.borrow().node().shutdown()).expect("stops");
     result.expect("both ways give the same answers");
+    with_files.get()
 }
 
 #[test]
@@ -216,6 +222,12 @@ fn the_hot_table_answers_like_runs_and_segments() {
 #[test]
 fn a_table_that_is_too_small_answers_like_runs_and_segments() {
     check(16 * 1_024, 12);
+}
+
+#[test]
+fn row_files_answer_like_segments() {
+    // No row fits.
+    assert!(check(1, 12) > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

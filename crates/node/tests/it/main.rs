@@ -26,6 +26,7 @@ mod remote_joins;
 mod removal;
 mod reserve;
 mod retention;
+mod row_files;
 mod row_ranges;
 mod scrub;
 mod sessions;

@@ -21,6 +21,7 @@ use super::Online;
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader},
+    row_files::{Basis, RowFile, UsableFiles},
     skyline::{FOREVER, Skyline},
     table::{Change, ChangeKind, EventTable, Floors, HotHistory, KEPT, Origin, Source, Table, ranges_of},
 };
@@ -61,22 +62,34 @@ pub(super) struct Filling<'a> {
 type PlacementChanges = Option<watch::Receiver<Arc<Placement>>>;
 
 impl Online {
-    /// Fills tables and drops expired events until the node stops.
+    /// Fills tables, keeps row files and drops expired events until the node stops.
     pub async fn run_fills(self, stop: CancellationToken) {
+        let online = self.clone();
+        // First, so that the tables are filled from them.
+        drop(tokio::task::spawn_blocking(move || online.adopt_files()).await);
+        let mut placement = self.replica.blobs.watch_placement();
+        let (worked, ranges) = watch::channel(self.follow(&mut placement));
+        let both =
+            async { tokio::join!(self.fill_until(placement, worked, &stop), self.keep_files(ranges, &stop)) };
         tokio::select! {
-            () = self.fill_until(stop) => {}
+            _ = both => {}
             () = self.expire_events() => {}
         }
     }
 
     /// Whether commands that are not applied yet may have replaced the files that the state names.
-    fn is_catching_up(&self) -> bool {
+    pub(super) fn is_catching_up(&self) -> bool {
         let log = self.replica.commands.status();
         log.leader.is_none() || log.applied < log.commit
     }
 
-    async fn fill_until(&self, stop: CancellationToken) {
-        let mut placement = self.replica.blobs.watch_placement();
+    /// Tells `worked` the ranges of this node whenever no table has work.
+    async fn fill_until(
+        &self,
+        mut placement: PlacementChanges,
+        worked: watch::Sender<BucketRanges>,
+        stop: &CancellationToken,
+    ) {
         loop {
             let ranges = self.follow(&mut placement);
             let mut tables = Vec::new();
@@ -102,6 +115,7 @@ impl Online {
             }
             self.nodes.set_filled(ranges);
             self.caches.set_filled();
+            worked.send_replace(ranges);
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.caches.changed.notified() => {}
@@ -225,29 +239,76 @@ impl Online {
         Ok(())
     }
 
-    /// Visits runs, and then segments, unless the table ends.
+    /// Visits runs, row files, and then segments, unless the table ends.
     pub(super) fn visit_sources(&self, filling: &Filling<'_>, sources: &[Source]) -> Result<()> {
         let mut segments = BTreeSet::new();
         for source in sources {
             match source {
-                Source::Run(run) => self.visit_source(filling, &run.sort()?, run.rows() as u64)?,
+                Source::Run(run) => {
+                    self.visit_source(filling, filling.ranges, &run.sort()?, run.rows() as u64)?
+                }
                 Source::Segment(number) => {
                     segments.insert(*number);
                 }
             }
         }
-        let mut visited = BTreeSet::new();
+        let (files, mut visited) = (self.visit_files(filling, &segments), BTreeSet::new());
         while let Some(number) = segments.pop_last() {
             if !filling.table.coverage(|coverage| coverage.has_begun()) {
                 break;
             }
-            if self.visit_segment(filling, number, &mut segments, &visited)? {
+            if self.visit_segment(filling, &files, number, &mut segments, &visited)? {
                 // Lookups of its range need not wait for the rest of its load.
                 filling.finish(
                     |kind| matches!(kind, ChangeKind::Loaded { number: loaded, .. } if *loaded == number),
                 );
             }
             visited.insert(number);
+        }
+        Ok(())
+    }
+
+    /// Merges the files of a table of rows that only stand for some of these segments, and returns them.
+    fn visit_files(&self, filling: &Filling<'_>, segments: &BTreeSet<u64>) -> UsableFiles {
+        let mut merged = UsableFiles::default();
+        let (Table::Rows(history), None) = (filling.table, filling.withdrawn) else { return merged };
+        let (now, withdrawn) = (self.present(), history.withdrawn());
+        let basis = Basis::of(filling.table, &now.corrections);
+        let files = self.usable_files(history.table_id(), &self.replica.rows(), &basis, |file| {
+            let is_wanted =
+                file.contents.sources.segments.iter().all(|(number, _)| segments.contains(number));
+            let has_all = file.counts.left_out == 0 && file.contents.has_followed(&withdrawn);
+            is_wanted
+                && has_all
+                && filling.ranges.contains(file.contents.range)
+                && file.contents.from <= now.at
+        });
+        for file in files.iter() {
+            match self.merge_file(history, filling, file) {
+                // After a withdrawal, rows can win that only the segments have.
+                Ok(()) if file.contents.has_followed(&history.withdrawn()) => merged.add(file.clone()),
+                Ok(()) => {}
+                Err(error) => file.discard_because(&error),
+            }
+        }
+        merged
+    }
+
+    fn merge_file(&self, history: &HotHistory, filling: &Filling<'_>, file: &RowFile) -> Result<()> {
+        let ranges: BucketRanges = [file.contents.range].into_iter().collect();
+        let latest = file.contents.sources.iter().map(|info| info.event_times.max).max();
+        filling.answers_from(file.contents.from);
+        if self.can_skip_rows(history, filling, ranges, latest.unwrap_or(TimestampUs::MAX), file.counts.rows)
+        {
+            return Ok(());
+        }
+        for buckets in bucket_steps(file.contents.range.buckets(), file.weight()) {
+            if filling.stop.is_cancelled() {
+                break;
+            }
+            let (run, _) = file.read_buckets(&buckets).map_err(|error| Error::Corrupt(error.to_string()))?;
+            let keys = run.keys()?;
+            self.merge_keys(history, filling, &run, &keys, 0..keys.keys().len())?;
         }
         Ok(())
     }
@@ -279,6 +340,7 @@ impl Online {
     fn visit_segment(
         &self,
         filling: &Filling<'_>,
+        merged: &UsableFiles,
         number: u64,
         segments: &mut BTreeSet<u64>,
         visited: &BTreeSet<u64>,
@@ -296,7 +358,9 @@ impl Online {
             };
             sealed.segment.clone()
         };
-        if self.can_skip(filling, &info) {
+        let of_files = BucketRange::all().filter(|range| merged.cover(*range, &info)).collect();
+        let ranges = filling.ranges.without(of_files);
+        if self.can_skip(filling, ranges, &info) {
             return Ok(true);
         }
         let Some(segment) = self.replica.blobs.open_unless_lost(&info)? else {
@@ -310,21 +374,32 @@ impl Online {
             return Ok(true);
         };
         drop(pin);
-        self.visit_source(filling, segment.as_ref(), info.rows)?;
+        self.visit_source(filling, ranges, segment.as_ref(), info.rows)?;
         Ok(true)
     }
 
-    /// Whether a segment cannot change a table.
-    fn can_skip(&self, filling: &Filling<'_>, info: &SegmentInfo) -> bool {
-        let (ranges, latest) = (ranges_of(info).common(filling.ranges), info.event_times.max);
+    /// Whether a segment cannot change some ranges of a table.
+    fn can_skip(&self, filling: &Filling<'_>, ranges: BucketRanges, info: &SegmentInfo) -> bool {
+        let (ranges, latest) = (ranges_of(info).common(ranges), info.event_times.max);
         if ranges.is_empty() {
             return true;
         }
-        let history = match (filling.table, filling.withdrawn) {
-            (_, Some(spans)) => return !info.has_withdrawn(spans),
-            (Table::Events(table), None) => return latest < table.read().oldest_needed(),
-            (Table::Rows(history), None) => history,
-        };
+        match (filling.table, filling.withdrawn) {
+            (_, Some(spans)) => !info.has_withdrawn(spans),
+            (Table::Events(table), None) => latest < table.read().oldest_needed(),
+            (Table::Rows(history), None) => self.can_skip_rows(history, filling, ranges, latest, info.rows),
+        }
+    }
+
+    /// The same for so many rows up to an event time.
+    fn can_skip_rows(
+        &self,
+        history: &HotHistory,
+        filling: &Filling<'_>,
+        ranges: BucketRanges,
+        latest: TimestampUs,
+        rows: u64,
+    ) -> bool {
         let (entries, shards, mut floors) = {
             let table = history.read();
             if table.is_full_and_empty() {
@@ -334,7 +409,7 @@ impl Online {
             (table.entries() as u64, table.shards(), table.floors_without_entry())
         };
         // Computing the floors visits every entry, so it is only worth it after as many rows.
-        let rows = filling.rows_since_floors.get() + info.rows;
+        let rows = filling.rows_since_floors.get() + rows;
         filling.rows_since_floors.set(rows);
         if let Some(floors) = floors.as_mut().filter(|_| rows >= entries) {
             let now = self.present().at;
@@ -349,9 +424,15 @@ impl Online {
         filling.floors.get().is_some_and(is_below)
     }
 
-    /// Visits a run or a segment, some buckets at a time.
-    fn visit_source(&self, filling: &Filling<'_>, source: &dyn RowSource, rows: u64) -> Result<()> {
-        for part in filling.ranges.buckets() {
+    /// Visits some ranges of a run or a segment, some buckets at a time.
+    fn visit_source(
+        &self,
+        filling: &Filling<'_>,
+        ranges: BucketRanges,
+        source: &dyn RowSource,
+        rows: u64,
+    ) -> Result<()> {
+        for part in ranges.buckets() {
             let share = rows * part.len() as u64 / u64::from(limits::BUCKETS);
             for buckets in bucket_steps(part, share) {
                 if filling.stop.is_cancelled() {

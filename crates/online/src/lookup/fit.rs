@@ -52,7 +52,7 @@ impl Online {
         let capacity = Some(self.hot().capacity_bytes()).filter(|bytes| *bytes > 0)?;
         Some(format!(
             "the rows that services read do not fit into the {:.1} MiB of `cache_bytes`, so keys that were not looked up lately are \
-             read from disk, which is much slower; raise `cache_bytes`, or serve fewer rows with a shorter `ttl` or shorter windows",
+             read from disk, which is slower; raise `cache_bytes`, or serve fewer rows with a shorter `ttl` or shorter windows",
             capacity as f64 / MIB
         ))
     }

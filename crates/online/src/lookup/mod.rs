@@ -8,6 +8,7 @@ mod fit;
 mod forget;
 mod hot_row;
 mod nodes;
+mod row_files;
 mod size;
 mod steps;
 mod stored_rows;
@@ -42,6 +43,7 @@ use crate::{
     moment::Moment,
     plan::{LookupPlan, Plans},
     row::PackedRow,
+    row_files::RowFiles,
     table::{CachedRow, HotTable, Table},
 };
 use nodes::Nodes;
@@ -88,6 +90,7 @@ pub struct Online {
     loads: Arc<Semaphore>,
     counts: Arc<Counts>,
     nodes: Arc<Nodes>,
+    row_files: Option<Arc<RowFiles>>,
 }
 
 /// Has garbage removed when it is dropped.
@@ -150,7 +153,14 @@ impl Online {
         caches.hot.keep_files_with(Box::new(move |files| {
             Box::new((blobs.keep(Arc::new(files)), Collecting(changed.clone())))
         }));
-        Self { replica, caches, loads, counts: Arc::default(), nodes: Arc::new(Nodes::new(peers)) }
+        Self {
+            replica,
+            caches,
+            loads,
+            counts: Arc::default(),
+            nodes: Arc::new(Nodes::new(peers)),
+            row_files: None,
+        }
     }
 
     /// Returns the resolved plan of a service. It is computed once per catalog version.
@@ -364,9 +374,10 @@ impl Online {
         self.hot().has_new_tables()
     }
 
-    /// Whether erased rows can still be in the hot table.
+    /// Whether erased rows can still be in the hot table or in a row file.
     pub fn has_erased_rows(&self) -> bool {
         self.hot().has_erased()
+            || self.row_files.as_ref().is_some_and(|files| files.has_removed_rows(&self.replica.rows()))
     }
 
     #[inline]

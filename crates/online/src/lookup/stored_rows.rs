@@ -4,7 +4,8 @@
 //! may be in both, which changes nothing. What is read is added to the hot table. Rows that are written meanwhile reach the entries
 //! that were reserved before.
 //!
-//! Segments with later event times are searched first, and a key is not searched for in those that cannot have its winner.
+//! Segments with later event times are searched first, and a key is not searched for in those that cannot have its winner. Nor is it in
+//! those that its row file stands for.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -13,7 +14,7 @@ use lineate_replica::{Error, Result};
 use lineate_segment::{
     matcher::{Candidate, Visibility},
     run::{HashedKey, KeyRef, RowSource, RunKeys},
-    segment::{Segment, SegmentInfo},
+    segment::SegmentInfo,
     versions::RowOrder,
 };
 use lineate_state::rows::{History, StreamRun};
@@ -23,6 +24,7 @@ use super::{Online, Size, touched::keys_in};
 use crate::{
     moment::Moment,
     row::{PackedRow, RowHeader, RowLayout},
+    row_files::{Basis, UsableFiles},
     skyline::{Contender, FOREVER, LOOKBACK, Skyline},
     table::{HotHistory, KeyRows, Winner},
 };
@@ -48,6 +50,8 @@ struct Reading<'a> {
     order: RowOrder,
     visibility: &'a Visibility,
     moment: &'a Moment,
+    /// Row files lack the winners before this time.
+    not_before: TimestampUs,
 }
 
 impl Online {
@@ -140,16 +144,23 @@ impl Online {
         let visibility = &if moment.is_now { visibility } else { visibility.at_time(moment.at) };
         let refs: Vec<KeyRef<'_>> = keys.iter().map(|wanted| wanted.key).collect();
         let pin = self.replica.blobs.pin();
-        let (reading, found, mut segments) = {
+        let (reading, found, mut segments, files) = {
             let rows = self.replica.rows();
             let of_history = rows.history(history.id);
             // After locking the rows, so that the layout has the columns of all of them.
-            let reading = Reading { layout: history.layout(), order: history.order, visibility, moment };
+            let layout = history.layout();
+            let basis = Basis::of_rows(layout.schema(), history.default_mode, &visibility.corrections);
+            let files = self.usable_files(history.table_id(), &rows, &basis, |file| {
+                let contents = &file.contents;
+                moment.is_now && contents.from <= moment.at && contents.only_lacks(&visibility.withdrawals)
+            });
+            let not_before = files.iter().map(|file| file.contents.from).max().unwrap_or(TimestampUs::MIN);
+            let reading = Reading { layout, order: history.order, visibility, moment, not_before };
             let segments = of_history.into_iter().flat_map(|history| history.sealed.values());
             let segments = segments.map(|sealed| sealed.segment.clone()).filter(|info| may_have(info, &refs));
             let segments: Vec<SegmentInfo> = segments.collect();
             let in_memory = rows_in_memory(of_history, &refs, &reading)?;
-            (reading, in_memory, segments)
+            (reading, in_memory, segments, files)
         };
         segments.retain(|info| !info.is_withdrawn(&visibility.withdrawals));
         segments.sort_by_key(|info| Reverse(info.event_times.max));
@@ -163,7 +174,7 @@ impl Online {
                 Winner::Row(row) => row.event_time(),
                 Winner::Nothing | Winner::Unknown => TimestampUs::MIN,
             });
-            let searched = self.search_segments(&segments, part, floors.collect(), &reading)?;
+            let searched = self.search_segments(&files, &segments, part, floors.collect(), &reading)?;
             sealed.extend(rows_in_segments(&searched, part, &reading)?);
         }
         drop(pin);
@@ -192,34 +203,36 @@ impl Online {
         Ok(rows)
     }
 
-    /// Finds the keys and times of some ascending keys in the segments that can have their winners. The segments descend by their latest
-    /// event time. A row with an event time below the floor of its key is outranked by one that is visible all along.
+    /// Finds the keys and times of some ascending keys in the files and segments that can have their winners. The segments descend by their
+    /// latest event time. A row with an event time below the floor of its key is outranked by one that is visible all along.
     fn search_segments(
         &self,
+        files: &UsableFiles,
         segments: &[SegmentInfo],
         keys: &[KeyRef<'_>],
         mut floors: Vec<TimestampUs>,
         reading: &Reading<'_>,
     ) -> Result<Vec<Searched>> {
-        let mut searched = Vec::new();
+        let mut searched: Vec<Searched> = Vec::new();
+        // A row that was withdrawn since has displaced others, which only the segments have.
+        let local = files.read(keys, |commit_time| !reading.visibility.includes(commit_time));
+        for run in &local.runs {
+            let held = run.keys()?;
+            keys.iter().zip(&mut floors).for_each(|(key, floor)| reading.raise(floor, &held, *key));
+            searched.push((Arc::new(run.clone()), held));
+        }
         for info in segments {
             let (first, keys) = keys_in(info, keys);
             let open = keys.iter().zip(floors.iter_mut().skip(first));
-            let open: Vec<_> = open.filter(|(_, floor)| **floor <= info.event_times.max).collect();
+            let open =
+                open.filter(|(key, floor)| **floor <= info.event_times.max && !local.cover(**key, info));
+            let open: Vec<_> = open.collect();
             if open.is_empty() {
                 continue;
             }
             let segment = self.replica.blobs.open_segment(info)?;
             let held = segment.keys_of(open.iter().map(|(key, _)| **key))?;
-            for (key, floor) in open {
-                let rows =
-                    held.keys().find(*key).into_iter().flat_map(|position| held.rows_of(position).rev());
-                let visible = rows.map(|index| held.rank(index)).find(|rank| {
-                    let visibility = reading.visibility;
-                    visibility.includes(rank.commit_time) && visibility.visible_at(rank) <= reading.earliest()
-                });
-                *floor = visible.map_or(*floor, |rank| rank.event_time.max(*floor));
-            }
+            open.into_iter().for_each(|(key, floor)| reading.raise(floor, &held, *key));
             searched.push((segment, held));
         }
         Ok(searched)
@@ -250,12 +263,11 @@ fn keys_after(rows: &[Option<PackedRow>]) -> usize {
 
 /// Whether a segment may have rows of some keys, which ascend.
 pub(super) fn may_have(info: &SegmentInfo, keys: &[KeyRef<'_>]) -> bool {
-    let first = keys.partition_point(|key| key.bucket < info.first_bucket);
-    keys.get(first).is_some_and(|key| key.bucket <= info.last_bucket)
+    !keys_in(info, keys).1.is_empty()
 }
 
-/// A segment, and the keys and times that were read from it.
-type Searched = (Arc<Segment>, Arc<RunKeys>);
+/// A segment or the rows of files, and the keys and times that were read from it.
+type Searched = (Arc<dyn RowSource>, Arc<RunKeys>);
 
 /// The rows of a key, and the time from which on they determine the winner.
 type RowsFrom = (KeyRows, TimestampUs);
@@ -334,13 +346,25 @@ fn rows_in_segments(
 impl Reading<'_> {
     /// The earliest time for which the winner is read.
     fn earliest(&self) -> TimestampUs {
-        if self.moment.is_now { self.moment.at.saturating_sub(LOOKBACK) } else { self.moment.at }
+        let at = self.moment.at;
+        if self.moment.is_now { at.saturating_sub(LOOKBACK).max(self.not_before) } else { at }
+    }
+
+    /// Raises the floor of a key to the event time of its highest row in a run that is visible all along.
+    fn raise(&self, floor: &mut TimestampUs, held: &RunKeys, key: KeyRef<'_>) {
+        let rows = held.keys().find(key).into_iter().flat_map(|position| held.rows_of(position).rev());
+        let visible = rows.map(|index| held.rank(index)).find(|rank| {
+            self.visibility.includes(rank.commit_time) && self.visibility.visible_at(rank) <= self.earliest()
+        });
+        *floor = visible.map_or(*floor, |rank| rank.event_time.max(*floor));
     }
 
     /// The rows of a key that are needed. If a past time is requested, that is the winning row.
     fn skyline(&self, of_runs: impl Fn(TimestampUs, usize) -> Skyline<Place>) -> Skyline<Place> {
         match self.moment.is_now {
-            true => Skyline::around(self.moment.at, |from| of_runs(from, limits::CACHED_ROWS_PER_KEY)),
+            true => Skyline::around(self.moment.at, |from| {
+                of_runs(from.max(self.not_before), limits::CACHED_ROWS_PER_KEY)
+            }),
             false => of_runs(self.moment.at, 1),
         }
     }

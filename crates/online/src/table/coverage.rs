@@ -249,7 +249,7 @@ impl Coverage {
     }
 
     /// Whether there is background work, if the table is to have these ranges.
-    pub(super) fn needs_work(&self, ranges: BucketRanges) -> bool {
+    pub(crate) fn needs_work(&self, ranges: BucketRanges) -> bool {
         self.is_outdated() || !self.waiting.is_empty() || (self.has_begun() && self.ranges != ranges)
     }
 

@@ -39,12 +39,7 @@ use foldhash::quality::RandomState;
 use lineate_aggregate::tree::{EventBatch, EventRow};
 use lineate_replica::{Error, Result, expressions::CompileExpression};
 use lineate_segment::{Rank, matcher::Visibility, schema::ViewSchema, versions::RowOrder};
-use lineate_state::{
-    PreparedPart,
-    catalog::Catalog,
-    meta::Meta,
-    rows::{RowErasure, Rows},
-};
+use lineate_state::{PreparedPart, catalog::Catalog, meta::Meta, rows::Rows};
 use lineate_types::{
     BucketRanges, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, ViewId, Withdrawals,
 };
@@ -76,8 +71,8 @@ pub(crate) struct HotTable {
     hashing: RandomState,
     /// The last value of [`Rows::generation`].
     generation: AtomicU64,
-    /// The number of the last erasure.
-    erasures: AtomicU64,
+    /// The number of the last erasure that has left out lost segments.
+    placeholder: AtomicU64,
     /// The next shard to evict entries from, counted over all histories.
     hand: Mutex<usize>,
     /// Expired keys are not searched for before this time.
@@ -115,7 +110,7 @@ pub(crate) struct HotHistory {
     pub(crate) id: HistoryId,
     pub(crate) order: RowOrder,
     /// The default mode of its view. It is the same in all versions.
-    default_mode: MatchMode,
+    pub(crate) default_mode: MatchMode,
     layout: RwLock<Arc<RowLayout>>,
     rows: TableLock<HotRows>,
 }
@@ -153,7 +148,7 @@ impl HotTable {
             budget: Arc::new(Budget::new(capacity)),
             hashing: RandomState::default(),
             generation: AtomicU64::new(0),
-            erasures: AtomicU64::new(0),
+            placeholder: AtomicU64::new(0),
             hand: Mutex::new(0),
             next_expiry: AtomicI64::new(TimestampUs::MIN.0),
             keep_files: OnceLock::new(),
@@ -306,29 +301,24 @@ impl HotTable {
         if self.generation.swap(rows.generation(), Ordering::Relaxed) == rows.generation() {
             return;
         }
-        let mut has_work = false;
         for history in self.histories() {
             if let Some(changed) = rows.history(history.id) {
-                has_work |= history.write().follow(changed, self.keep_files.get());
+                history.write().follow(changed, self.keep_files.get());
             }
         }
         for table in self.event_tables() {
             if let Some(changed) = rows.history(table.read_history) {
-                has_work |= table.write().follow(changed, self.keep_files.get());
+                table.write().follow(changed, self.keep_files.get());
             }
         }
-        if has_work {
-            self.changed.notify_one();
-        }
+        // Also without work for a table, because row files follow the segments.
+        self.changed.notify_one();
     }
 
-    /// Observes the erasure without keys that ends in place of one that waits for lost segments. Its only tag is all zeros.
+    /// Observes the erasure without keys that ends in place of one that waits for lost segments.
     fn follow_erasures(&self, rows: &Rows) {
-        let last = rows.erasures().begun();
-        let is_placeholder = |erasure: &RowErasure| erasure.keys.keys().all(|tag| *tag.as_bytes() == [0; 32]);
-        if self.erasures.swap(last, Ordering::Relaxed) != last
-            && rows.erasures().get(last).is_some_and(is_placeholder)
-        {
+        let last = rows.erasures().last_placeholder();
+        if self.placeholder.swap(last, Ordering::Relaxed) != last && last == rows.erasures().begun() {
             self.tables().iter().for_each(|table| table.change_coverage(Coverage::note_lost_erasure));
             self.changed.notify_one();
         }
@@ -589,7 +579,7 @@ impl Table {
     pub(crate) fn id(&self) -> TableId {
         match self {
             Self::Rows(history) => history.table_id(),
-            Self::Events(table) => TableId { history: table.id, order: RowOrder::Stored },
+            Self::Events(table) => table.table_id(),
         }
     }
 
@@ -641,9 +631,14 @@ impl Table {
         }
     }
 
+    /// Whether it had no room for some keys.
+    pub(crate) fn lacks_keys(&self) -> bool {
+        self.coverage(|coverage| coverage.has_begun() && !coverage.is_complete())
+    }
+
     /// Whether it had no room for keys that have not expired at `now`.
     pub(crate) fn lacks_live_keys(&self, now: TimestampUs) -> bool {
-        self.coverage(|coverage| coverage.has_begun() && !coverage.is_complete())
+        self.lacks_keys()
             && match self {
                 Self::Rows(history) => history.read().may_lack_live_rows(now),
                 Self::Events(_) => true,

@@ -97,6 +97,12 @@ impl DiskReserve {
         )))
     }
 
+    /// Whether `bytes` are free beside all grants. Frees nothing, and counts no refusal.
+    pub(crate) fn has_spare(&self, bytes: u64) -> bool {
+        let needed = bytes.saturating_add(self.granted.load(Ordering::SeqCst));
+        self.disk.available_bytes(&self.path).is_ok_and(|available| available >= needed)
+    }
+
     /// Limits a writer to new data. If it would touch the reserve, it fails as if the disk were full.
     pub(crate) fn limit(&self, writer: Box<dyn BlobWriter>) -> Box<dyn BlobWriter> {
         Box::new(NewBlob { inner: writer, reserve: self.clone(), grant: None, room: 0 })

@@ -183,6 +183,12 @@ impl Blobs {
         self.reserve.grant(bytes).map(|_| ())
     }
 
+    /// Whether the disk has `bytes` free, for caches. Unlike [`Self::check_space_for`], it frees nothing. Internal.
+    #[doc(hidden)]
+    pub fn has_spare_space(&self, bytes: u64) -> bool {
+        self.reserve.has_spare(bytes)
+    }
+
     /// How often there was no space for new data.
     pub fn space_refusals(&self) -> u64 {
         self.reserve.refusals()

@@ -66,6 +66,10 @@ pub struct RowErasure {
 }
 
 impl RowErasure {
+    /// The only tag of a placeholder: an erasure without keys, which ends in place of one that waits for lost segments. Internal.
+    #[doc(hidden)]
+    pub const NO_KEY: Hash = Hash::from_bytes([0; 32]);
+
     /// Returns which rows of a key it erases. `None` if none.
     pub fn key(&self, tag: &Hash) -> Option<ErasedKey> {
         self.keys.get(tag).map(|until| ErasedKey { until: *until, began: self.began })
@@ -99,6 +103,8 @@ pub struct RowErasures {
     erasures: BTreeMap<u64, RowErasure>,
     /// All keys of the erasures, by their tags. Derived from `erasures`.
     keys: BTreeMap<Hash, ErasedKey>,
+    /// See [`Self::last_placeholder`]. Derived, too.
+    last_placeholder: u64,
 }
 
 impl RowErasures {
@@ -110,6 +116,13 @@ impl RowErasures {
     /// A counter that is incremented when an erasure begins, and when its rows are gone from all segments.
     pub fn changes(&self) -> u64 {
         self.begun() + self.erasures.values().filter(|erasure| erasure.rows_gone.is_some()).count() as u64
+    }
+
+    /// The number of the last [placeholder](RowErasure::NO_KEY), or 0. Copies of segments from before it can have erased rows, although
+    /// the segments were not replaced. Internal.
+    #[doc(hidden)]
+    pub fn last_placeholder(&self) -> u64 {
+        self.last_placeholder
     }
 
     /// Returns an erasure.
@@ -141,6 +154,9 @@ impl RowErasures {
             let key = self.keys.entry(*tag).or_insert(erased);
             key.until = key.until.max(erased.until);
             key.began = key.began.max(erased.began);
+        }
+        if erasure.keys.keys().all(|tag| *tag == RowErasure::NO_KEY) {
+            self.last_placeholder = self.last_placeholder.max(number);
         }
         self.erasures.insert(number, erasure);
     }

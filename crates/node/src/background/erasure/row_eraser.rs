@@ -52,7 +52,7 @@ use crate::{
 };
 
 /// The placeholder tag of an erasure without keys. No key has this tag.
-const NO_KEY: Hash = Hash::from_bytes([0; 32]);
+const NO_KEY: Hash = lineate_state::rows::RowErasure::NO_KEY;
 /// The reason that is recorded for it.
 const SEGMENTS_LOST: &str = "rows were erased, except those in lost segments";
 

@@ -100,7 +100,7 @@ impl Online {
 }
 
 /// The entries of the key at a position whose event time is at least `oldest`.
-fn rows_from(keys: &RunKeys, position: usize, oldest: TimestampUs) -> Range<usize> {
+pub(super) fn rows_from(keys: &RunKeys, position: usize, oldest: TimestampUs) -> Range<usize> {
     let rows = keys.rows_of(position);
     let times = keys.times().event.get(rows.clone()).unwrap_or_default();
     rows.start + times.partition_point(|time| *time < oldest.0)..rows.end

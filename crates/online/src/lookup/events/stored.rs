@@ -1,28 +1,37 @@
-//! The slow part of a lookup of aggregates: computes them from runs and segments, as training sets do.
+//! The slow part of a lookup of aggregates: reads the events of keys from runs, row files and segments.
 //!
-//! A lookup of now also gives the keys their trees back, if they fit. It reserves the entries before it takes the runs, so every event
-//! is in these runs or is offered by the apply thread.
+//! A lookup of now gives the keys their trees back, and answers from them. It reserves the entries before it takes the runs, so every event
+//! is in these runs or is offered by the apply thread. For keys that get no tree, and for the past, the aggregates are computed as for
+//! training sets.
 
 use std::sync::Arc;
 
 use lineate_replica::{Error, Result, read::HistoryRuns};
 use lineate_segment::{
     matcher::{Spine, Visibility},
-    run::{KeyRef, WantedTimes},
+    run::{KeyRef, RowSource, WantedTimes},
     segment::SegmentInfo,
 };
 use lineate_types::{Bucket, EntityKey, TimestampUs, limits};
 
 use super::rows_from;
 use crate::{
-    lookup::{Online, RowCopies, Size, stored_rows::may_have},
+    lookup::{Online, RowCopies, Size, stored_rows::may_have, touched::keys_in},
     moment::Moment,
     row::PackedRow,
+    row_files::{Basis, UsableFiles},
     table::{EventTable, Origin},
 };
 
 /// The most rows of a run that are sorted while the rows of the state are locked.
 const SORTED_LOCKED: usize = 4_096;
+/// The keys that get their trees at a time. Later ones may evict them.
+const KEPT_AT_ONCE: usize = 128;
+
+enum EventSource {
+    Run(Arc<dyn RowSource>),
+    Segment(SegmentInfo),
+}
 
 impl Online {
     /// Computes the aggregates of each key. The result has the same order.
@@ -42,34 +51,50 @@ impl Online {
         let mut distinct = wanted.clone();
         distinct.sort_unstable();
         distinct.dedup();
-        let mut found = Vec::with_capacity(distinct.len());
+        let mut found: RowCopies = vec![None; distinct.len()];
+        if moment.is_now {
+            for (keys, found) in distinct.chunks(KEPT_AT_ONCE).zip(found.chunks_mut(KEPT_AT_ONCE)) {
+                self.keep_and_find(table, keys, found, moment)?;
+            }
+        }
+        let mut others: Vec<_> = distinct.iter().zip(&mut found).filter(|(_, row)| row.is_none()).collect();
+        let oldest = moment.at.saturating_sub(table.plan.windows().longest());
         // One range of buckets at a time, so that only some of the segments are open.
-        let of_ranges = distinct.chunk_by(|one, next| one.bucket.range() == next.bucket.range());
-        for some in of_ranges.flat_map(|keys| keys.chunks(limits::LOAD_KEYS)) {
-            found.extend(self.read_and_keep(table, some, moment)?);
+        let of_ranges = others.chunk_by_mut(|one, next| one.0.bucket.range() == next.0.bucket.range());
+        for some in of_ranges.flat_map(|keys| keys.chunks_mut(limits::LOAD_KEYS)) {
+            let keys: Vec<KeyRef<'_>> = some.iter().map(|(key, _)| **key).collect();
+            let _pin = self.replica.blobs.pin();
+            let (mut runs, segments, _) = self.event_sources(table, &keys, oldest)?;
+            for info in &segments {
+                runs.push(self.replica.blobs.open_segment(info)?);
+            }
+            let rows = sweep(table, &runs, &keys, moment)?;
+            some.iter_mut().zip(rows).for_each(|((_, place), row)| **place = Some(row));
         }
         let row = |key: &KeyRef<'_>| -> Result<Option<PackedRow>> {
-            let row = distinct.binary_search(key).ok().and_then(|position| found.get(position));
+            let row = distinct.binary_search(key).ok().and_then(|position| found.get(position)?.as_ref());
             size.add(row)?;
             row.cloned().map(Some).ok_or_else(|| Error::Internal("a key that was read has no result".into()))
         };
         wanted.iter().map(row).collect()
     }
 
-    /// Computes the aggregates of distinct keys in ascending order, and keeps their events if the lookup is about now.
-    fn read_and_keep(
+    /// Gives distinct keys in ascending order their trees, as far as they fit, and computes the aggregates of those that have one then.
+    fn keep_and_find(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'_>],
+        found: &mut [Option<PackedRow>],
         moment: &Moment,
-    ) -> Result<Vec<PackedRow>> {
-        let mut reserved = Vec::new();
-        if moment.is_now {
-            self.hot().make_room_for_keys(keys.len(), moment.at);
-            let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
-            reserved.extend(keys.iter().filter_map(|key| Some((*key, reserve(key)?))));
+    ) -> Result<()> {
+        self.hot().make_room_for_keys(keys.len(), moment.at);
+        let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
+        let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
+        self.read_reserved(table, &reserved, moment)?;
+        for (key, row) in keys.iter().zip(found) {
+            *row = table.find(key.bytes, self.hot().hash(key.bytes), moment.at, None);
         }
-        self.read_reserved(table, keys, &reserved, moment, |runs| sweep(table, runs, keys, moment))
+        Ok(())
     }
 
     /// Gives those of some ascending keys that have a tree from before the change with a clock a new one.
@@ -84,56 +109,44 @@ impl Online {
         moment: &Moment,
     ) -> Result<()> {
         let mut outcome = Ok(());
-        // One range of buckets at a time, so that only some of the segments are open.
-        for keys in keys.chunk_by(|one, next| one.bucket.range() == next.bucket.range()) {
+        for keys in keys.chunks(KEPT_AT_ONCE) {
             let reserve =
                 |key: &KeyRef<'_>| table.write().reserve_again(key.bytes, self.hot().hash(key.bytes), change);
             let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
-            if !keys.is_empty() {
-                outcome = outcome.and(self.read_reserved(table, &keys, &reserved, moment, |_| Ok(())));
-            }
+            outcome = outcome.and(self.read_reserved(table, &reserved, moment));
         }
         outcome
     }
 
-    /// Calls `read` with the runs of some keys, keeps the events of those that are reserved, and ends their reservations.
-    fn read_reserved<T>(
+    /// Keeps the events of some ascending keys, and ends their reservations.
+    fn read_reserved(
         &self,
         table: &EventTable,
-        keys: &[KeyRef<'_>],
         reserved: &[(KeyRef<'_>, u64)],
         moment: &Moment,
-        read: impl FnOnce(&HistoryRuns) -> Result<T>,
-    ) -> Result<T> {
-        let oldest = moment.at.saturating_sub(table.plan.windows().longest());
-        let oldest = oldest.min(table.read().oldest_needed());
-        let mut kept = Vec::new();
-        let rows = self.event_runs(table, keys, oldest).and_then(|runs| {
-            let rows = read(&runs)?;
-            kept = self.keep_events(table, &runs, reserved, moment.at)?;
-            Ok(rows)
-        });
+    ) -> Result<()> {
+        let Some((_, last)) = reserved.last() else { return Ok(()) };
+        let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
+        let kept = self.keep_events(table, &keys, Origin::Read(*last), moment.at);
         for (key, reservation) in reserved {
-            let has_all = kept.binary_search(key).is_ok();
+            let has_all = kept.as_ref().is_ok_and(|kept| kept.binary_search(key).is_ok());
             table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
         }
-        rows
+        kept.map(drop)
     }
 
-    /// Returns the runs and segments with all events of some keys from an event time on. The keys must ascend.
-    fn event_runs(
+    /// Returns the runs and segments with all events of some ascending keys from an event time on, and the files that stand for some of
+    /// the segments. A pin must protect them until they are open.
+    fn event_sources(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'_>],
         oldest: TimestampUs,
-    ) -> Result<HistoryRuns> {
+    ) -> Result<(HistoryRuns, Vec<SegmentInfo>, UsableFiles)> {
         let (mut runs, mut large): (HistoryRuns, Vec<_>) = (Vec::new(), Vec::new());
-        // Protects the segments from removal until they are open.
-        let _pin = self.replica.blobs.pin();
-        let segments: Vec<SegmentInfo> = {
+        let (segments, files) = {
             let rows = self.replica.rows();
-            let Some(history) = rows.history(table.read_history) else { return Ok(runs) };
+            let Some(history) = rows.history(table.read_history) else { return Ok(Default::default()) };
             for (_, run) in history.unsealed() {
                 match run.rows.sort_keys(keys.iter().copied(), SORTED_LOCKED)? {
                     Some(sorted) => runs.push(Arc::new(sorted)),
@@ -141,46 +154,72 @@ impl Online {
                 }
             }
             let segments = history.sealed.values().map(|sealed| &sealed.segment);
-            segments.filter(|info| info.event_times.max >= oldest && may_have(info, keys)).cloned().collect()
+            let segments = segments.filter(|info| info.event_times.max >= oldest && may_have(info, keys));
+            let basis = Basis::of_events(&table.columns);
+            let files =
+                self.usable_files(table.table_id(), &rows, &basis, |file| file.contents.from <= oldest);
+            (segments.cloned().collect(), files)
         };
         for run in large {
             runs.push(Arc::new(run.sort()?));
         }
-        for info in &segments {
-            runs.push(self.replica.blobs.open_segment(info)?);
-        }
-        Ok(runs)
+        Ok((runs, segments, files))
     }
 
-    /// Offers all events of those of some reserved keys that fit, and returns these keys. The keys must ascend.
+    /// Offers all events of those of some ascending keys that fit, and returns these keys.
     fn keep_events<'k>(
         &self,
         table: &EventTable,
-        runs: &HistoryRuns,
-        reserved: &[(KeyRef<'k>, u64)],
+        keys: &[KeyRef<'k>],
+        origin: Origin,
         now: TimestampUs,
     ) -> Result<Vec<KeyRef<'k>>> {
-        let Some((_, last_reservation)) = reserved.last() else { return Ok(Vec::new()) };
-        let keys: Vec<KeyRef<'k>> = reserved.iter().map(|(key, _)| *key).collect();
         let oldest = table.read().oldest_needed();
-        let mut events = vec![0; keys.len()];
-        for run in runs {
-            let held = run.keys_for(&keys, WantedTimes::All)?;
-            for (key, events) in keys.iter().zip(&mut events) {
-                *events += held.keys().find(*key).map_or(0, |at| rows_from(&held, at, oldest).len());
+        let _pin = self.replica.blobs.pin();
+        let (runs, segments, files) = self.event_sources(table, keys, oldest)?;
+        let local = files.read(keys, |_| false);
+        let runs = runs.into_iter().chain(local.runs.iter().map(|run| Arc::new(run.clone()) as _));
+        // Each with the keys that are searched in it. Segments are opened one at a time.
+        let mut sources: Vec<_> = runs.map(|run| (EventSource::Run(run), keys.to_vec())).collect();
+        for info in segments {
+            let open = keys_in(&info, keys).1.iter().copied().filter(|key| !local.cover(*key, &info));
+            let open: Vec<_> = open.collect();
+            if !open.is_empty() {
+                sources.push((EventSource::Segment(info), open));
             }
+        }
+        let open = |source: &EventSource| -> Result<Arc<dyn RowSource>> {
+            Ok(match source {
+                EventSource::Run(run) => run.clone(),
+                EventSource::Segment(info) => self.replica.blobs.open_segment(info)?,
+            })
+        };
+        let mut events = vec![0; keys.len()];
+        for (source, searched) in &mut sources {
+            let held = open(source)?.keys_for(searched, WantedTimes::All)?;
+            searched.retain(|key| {
+                let count = held.keys().find(*key).map_or(0, |at| rows_from(&held, at, oldest).len());
+                if let Some(events) = keys.binary_search(key).ok().and_then(|at| events.get_mut(at)) {
+                    *events += count;
+                }
+                count > 0
+            });
         }
         let (mut fitting, mut bytes) = (Vec::new(), 0);
-        for (key, events) in keys.into_iter().zip(events) {
+        for (key, events) in keys.iter().zip(events) {
             if self.hot().make_room_for_events(bytes + table.bytes_of(events), now) {
                 bytes += table.bytes_of(events);
-                fitting.push(key);
+                fitting.push(*key);
             }
         }
-        for run in runs.iter().filter(|_| !fitting.is_empty()) {
-            let held = run.keys_for(&fitting, WantedTimes::All)?;
-            let positions = fitting.iter().filter_map(|key| held.keys().find(*key));
-            self.merge_events(table, run.as_ref(), &held, positions, Origin::Read(*last_reservation))?;
+        for (source, mut searched) in sources {
+            searched.retain(|key| fitting.binary_search(key).is_ok());
+            if !searched.is_empty() {
+                let source = open(&source)?;
+                let held = source.keys_for(&searched, WantedTimes::All)?;
+                let positions = searched.iter().filter_map(|key| held.keys().find(*key));
+                self.merge_events(table, source.as_ref(), &held, positions, origin)?;
+            }
         }
         Ok(fitting)
     }

@@ -16,14 +16,14 @@ use lineate_aggregate::{
     tree::{EventBatch, EventRow, EventTree, Shape},
 };
 use lineate_replica::{Result, expressions::CompileExpression, read::EventPlan};
-use lineate_segment::{Rank, matcher::Visibility};
+use lineate_segment::{Rank, matcher::Visibility, versions::RowOrder};
 use lineate_state::catalog::Catalog;
 use lineate_types::{
     Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
 use self::trees::EventTrees;
-use super::{budget::Budget, coverage::Untouched, lock::TableLock};
+use super::{TableId, budget::Budget, coverage::Untouched, lock::TableLock};
 use crate::row::{PackedRow, RowHeader, RowLayout};
 
 pub(crate) use trees::Origin;
@@ -93,6 +93,10 @@ impl EventTable {
             shape,
             trees: TableLock::new(trees),
         })
+    }
+
+    pub(crate) fn table_id(&self) -> TableId {
+        TableId { history: self.id, order: RowOrder::Stored }
     }
 
     /// Locks the table for reading. A thread must not do this twice.

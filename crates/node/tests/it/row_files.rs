@@ -1,0 +1,254 @@
+//! Row files answer for keys that are not in memory, and are only a cache.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use lineate_node::{DiskSpace, Node};
+use lineate_types::{Hash, TimestampUs, limits};
+use serde_json::json;
+
+use crate::store::{
+    blob_path, compact, definitions, definitions_with, erase, eventually, folded, line, load, load_request,
+    look, look_at, lookup_request, open, open_on, open_with, push, seal, segments, tester, values, view,
+    withdraw,
+};
+
+/// Room for a few dozen keys.
+const SMALL_CACHE: usize = 16 * 1_024;
+const RANGES: usize = limits::BUCKET_RANGES as usize;
+
+/// Enough for every range of buckets.
+fn ids() -> Vec<String> {
+    (0..400).map(|number| format!("id-{number:04}")).collect()
+}
+
+pub(crate) fn files(data_dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(data_dir.join("tmp/rows")).into_iter().flatten();
+    entries.map(|entry| entry.expect("lists").path()).collect()
+}
+
+/// Waits until each range has a finished file that is none of `old`.
+async fn new_files(data_dir: &Path, old: &[PathBuf]) -> Vec<PathBuf> {
+    let is_new = |file: &PathBuf| !old.contains(file) && fs::metadata(file).is_ok_and(|file| file.len() > 0);
+    let are_written = || {
+        let files = files(data_dir);
+        files.len() == RANGES && files.iter().all(is_new)
+    };
+    eventually("a file for each range", are_written).await;
+    files(data_dir)
+}
+
+fn files_have(data_dir: &Path, text: &str) -> bool {
+    let has = |bytes: Vec<u8>| bytes.windows(text.len()).any(|bytes| bytes == text.as_bytes());
+    files(data_dir).iter().any(|file| fs::read(file).is_ok_and(has))
+}
+
+async fn load_all(node: &Node, ids: &[String], value: i64) -> TimestampUs {
+    let request = load_request(node, ids.iter().map(|id| line(id, value)).collect()).await;
+    node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads").commit_time
+}
+
+/// Damages segments, also if they are open, so that only row files can answer.
+fn overwrite(segments: &[Hash], data_dir: &Path) {
+    for path in segments.iter().map(|segment| blob_path(data_dir, segment)) {
+        let length = fs::metadata(&path).expect("exists").len();
+        fs::write(&path, vec![0; length as usize]).expect("writes");
+    }
+}
+
+async fn reopen_without_segments(node: Node, data_dir: &Path, cache_bytes: usize) -> Node {
+    let segments = segments(&node);
+    node.shutdown().await.expect("stops");
+    drop(node);
+    overwrite(&segments, data_dir);
+    let node = open_with(data_dir, cache_bytes, limits::LOG_BYTES).await.expect("opens");
+    folded(&node).await;
+    node
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn misses_and_starts_read_no_segment_that_a_file_stands_for() {
+    for cache_bytes in [SMALL_CACHE, limits::CACHE_BYTES] {
+        let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+        let node = open(directory.path(), SMALL_CACHE).await;
+        load_all(&node, &ids, 1).await;
+        let old = new_files(directory.path(), &[]).await;
+        load_all(&node, &ids[1..], 2).await;
+        new_files(directory.path(), &old).await;
+        let more = definitions_with(&[("added", "float64")]);
+        node.definitions().apply(&tester(), &more, false).await.expect("applies");
+        let node = reopen_without_segments(node, directory.path(), cache_bytes).await;
+        push(&node, &view(&node), line(&ids[2], 3) + &line(&ids[3], 0)).await;
+
+        let mut expected = vec![Some(2); ids.len()];
+        (expected[0], expected[2]) = (Some(1), Some(3));
+        assert_eq!(values(&look(&node, &ids).await), expected);
+        assert_eq!(values(&look(&node, &["unknown".to_owned()]).await), [None]);
+        assert_eq!(node.lookups().cache_stats().misses > 0, cache_bytes == SMALL_CACHE);
+        node.shutdown().await.expect("stops");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_a_file_lacks_win_again_after_a_withdrawal() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let node = open(directory.path(), SMALL_CACHE).await;
+    load_all(&node, &ids, 1).await;
+    let old = new_files(directory.path(), &[]).await;
+    let wrong = load_all(&node, &ids, 2).await;
+    let old = new_files(directory.path(), &old).await;
+    let before = look(&node, &ids).await;
+    assert_eq!(values(&before), vec![Some(2); ids.len()]);
+    withdraw(&node, wrong).await;
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(1); ids.len()]);
+    new_files(directory.path(), &old).await;
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(1); ids.len()]);
+    assert_eq!(values(&look_at(&node, &ids, Some(before.as_of)).await), values(&before));
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_files_change_no_answer_and_are_written_again() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let mut node = open(directory.path(), SMALL_CACHE).await;
+    load_all(&node, &ids, 1).await;
+    let mut old = new_files(directory.path(), &[]).await;
+    for restarts in [false, true] {
+        for (number, file) in old.iter().enumerate() {
+            let mut bytes = fs::read(file).expect("reads");
+            match number % 3 {
+                0 if restarts => drop(bytes.pop()),
+                1 if restarts => *bytes.iter_mut().nth_back(20).expect("has a tail") ^= 1,
+                _ => bytes[20 + number] ^= 1,
+            }
+            fs::write(file, bytes).expect("writes");
+        }
+        if restarts {
+            node.shutdown().await.expect("stops");
+            drop(node);
+            node = open(directory.path(), SMALL_CACHE).await;
+        }
+        // A lookup ends its use of files at the first damaged one.
+        for _ in 0..RANGES {
+            assert_eq!(values(&look(&node, &ids).await), vec![Some(1); ids.len()]);
+        }
+        old = new_files(directory.path(), &old).await;
+    }
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_is_only_forgotten_when_no_file_has_its_rows() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let node = open(directory.path(), SMALL_CACHE).await;
+    load_all(&node, &ids, 1).await;
+    new_files(directory.path(), &[]).await;
+    assert!(files_have(directory.path(), &ids[7]));
+    erase(&node, &ids[7]).await;
+    assert_eq!(values(&look(&node, &ids).await)[6..9], [Some(1), None, Some(1)]);
+    eventually("the end of the erasure", || node.erasures().forgotten_index() > 0).await;
+    assert!(!files_have(directory.path(), &ids[7]));
+    eventually("a file with the others", || files_have(directory.path(), &ids[8])).await;
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_reaches_rows_that_are_only_left_in_files() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open(directory.path(), SMALL_CACHE).await;
+    load_all(&node, &ids(), 1).await;
+    new_files(directory.path(), &[]).await;
+    let segments = segments(&node);
+    node.shutdown().await.expect("stops");
+    drop(node);
+    segments
+        .iter()
+        .for_each(|segment| fs::remove_file(blob_path(directory.path(), segment)).expect("removes"));
+    let node = open(directory.path(), SMALL_CACHE).await;
+    let erased = &ids()[7..8];
+    folded(&node).await;
+    assert_eq!(values(&look(&node, erased).await), [Some(1)]);
+    erase(&node, &erased[0]).await;
+    folded(&node).await;
+    assert!(node.lookups().lookup(&lookup_request(erased, None)).await.is_err());
+    eventually("the end of the files", || files(directory.path()).is_empty()).await;
+    node.shutdown().await.expect("stops");
+}
+
+struct Disk(AtomicU64);
+
+impl DiskSpace for Disk {
+    fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
+        Ok(self.0.load(Ordering::SeqCst))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_give_way_before_the_disk_is_full() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let disk = Arc::new(Disk(AtomicU64::new(1 << 40)));
+    let node = open_on(directory.path(), SMALL_CACHE, limits::LOG_BYTES, disk.clone()).await.expect("opens");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+    load_all(&node, &ids, 1).await;
+    new_files(directory.path(), &[]).await;
+    disk.0.store(4 * limits::RESERVED_DISK_BYTES, Ordering::SeqCst);
+    load_all(&node, &ids, 2).await;
+    eventually("the end of the files", || files(directory.path()).is_empty()).await;
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(2); ids.len()]);
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn windows_get_their_events_from_files_except_for_large_keys() {
+    const LARGE: i64 = 5_000;
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let node = open_with(directory.path(), 8 * SMALL_CACHE, limits::LOG_BYTES).await.expect("opens");
+    let aggregates = json!([{"name": "total", "sum": "value", "over": ["1h"]}]);
+    let file = json!({
+        "project": "p",
+        "entities": [{"name": "thing", "keys": [{"name": "id", "type": "string"}]}],
+        "views": [
+            {
+                "name": "counters", "entity": "thing", "event_time": "happened", "identity": ["serial"],
+                "features": [{"name": "serial", "type": "int64"}, {"name": "value", "type": "int64"}]
+            },
+            {"name": "totals", "entity": "thing", "events": "counters", "aggregates": aggregates}
+        ],
+        "services": [{"name": "s", "features": ["totals.*"]}]
+    });
+    node.definitions()
+        .apply(&tester(), &serde_json::from_value(file).expect("valid"), false)
+        .await
+        .expect("applies");
+    let now = node.time().now().0;
+    let event = |id: &str, serial: i64, value: i64| {
+        // Each key has an event that has left the window.
+        let happened =
+            TimestampUs(now - if serial == 0 { 7_200_000_000 } else { 1_000_000 + serial }).to_string();
+        format!("{}\n", json!({"id": id, "happened": happened, "serial": serial, "value": value}))
+    };
+    let ordinary = ids.iter().flat_map(|id| (0..=10).map(|serial| event(id, serial, serial)));
+    load(&node, ordinary.chain((1..=LARGE).map(|serial| event("large", serial, 1))).collect()).await;
+    let old = new_files(directory.path(), &[]).await;
+    push(&node, &view(&node), event(&ids[0], 10, 110)).await;
+    seal(&node).await;
+    let mut expected = vec![Some(55); ids.len()];
+    expected[0] = Some(155);
+    assert_eq!(values(&look(&node, &ids).await), expected);
+    assert_eq!(values(&look(&node, &["large".to_owned()]).await), [Some(LARGE)]);
+
+    compact(&node).await;
+    new_files(directory.path(), &old).await;
+    assert_eq!(values(&look(&node, &ids).await), expected);
+    overwrite(&segments(&node), directory.path());
+    for (ids, expected) in ids.chunks(10).zip(expected.chunks(10)) {
+        assert_eq!(values(&look(&node, ids).await), expected);
+    }
+    node.shutdown().await.expect("stops");
+}

@@ -1,0 +1,331 @@
+//! Decides which [row files](crate::row_files) a node has. One task does this, beside the one that fills the tables.
+
+mod write;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use lineate_segment::segment::SegmentInfo;
+use lineate_state::rows::{History, Rows};
+use lineate_types::{BucketRange, BucketRanges, DurationUs, TimestampUs, Withdrawals, limits};
+use parking_lot::Mutex;
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::Online;
+use crate::{
+    moment::Moment,
+    row_files::{Basis, Contents, FileId, RowFile, RowFiles, Sources, UsableFiles},
+    table::{Table, TableId, ranges_of},
+};
+
+/// A segment with less than this fraction of the keys of the largest one is searched beside the file.
+const SMALL: u64 = 32;
+/// The same fraction, below which a new segment is no reason for a new file if the table has all keys.
+const SMALL_AT_A_START: u64 = 4;
+/// A table that has all keys gets no file for a range with fewer rows.
+const FEW_ROWS: u64 = 1_024;
+/// How far the read point of a lookup may lag for it to use a file, unless its segments are newer.
+const LAG: DurationUs = DurationUs(10_000_000);
+/// Files are written for this long without a pause, and then for a fraction of the time.
+const BURST: Duration = Duration::from_secs(120);
+const SHARE: u32 = 10;
+/// The pause before a file is tried again after a failure, and before any is after the disk was full.
+const AFTER_FAILURE: Duration = Duration::from_secs(60);
+const AFTER_FULL_DISK: Duration = Duration::from_secs(600);
+
+/// How often the files are looked at if nothing changes.
+const PAUSE: Duration = Duration::from_secs(2);
+/// Files are deleted while the disk has less free space, and written while it has twice as much.
+const SPARE_BYTES: u64 = 1024 * 1024 * 1024;
+
+/// When files may be written.
+struct Pace {
+    /// The time that is left for writing, and when that was computed.
+    credit: (Duration, Instant),
+    paused_until: Instant,
+    failed: BTreeMap<FileId, Instant>,
+    /// How often the disk had refused new data when that was last looked at.
+    refusals: u64,
+}
+
+/// A file to write.
+struct Wanted {
+    table: Table,
+    contents: Contents,
+    /// The present file, if the new one can be made of it and the other sources.
+    base: Option<Arc<RowFile>>,
+    withdrawn: Withdrawals,
+}
+
+impl Pace {
+    fn new() -> Self {
+        let now = Instant::now();
+        Self { credit: (BURST, now), paused_until: now, failed: BTreeMap::new(), refusals: 0 }
+    }
+
+    fn may_write(&mut self, now: Instant) -> bool {
+        let (credit, since) = self.credit;
+        self.credit = ((credit + (now - since) / SHARE).min(BURST), now);
+        self.failed.retain(|_, until| now < *until);
+        now >= self.paused_until
+    }
+
+    fn spend(&mut self, time: Duration, now: Instant) {
+        self.paused_until = now + time.saturating_sub(self.credit.0) * SHARE;
+        self.credit = (self.credit.0.saturating_sub(time), self.paused_until);
+    }
+}
+
+impl Online {
+    /// Keeps row files in a directory, which is private to this node. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_row_files(self, directory: PathBuf) -> Self {
+        Self { row_files: Some(Arc::new(RowFiles::new(directory))), ..self }
+    }
+
+    /// Deletes and writes files until the node stops. `ranges` are those of this node, and are sent again whenever tables had work.
+    pub(super) async fn keep_files(
+        &self,
+        mut ranges: watch::Receiver<BucketRanges>,
+        stop: &CancellationToken,
+    ) {
+        let pace = Arc::new(Mutex::new(Pace::new()));
+        while !stop.is_cancelled() {
+            let (online, pace, held, stopping) =
+                (self.clone(), pace.clone(), *ranges.borrow_and_update(), stop.clone());
+            let step = move || {
+                let pace = &mut pace.lock();
+                online.delete_files(held, pace);
+                online.write_next_file(held, pace, &stopping)
+            };
+            if !tokio::task::spawn_blocking(step).await.unwrap_or(false) {
+                tokio::select! {
+                    () = stop.cancelled() => {}
+                    Ok(()) = ranges.changed() => {}
+                    // Nothing says when a table begins to lack keys, or when a file is found to be damaged.
+                    () = sleep(PAUSE) => {}
+                }
+            }
+        }
+    }
+
+    /// The files of a table that stand for segments among `rows`, have the right basis, and meet a condition.
+    pub(super) fn usable_files(
+        &self,
+        table: TableId,
+        rows: &Rows,
+        basis: &Basis,
+        fits: impl Fn(&RowFile) -> bool,
+    ) -> UsableFiles {
+        let usable =
+            |files: &Arc<RowFiles>| files.usable(table, rows, |file| fits(file) && file.basis.serves(basis));
+        self.row_files.as_ref().map(usable).unwrap_or_default()
+    }
+
+    /// The basis of a table, if a service reads it.
+    fn basis_of(&self, table: TableId) -> Option<Basis> {
+        Some(Basis::of(&self.hot().table(table)?, &self.present().corrections))
+    }
+
+    /// Takes up the files of an earlier process.
+    pub(super) fn adopt_files(&self) {
+        let Some(files) = &self.row_files else { return };
+        let open = |path| {
+            let file = RowFile::open(path, |table| self.basis_of(table)).ok()?;
+            (files.len() < self.most_files() && file.is_current(&self.replica.rows())).then_some(file)
+        };
+        // Their segments may come with commands that are not applied yet.
+        if let Err(error) = files.adopt(open, self.is_catching_up()) {
+            tracing::warn!(%error, "failed to delete a row file");
+        }
+    }
+
+    /// Deletes the files that are of no use for some ranges, and others as long as the disk is short of space.
+    fn delete_files(&self, ranges: BucketRanges, pace: &mut Pace) {
+        let Some(files) = &self.row_files else { return };
+        self.adopt_files();
+        let refusals = self.replica.blobs.space_refusals();
+        let is_full = std::mem::replace(&mut pace.refusals, refusals) != refusals;
+        let delete = |file: &RowFile| {
+            if let Err(error) = files.delete(file) {
+                tracing::warn!(%error, "failed to delete a row file");
+            }
+        };
+        for file in files.all() {
+            let (table, range) = file.id();
+            let serves =
+                ranges.contains(range) && self.basis_of(table).is_some_and(|basis| file.basis.serves(&basis));
+            if !serves || !file.is_current(&self.replica.rows()) {
+                delete(&file);
+            }
+        }
+        for file in files
+            .all()
+            .into_iter()
+            .take_while(|_| is_full || !self.replica.blobs.has_spare_space(SPARE_BYTES))
+        {
+            pace.paused_until = Instant::now() + AFTER_FULL_DISK;
+            delete(&file);
+        }
+    }
+
+    /// Writes the file that is needed most, if there is one, and time for it. Returns whether it tried.
+    fn write_next_file(&self, ranges: BucketRanges, pace: &mut Pace, stop: &CancellationToken) -> bool {
+        let (Some(files), start) = (&self.row_files, Instant::now()) else { return false };
+        // Without a cache, the store was opened for a single command.
+        if self.hot().capacity_bytes() == 0 || !pace.may_write(start) {
+            return false;
+        }
+        let (now, has_room) = (self.present(), files.len() < self.most_files());
+        let mut tables = self.hot().tables();
+        // Most tables are ruled out here, at once for all ranges.
+        tables.retain(|table| table.coverage(|coverage| !coverage.needs_work(ranges)));
+        tables.retain(|table| {
+            let rows = self.replica.rows();
+            let sealed =
+                rows.history(table.read_history()).into_iter().flat_map(|history| history.sealed.values());
+            let stored = sealed.map(|sealed| sealed.segment.rows).sum::<u64>();
+            table.lacks_keys() || makes_starts_slow(table, stored / u64::from(limits::BUCKET_RANGES))
+        });
+        tables.sort_by_cached_key(|table| !table.lacks_keys());
+        let ids = tables.iter().flat_map(|table| {
+            BucketRange::all().filter(|range| ranges.contains(*range)).map(move |range| (table, range))
+        });
+        let mut wanted = ids.filter_map(|(table, range)| {
+            let file = files.get((table.id(), range));
+            let may_write = (has_room || file.is_some()) && !pace.failed.contains_key(&(table.id(), range));
+            may_write.then(|| self.wanted_file(table, range, file, &now))?
+        });
+        let Some(wanted) = wanted.next() else { return false };
+        let id = (wanted.table.id(), wanted.contents.range);
+        if let Err(error) = self.write_file(files, &wanted, &now, stop) {
+            tracing::debug!(history = %id.0.history, %error, "failed to write a row file");
+            // Otherwise the next attempt has other sources.
+            let is_same = wanted.contents.sources.are_in(&self.replica.rows());
+            if is_same && wanted.base.is_none_or(|base| base.is_current(&self.replica.rows())) {
+                pace.failed.insert(id, Instant::now() + AFTER_FAILURE);
+            }
+        }
+        pace.spend(start.elapsed(), Instant::now());
+        true
+    }
+
+    /// Each has a file descriptor.
+    fn most_files(&self) -> usize {
+        4 * self.replica.blobs.segments_at_once()
+    }
+
+    /// What the file of a table for a range should stand for, if it is worth writing. `file` is the present one.
+    fn wanted_file(
+        &self,
+        table: &Table,
+        range: BucketRange,
+        file: Option<Arc<RowFile>>,
+        now: &Moment,
+    ) -> Option<Wanted> {
+        let lacks_keys = table.lacks_keys();
+        let (withdrawn, oldest) = match table {
+            Table::Rows(history) => (history.withdrawn(), TimestampUs::MIN),
+            Table::Events(table) if lacks_keys => (Withdrawals::default(), table.read().oldest_needed()),
+            Table::Events(_) => return None,
+        };
+        let rows = self.replica.rows();
+        let history = rows.history(table.read_history())?;
+        let counts = |info: &SegmentInfo| {
+            ranges_of(info).contains(range)
+                && info.event_times.max >= oldest
+                && !info.is_withdrawn(&withdrawn)
+        };
+        let sealed: Vec<_> = history.sealed.iter().filter(|(_, sealed)| counts(&sealed.segment)).collect();
+        let rows_of = |info: &SegmentInfo| (info.share_of(&range.buckets()).len() as u64).max(1);
+        if !lacks_keys
+            && !makes_starts_slow(table, sealed.iter().map(|(_, sealed)| rows_of(&sealed.segment)).sum())
+        {
+            return None;
+        }
+        // What a file has of a segment.
+        let size = |info: &SegmentInfo| match table {
+            Table::Rows(_) => (rows_of(info) * info.keys).div_ceil(info.rows.max(1)),
+            Table::Events(_) => rows_of(info),
+        };
+        let latest_use = if matches!(table, Table::Rows(_)) { now.at } else { oldest };
+        let base = file.filter(|file| {
+            file.is_current(&rows)
+                && file.contents.has_followed(&withdrawn)
+                && file.contents.from <= latest_use
+        });
+        let mut sources =
+            base.as_ref().map_or_else(|| Sources::none_of(&rows), |base| base.contents.sources.clone());
+        let sizes = sealed.iter().map(|(_, sealed)| size(&sealed.segment));
+        let largest = sizes.chain(base.iter().map(|base| base.counts.rows)).max()?;
+        let new = sealed.into_iter().filter(|(_, sealed)| !sources.has(&sealed.segment));
+        let new: Vec<_> = new.filter(|(_, sealed)| size(&sealed.segment) * SMALL >= largest).collect();
+        let is_worth_it = new.iter().any(|(_, sealed)| {
+            let is_large = size(&sealed.segment) * SMALL_AT_A_START >= largest;
+            lacks_keys || (is_large && (sealed.load.is_some() || !gets_pushes(history)))
+        });
+        if !is_worth_it || new.len() > self.most_files() {
+            return None;
+        }
+        sources.segments.extend(new.into_iter().map(|(number, sealed)| (*number, sealed.segment.clone())));
+        let from = match table {
+            Table::Rows(_) => first_use(&sources, now),
+            Table::Events(_) => oldest,
+        };
+        let contents = Contents {
+            table: table.id().encode(),
+            range,
+            from: base.as_ref().map_or(from, |base| base.contents.from.max(from)),
+            withdrawn: sources.touched_by(&withdrawn),
+            sources,
+        };
+        Some(Wanted { table: table.clone(), contents, base, withdrawn })
+    }
+}
+
+/// Whether a range with so many rows has half as many again as the keys that a table has of it.
+fn makes_starts_slow(table: &Table, rows: u64) -> bool {
+    let Table::Rows(history) = table else { return false };
+    let table = history.read();
+    let keys = table.entries() as u64 / u64::from(table.coverage().ranges().len().max(1));
+    rows >= FEW_ROWS && 2 * rows >= 3 * keys
+}
+
+/// A file of pushed rows would be outdated before the next start.
+fn gets_pushes(history: &History) -> bool {
+    history.unsealed().next().is_some()
+}
+
+/// The earliest time that a file of rows answers for. It has no rows that its latest commit has replaced.
+fn first_use(sources: &Sources, now: &Moment) -> TimestampUs {
+    let commits = sources.iter().filter_map(SegmentInfo::commit_times);
+    let latest = commits.map(|times| now.corrections.time_of(times.max)).max();
+    latest.unwrap_or(TimestampUs::MIN).clamp(now.at.saturating_sub(LAG), now.at)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endless_work_gets_a_tenth_of_the_time_after_a_burst() {
+        let mut pace = Pace::new();
+        let (start, step) = (pace.paused_until, Duration::from_secs(1));
+        let (mut now, mut worked) = (start, Duration::ZERO);
+        while now < start + 3_600 * step {
+            let may_write = pace.may_write(now);
+            now += step;
+            if may_write {
+                pace.spend(step, now);
+                worked += step;
+            }
+        }
+        assert!((BURST + 300 * step..BURST + 360 * step).contains(&worked), "{worked:?}");
+    }
+}
