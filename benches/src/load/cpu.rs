@@ -26,6 +26,11 @@ impl CpuTime {
         Ok(Self { process_id, start_s: used_s(process_id)? })
     }
 
+    /// Watches it from its start on.
+    pub(crate) const fn since_start(process_id: u32) -> Self {
+        Self { process_id, start_s: 0.0 }
+    }
+
     /// Seconds used by all its threads since the watching began; steps of 10 ms.
     ///
     /// # Errors

@@ -6,4 +6,4 @@ pub mod postgresql;
 pub mod python;
 pub mod redis;
 pub mod redis_benchmark;
-mod resp;
+pub(crate) mod resp;

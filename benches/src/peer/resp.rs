@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 const LONGEST: usize = 1024 * 1024;
 
 /// Appends a command to what will be sent.
-pub(super) fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
+pub(crate) fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
     out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     for word in words {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
@@ -21,7 +21,7 @@ pub(super) fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
 ///
 /// # Errors
 /// The connection broke, or the reply is an error.
-pub(super) async fn reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<usize> {
+pub(crate) async fn reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<usize> {
     let mut pending = 1;
     let mut values = 0;
     let mut line = Vec::new();

@@ -10,6 +10,7 @@ mod ingest;
 mod lookup;
 mod measure;
 mod memory;
+mod misses;
 mod push;
 mod python_package;
 mod replication;
@@ -90,6 +91,8 @@ pub enum Workload {
     Replication,
     /// A production day on three nodes: lookups and pushes beside loads, a withdrawal, an erasure, an `apply` and restarts.
     Day,
+    /// Keys that are not in memory beside those that are, and a start after 30 daily snapshots.
+    Misses,
     /// W1 while 5,000 rows a second are pushed.
     W6,
     /// Loading the histories of W1, beside DuckDB, which sorts them.
@@ -158,13 +161,14 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 22] = [
+    pub const SMOKE: [Self; 23] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
         Self::Lookup,
         Self::Replication,
         Self::Day,
+        Self::Misses,
         Self::W6,
         Self::Loads,
         Self::DataFrame,
@@ -213,6 +217,7 @@ impl Workload {
             Self::Lookup => lookup::run(bench).await,
             Self::Replication => replication::run(bench).await,
             Self::Day => day::run(bench).await,
+            Self::Misses => misses::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,
             Self::Loads => history_loads::run(bench).await,
             Self::Variants => variants::run(bench).await,

@@ -37,15 +37,15 @@ fn is_measured(bench: &Bench) -> bool {
     bench.scale.histories >= SMALLEST_MEASURED_SCALE
 }
 
-async fn settle(bench: &Bench, server: &Server) -> Result<()> {
+pub(super) async fn settle(bench: &Bench, server: &Server) -> Result<()> {
     if is_measured(bench) { server.settle().await } else { Ok(()) }
 }
 
-fn now_us() -> i64 {
+pub(super) fn now_us() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
-fn entities(key: &str, values: Vec<String>) -> EntityColumns {
+pub(super) fn entities(key: &str, values: Vec<String>) -> EntityColumns {
     let values = Some(entity_column::Values::Texts(entity_column::Texts { values }));
     EntityColumns { columns: vec![EntityColumn { name: key.into(), values }] }
 }
