@@ -277,3 +277,22 @@ def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
         client.json("dataset", "create", "later", "--spine", "labels.csv", "--service", "churn", "--mode", "event")
         certified = client.run("dataset", "certify", "later", "--output", "proof")
         assert all(column in certified.stdout + certified.stderr for column in ("paid", "third"))
+
+
+@pytest.mark.parametrize(
+    ("value", "why", "before", "after"),
+    [("1_000", "1_000 is read as 1", 1, 1000), ("nvl2('a', 1, 2) AS n", "`nvl2` could return", "1", 1)],
+)
+def test_the_third_revision_keeps_how_it_reads_a_query(
+    tmp_path: Path, value: str, why: str, before: object, after: object
+) -> None:
+    subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
+    file = tmp_path / "shop.yaml"
+    query = f"SELECT id, v FROM (SELECT id FROM wallet) w, (SELECT {value}) c(v)"
+    file.write_text(re.sub(r"SELECT id, sum.*GROUP BY id", query, file.read_text()))
+    with serving(tmp_path) as server:
+        for options, right in (([], before), (["--upgrade"], after)):
+            plan = server.client.json("apply", "shop.yaml", "--yes", *options)
+            assert named(plan, why) == (set() if options else {"view:means"})
+            server.client.json("refresh", "means")
+            assert server.client.json("sql", "SELECT v FROM means WHERE id = 1") == {"v": right}

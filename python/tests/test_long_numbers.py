@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import adbc_driver_flightsql.dbapi as flight_sql
@@ -83,6 +83,11 @@ def values(store: lineate.Store, statement: str) -> list:
         (f"x IN ({HUGE}, {10**50}, 0.10000000000000001)", [1, 2, 4]),
         (f"x < {10**80}", [0, 1, 2, 4, 5]),
         (f"single IN ({BIG}, 1e30, 0.10000000000000001)", [0, 1, 2]),
+        ("wei = 100_000_000_000_000_000_001", [1]),
+        ("i = 0_1", [1]),
+        ("CAST(i AS DECIMAL(12, 2)) < (SELECT 1e30)", [0, 1, 2, 3, 4, 5]),
+        ("CAST(i AS DECIMAL(12, 2)) > (SELECT 3.14159265358979323846)", [4, 5]),
+        ("CAST(i AS DECIMAL(12, 2)) IN (VALUES (2.0), (1e30))", [2]),
     ],
 )
 def test_conditions(store: lineate.Store, condition: str, rows: list[int]) -> None:
@@ -127,6 +132,18 @@ def test_conditions(store: lineate.Store, condition: str, rows: list[int]) -> No
         ("nvl2(event_timestamp, wei, 0.5)", Decimal(BIG)),
         ("nvl2(n, true, false)", True),
         ("nvl2(n, [1], [2])", [1]),
+        ("nvl2('a', 1, 2)", 1),
+        ("nvl2('a', amount, 0)", NEAR),
+        ("nvl2('a', DATE '2024-01-01', NULL)", date(2024, 1, 1)),
+        ("nvl2(event_timestamp, DATE '2024-01-01', NULL)", date(2024, 1, 1)),
+        ("nvl2(event_timestamp, 'a', 'b')", "a"),
+        ("nvl2(wei, amount, 0)", NEAR),
+        ("i * 1_000", 1000),
+        ("-1_000.000_5e3", -1000000.5),
+        ("1.5_5", 1.55),
+        ("10L", 10),
+        ("0x10", b"\x10"),
+        (f"array_has([CAST({BIG} AS DOUBLE)], x)", False),
     ],
 )
 def test_values(store: lineate.Store, value: str, right: object) -> None:
@@ -168,6 +185,10 @@ def test_a_constant_from_elsewhere_leaves_a_decimal_exact(store: lineate.Store, 
         ("SELECT wei FROM t UNION ALL VALUES (1e30)", "cast the constant"),
         ("SELECT wei FROM t UNION ALL VALUES (1e-20)", "cast the constant"),
         ("SELECT [wei] FROM t UNION ALL SELECT [0.5]", "cast the constant"),
+        (f"SELECT {HUGE + 1} UNION ALL SELECT 0.5", "cast the constant"),
+        (f"SELECT array_has([{BIG}], x) FROM t", "write an exponent"),
+        (f"SELECT array_append([1.5], {BIG})", "write an exponent"),
+        *((f"SELECT {it}", f"`{it}` is not a number") for it in ("0b101", "0o17", "0X1F", "1__000", "1e1_0", "1._5")),
         ("SELECT nvl2(n, [1], true) FROM t", "must have one type"),
         ("SELECT n = ANY(SELECT i FROM t) FROM t", "write it as a join"),
         ("SELECT count(CASE WHEN n > ALL(SELECT i FROM t) THEN 1 END) FROM t", "write it as a join"),
@@ -177,6 +198,16 @@ def test_a_constant_from_elsewhere_leaves_a_decimal_exact(store: lineate.Store, 
 def test_refusals(store: lineate.Store, statement: str, why: str) -> None:
     with pytest.raises(lineate.InvalidError, match=why):
         values(store, statement)
+
+
+def test_values_hold_a_long_number_and_a_fraction(store: lineate.Store) -> None:
+    assert values(store, f"VALUES (-0.5), ({HUGE + 1}), (NULL), (2)") == [-HALF, HUGE + 1, None, 2]
+    assert values(store, f"VALUES ({BIG}), (1.5e-20)") == [BIG, Decimal("1.5e-20")]
+
+
+def test_an_alias_can_follow_a_number_without_a_space(store: lineate.Store) -> None:
+    found = store.sql('SELECT 1a, 2e, 3_a, 4_x, 0b, 5 _000, 6"_0", 1_000k').to_arrow().to_pylist()
+    assert found == [{"a": 1, "e": 2, "_a": 3, "_x": 4, "b": 0, "_000": 5, "_0": 6, "k": 1000}]
 
 
 def test_a_constant_of_an_outer_query(store: lineate.Store) -> None:

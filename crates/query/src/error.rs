@@ -131,6 +131,12 @@ fn of_plan(why: &str) -> String {
             "{message}\n  For the minutes between two times, write `extract(epoch FROM b - a) / 60`."
         );
     }
+    let given = why.split_once("coercion from ").and_then(|(_, rest)| rest.split_once(" to the signature"));
+    if given.is_some_and(|(types, _)| ["List(", "Decimal", "Float"].iter().all(|part| types.contains(part))) {
+        return format!(
+            "{message}\n  Cast the decimals to DOUBLE, or the floats to a decimal. A whole number beyond 64 bits is a decimal; for a float, write an exponent, as in 1e20."
+        );
+    }
     message
 }
 
@@ -164,11 +170,16 @@ fn of_unsupported(what: &str) -> String {
     }
 }
 
-/// Describes an error of a calculation. A large decimal that meets a quotient is converted to its type.
+/// Describes an error of a calculation. A large decimal that meets a quotient or a constant is converted to its type.
 fn of_value(cause: &ArrowError) -> String {
     let message = cause.to_string();
     if message.contains("Cannot cast to Decimal128(38, 17)") {
         return format!("{message}; beside a quotient or an average, cast such a value to DECIMAL(60, 10)");
+    }
+    if message.contains("Cannot cast to Decimal128(38, 15)") {
+        return format!(
+            "{message}; beside a constant with a point, a decimal gets 15 places, so cast the constant, as in `CAST(0.5 AS DECIMAL(38, 1))`, or cast the decimal to DOUBLE"
+        );
     }
     message
 }

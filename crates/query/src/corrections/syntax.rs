@@ -7,8 +7,9 @@ use datafusion::sql::{
     sqlparser::{
         ast::{Expr, TableFactor, Visit, Visitor},
         dialect::{Dialect, GenericDialect, Precedence},
-        keywords::Keyword::{DISTINCT, FROM, IS, NOT},
+        keywords::Keyword::{DISTINCT, FROM, IS, NOT, NoKeyword},
         parser::{Parser, ParserError},
+        tokenizer::{Token, TokenWithSpan},
     },
 };
 
@@ -25,6 +26,52 @@ pub(crate) fn distinct_from(parser: &mut Parser<'_>, left: &Expr) -> Option<Resu
     };
     let precedence = GenericDialect.prec_value(Precedence::And);
     Some(parser.parse_subexpr(precedence).map(|right| operator(left.clone().into(), right.into())))
+}
+
+/// Removes the underscores between the digits of each number. This begins with the fourth revision, whose dialect leaves them in the token.
+///
+/// # Errors
+/// The parser would take the rest of a number for an alias, as in `0b101`.
+pub(crate) fn join_digits(tokens: &mut [TokenWithSpan]) -> Result<()> {
+    let mut tokens = tokens.iter_mut().map(|token| &mut token.token).peekable();
+    while let Some(token) = tokens.next() {
+        let Token::Number(number, _) = token else { continue };
+        let mut alias = String::new();
+        if let Some(Token::Word(word)) = tokens.peek_mut()
+            && word.quote_style.is_none()
+        {
+            // In `1_a`, the underscore begins the alias.
+            if number.ends_with('_') {
+                number.pop();
+                word.value.insert(0, '_');
+                word.keyword = NoKeyword;
+            }
+            alias.clone_from(&word.value);
+        }
+        if is_misread(number, &alias) {
+            return Err(Error::Invalid(format!(
+                "`{number}{alias}` is not a number; write decimal digits, as in 1000, 1_000 or 1.5e10, and a space before an alias"
+            )));
+        }
+        number.retain(|letter| letter != '_');
+    }
+    Ok(())
+}
+
+/// Whether a number has a stray underscore, or seems to go on in the word that follows it without a space.
+fn is_misread(number: &str, alias: &str) -> bool {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let has_stray = number
+        .match_indices('_')
+        .any(|(at, _)| !number[..at].ends_with(is_digit) || !number[at + 1..].starts_with(is_digit));
+    let has_base =
+        [(['b', 'B'], 10), (['o', 'O'], 10), (['x', 'X'], 16)].into_iter().any(|(prefix, base)| {
+            let digits = alias.strip_prefix(prefix).filter(|digits| !digits.is_empty());
+            digits.is_some_and(|digits| digits.chars().all(|letter| letter == '_' || letter.is_digit(base)))
+        });
+    has_stray
+        || (number == "0" && has_base)
+        || alias.trim_start_matches(['_', 'e', 'E']).starts_with(is_digit)
 }
 
 /// Refuses `TABLESAMPLE`, for which the engine returns all rows.

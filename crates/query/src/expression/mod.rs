@@ -250,6 +250,9 @@ impl Expression for Computed {
             {
                 Some("for digits that a float64 does not hold")
             }
+            true if text.to_lowercase().contains("nvl2") => {
+                Some("for `nvl2`, or for a float beside a decimal")
+            }
             true => Some("for a float beside a decimal"),
             false => self.wide.as_ref().map(|_| "for quotients from 10^21 on"),
         };

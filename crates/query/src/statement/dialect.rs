@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::{
 };
 use lineate_types::Revision;
 
-use crate::corrections::syntax::distinct_from;
+use crate::corrections::{Rules, syntax::distinct_from};
 
 /// Like [`GenericDialect`], also with `FROM view FOR SYSTEM_TIME AS OF time`.
 #[derive(Debug)]
@@ -52,6 +52,10 @@ impl Dialect for SqlDialect {
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
         if self.revision.is_first() { None } else { distinct_from(parser, left) }
+    }
+
+    fn supports_numeric_literal_underscores(&self) -> bool {
+        Rules::of(self.revision).keep_floats()
     }
 
     supports! {

@@ -24,7 +24,11 @@ pub(crate) use selection::Selection;
 
 use crate::{
     BATCH_ROWS, Error, Result,
-    corrections::{Rules, keep_digits, optional_seconds::add_seconds, syntax::refuse_samples},
+    corrections::{
+        Rules, keep_digits,
+        optional_seconds::add_seconds,
+        syntax::{join_digits, refuse_samples},
+    },
 };
 
 /// The schema of the SQL standard that lists all others.
@@ -137,6 +141,9 @@ fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     let mut tokens = Tokenizer::new(&dialect, sql)
         .tokenize_with_location()
         .map_err(|cause| Error::Invalid(format!("this is not SQL: {cause}")))?;
+    if Rules::of(revision).keep_floats() {
+        join_digits(&mut tokens)?;
+    }
     within("words and operators", tokens.iter().filter(|token| is_term(token)).count(), terms)?;
     let longest = tokens.iter().map(text_bytes).max().unwrap_or_default();
     within("bytes in one text", longest, limits::SQL_TEXT_BYTES)?;

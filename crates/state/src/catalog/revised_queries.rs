@@ -30,6 +30,9 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
         let names = words.iter().copied().chain(input.columns.iter().map(|(_, column)| column.as_str()));
         types.extend(names.filter_map(|name| Some(view.stored_column(name)?.1)));
     }
+    if has_split_number(&words) {
+        return Some("in which a number such as 1_000 is read as 1");
+    }
     let has_subquery = revision == Revision::SECOND && has_revised_subquery(&words);
     match (has_subquery, has_mixed_numbers(&words, &types)) {
         (true, true) => {
@@ -37,8 +40,20 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
         }
         (true, false) => Some("in which its subqueries could have wrong results"),
         (false, true) => Some("in which its query could round a float beside another type of number"),
-        (false, false) => None,
+        (false, false) => words
+            .contains(&"nvl2")
+            .then_some("in which `nvl2` could return the type of the value that it tests"),
     }
+}
+
+/// Whether the parser could take the rest of a number for an alias.
+fn has_split_number(words: &[&str]) -> bool {
+    let is_number = |word: &str| word.starts_with(|letter: char| letter.is_ascii_digit());
+    let has_base = |word: &str| ["0b", "0o", "0x"].iter().any(|base| word.starts_with(base));
+    words.iter().any(|word| is_number(word) && (word.contains('_') || has_base(word)))
+        || words
+            .windows(3)
+            .any(|three| matches!(three, [whole, ".", rest] if is_number(whole) && rest.contains('_')))
 }
 
 /// Whether a query could convert a float to a decimal, or to the type of the first branch of a `CASE`.
@@ -98,7 +113,7 @@ fn has_mixed_numbers(words: &[&str], columns: &[DataType]) -> bool {
     let keeps_first_type = names("case union") && names("values recursive asof");
     has_256_bits
         || (has_decimal && names("case union") && names("values recursive"))
-        || (has_float && ((has_decimal && unites) || keeps_first_type || calls("nvl2")))
+        || (has_float && ((has_decimal && unites) || keeps_first_type))
 }
 
 fn has_type(data_type: &DataType, is_wanted: fn(&DataType) -> bool) -> bool {
@@ -176,6 +191,19 @@ mod tests {
     }
 
     #[test]
+    fn only_numbers_that_go_on_in_a_word_could_be_split() {
+        for (sql, is_revised) in [
+            ("select n * 1_000", true),
+            ("select 1.5_0", true),
+            ("select 1._5", true),
+            ("select 0b101", true),
+            ("select n_1, t.n_2, 1000 _n, 1.5e3, 1a", false),
+        ] {
+            assert_eq!(has_split_number(&words(sql)), is_revised, "{sql}");
+        }
+    }
+
+    #[test]
     fn only_queries_that_can_unite_a_float_and_a_decimal_could_differ() {
         for (sql, columns, is_revised) in [
             ("select id, coalesce(a, x) from t", "decimal(12,2) float64", true),
@@ -195,7 +223,7 @@ mod tests {
             ("select id, a > (select 0.5) from t", "decimal(38,18)", true),
             ("select id, a > 1.0 / 2 from t", "decimal(38,18)", true),
             ("select id, a > -0.5 from t", "decimal(38,18)", false),
-            ("select id, nvl2(x, n, 0) from t", "int64 float64", true),
+            ("select id, nvl2(n, a, x) from t", "int64 decimal(12,2) float64", true),
         ] {
             let types: Vec<DataType> = columns.split(' ').map(|name| name.parse().expect(name)).collect();
             assert_eq!(has_mixed_numbers(&words(sql), &types), is_revised, "{sql}");

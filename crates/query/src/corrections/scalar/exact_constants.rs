@@ -98,7 +98,9 @@ pub(super) fn exact_type(
     }
     let has_decimal = decimals.count() > 0;
     let is_lost = |it: &Operand| !it.is_literal && it.constants.is_some_and(|digits| digits.is_rounded);
-    if has_decimal && operands.iter().any(is_lost) {
+    // A short decimal is compared with it as with any float.
+    let needs_digits = is_needed || usage == Use::Returned || decimals.count() > DOUBLE_DIGITS;
+    if has_decimal && needs_digits && operands.iter().any(is_lost) {
         return refuse_rounded();
     }
     let places = decimals.places.max(COMPARED_SCALE.unsigned_abs().into());

@@ -31,7 +31,7 @@ use super::{
     bits::{Whole, can_have_fraction},
     choose_types,
     constants::{noted, with_outer_notes},
-    exact_constants::exact_type,
+    exact_constants::{converted, exact_type, is_long_decimal},
     kernel::Kernel,
     map_computed,
     mixed_numbers::{Operand, Use, common_type, has, has_float},
@@ -273,6 +273,18 @@ fn of_values(Values { schema, mut values }: Values) -> EngineResult<Values> {
             && operands.iter().any(|operand| operand.has_float() || operand.given.is_decimal());
         let resolution =
             |one: &DataType, other: &DataType| type_union_resolution(&[one.clone(), other.clone()]);
+        // Only a long number is a constant of such a type.
+        let has_long_number = column
+            .iter()
+            .filter_map(Expr::as_literal)
+            .any(|it| !it.is_null() && is_long_decimal(&it.data_type()));
+        if has_long_number && let Some(exact) = exact_type(&operands, Use::Returned, true)? {
+            for (row, value) in values.iter_mut().zip(&column) {
+                row[position] = converted(value, &exact, &nothing)?;
+            }
+            types.push(Some(exact));
+            continue;
+        }
         let common = if is_mixed { common_type(&operands, resolution, Use::Returned)? } else { None };
         if let Some(common) = &common {
             for (row, value) in values.iter_mut().zip(column) {

@@ -119,8 +119,9 @@ impl Replacement {
             Some(digits) => {
                 let is_long = usage == Use::Returned
                     && (digits.places > DOUBLE_DIGITS || digits.whole > constants::INTEGER.whole);
+                let needs_digits = has_long || it.is_literal || usage == Use::Returned;
                 // The engine does not convert the items of a list by their digits.
-                digits.is_rounded || (has_long && (is_long || it.given.is_nested()))
+                (digits.is_rounded && needs_digits) || (has_long && (is_long || it.given.is_nested()))
             }
             None => false,
         };

@@ -18,6 +18,7 @@ use datafusion::{
     },
 };
 
+use super::exact_constants::is_long_decimal;
 use crate::corrections::{Rules, optional_seconds::with_seconds};
 
 const IFNULL: &str = "nvl";
@@ -105,13 +106,25 @@ impl Overloaded {
         Some(if text.is_some_and(fits) { other.clone() } else { DataType::Utf8 })
     }
 
-    /// Whether the tested value of `nvl2` has no type in common with the results, or one that would round them.
+    /// Whether the tested value of `nvl2` has no type in common with the results, or one that would change them or not hold it.
     fn tests_apart(&self, arguments: &[DataType]) -> bool {
         let [tested, first, second] = arguments else { return false };
-        let is_whole = |result: &DataType| result.is_integer() || result.is_null();
-        self.name() == NVL2
-            && (self.stock.coerce_types(arguments).is_err()
-                || (tested.is_floating() && is_whole(first) && is_whole(second)))
+        if self.name() != NVL2 {
+            return false;
+        }
+        let Ok(common) = self.stock.coerce_types(arguments) else { return true };
+        match type_union_coercion(first, second) {
+            None | Some(DataType::Null) => false,
+            Some(results) if tested.is_numeric() && results.is_numeric() => {
+                let is_whole = |result: &DataType| result.is_integer() || result.is_null();
+                (tested.is_floating() && is_whole(first) && is_whole(second))
+                    || (is_long_decimal(tested)
+                        && results.is_decimal()
+                        && tested != first
+                        && tested != second)
+            }
+            Some(results) => common.first() != Some(&results) || (tested.is_string() && !results.is_string()),
+        }
     }
 
     fn chosen(&self, arguments: &[DataType]) -> &ScalarUDF {
