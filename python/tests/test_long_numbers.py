@@ -119,6 +119,7 @@ def test_conditions(store: lineate.Store, condition: str, rows: list[int]) -> No
         ("list_concat([wei], [19.99, 1])", [Decimal(BIG), Decimal("19.99"), Decimal(1)]),
         (f"1 / {BIG}", 1e-20),
         (f"x / {HUGE}", 1.0),
+        (f"CAST(2 AS DECIMAL(38, 0)) / {BIG}", 2e-20),
         (f"single * {HUGE} > 1e59", True),
         (f"coalesce(x, {BIG})", 1e30),
         (f"sqrt({BIG})", 1e10),

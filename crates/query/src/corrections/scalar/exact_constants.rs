@@ -67,11 +67,9 @@ pub(super) fn as_decimals(mut part: Expr, schema: &DFSchema) -> EngineResult<Exp
     Ok(part)
 }
 
-/// Leaves a long divisor a double if every quotient is below 1. The places of a decimal quotient could all be 0.
-pub(super) fn divisor(dividend: &Expr, divisor: Expr, schema: &DFSchema) -> Expr {
-    let Some(number) = LongNumber::of(&divisor) else { return divisor };
-    let digits = dividend.get_type(schema).ok().and_then(|found| digits_in(&found));
-    if digits.is_some_and(|it| it.whole <= number.digits().whole) { number.as_double() } else { divisor }
+/// Leaves a long divisor a double, because the places of a decimal quotient could all be 0.
+pub(super) fn divisor(divisor: Expr) -> Expr {
+    LongNumber::of(&divisor).map(|number| number.as_double()).unwrap_or(divisor)
 }
 
 /// The decimal type that holds all operands, if their floats are constants, and the engine's type would not do.

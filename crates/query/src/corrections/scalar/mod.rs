@@ -80,7 +80,7 @@ impl ExprPlanner for ChooseTypes {
             BinaryOperator::Minus => Operator::Minus,
             BinaryOperator::Multiply => Operator::Multiply,
             BinaryOperator::Divide => {
-                written.right = exact_constants::divisor(&written.left, written.right, schema);
+                written.right = exact_constants::divisor(written.right);
                 Operator::Divide
             }
             BinaryOperator::BitwiseXor => {
