@@ -261,11 +261,10 @@ impl HotTable {
         }
         // Lookups in flight may still use them.
         before.values().for_each(|table| table.write().end(false));
-        let targets = catalog.every_view().chain(catalog.every_copy()).filter_map(|view| {
-            let fed = tables.values().filter(|table| table.read_history == view.history);
-            let fed: Arc<[Arc<EventTable>]> = fed.cloned().collect();
-            (!fed.is_empty()).then_some((view.id, fed))
-        });
+        let mut fed: BTreeMap<HistoryId, Vec<Arc<EventTable>>> = BTreeMap::new();
+        tables.values().for_each(|table| fed.entry(table.read_history).or_default().push(table.clone()));
+        let views = catalog.every_view().chain(catalog.every_copy());
+        let targets = views.filter_map(|view| Some((view.id, fed.get(&view.history)?.as_slice().into())));
         let targets = targets.collect();
         let mut known = self.known.write();
         (known.events, known.event_targets) = (tables, targets);
