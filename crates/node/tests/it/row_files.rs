@@ -84,7 +84,8 @@ async fn misses_and_starts_read_no_segment_that_a_file_stands_for() {
         let more = definitions_with(&[("added", "float64")]);
         node.definitions().apply(&tester(), &more, false).await.expect("applies");
         let node = reopen_without_segments(node, directory.path(), cache_bytes).await;
-        push(&node, &view(&node), line(&ids[2], 3) + &line(&ids[3], 0)).await;
+        let lines = line(&ids[2], 3) + &line(&ids[3], 0);
+        push(&node, &view(&node), lines.replace('}', r#", "added": 0.5}"#)).await;
 
         let mut expected = vec![Some(2); ids.len()];
         (expected[0], expected[2]) = (Some(1), Some(3));
@@ -236,10 +237,11 @@ async fn windows_get_their_events_from_files_except_for_large_keys() {
     let ordinary = ids.iter().flat_map(|id| (0..=10).map(|serial| event(id, serial, serial)));
     load(&node, ordinary.chain((1..=LARGE).map(|serial| event("large", serial, 1))).collect()).await;
     let old = new_files(directory.path(), &[]).await;
-    push(&node, &view(&node), event(&ids[0], 10, 110)).await;
+    // In several ranges, so that its segment can be compacted with the other one.
+    push(&node, &view(&node), ids[..9].iter().map(|id| event(id, 10, 110)).collect()).await;
     seal(&node).await;
     let mut expected = vec![Some(55); ids.len()];
-    expected[0] = Some(155);
+    expected[..9].fill(Some(155));
     assert_eq!(values(&look(&node, &ids).await), expected);
     assert_eq!(values(&look(&node, &["large".to_owned()]).await), [Some(LARGE)]);
 

@@ -105,7 +105,7 @@ proptest! {
             let of_all: usize = sessions.sessions.values().map(|session| session.replies.len()).sum();
             prop_assert_eq!(of_all, sessions.replies);
             prop_assert!(sessions.sessions.len() <= BOUNDS.sessions && of_all <= BOUNDS.replies);
-            prop_assert_eq!(sessions.uses.len(), sessions.sessions.len());
+            prop_assert_eq!(sessions.uses.iter().map(BTreeSet::len).sum::<usize>(), sessions.sessions.len());
             let mut batch = KvBatch::new();
             sessions.store(&mut batch);
             kv.apply("store", batch).expect("stores");

@@ -45,7 +45,7 @@ const SPARE_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// When files may be written.
 struct Pace {
-    /// The time that is left for writing, and when that was computed.
+    /// The time that is left for writing, and since when it grows.
     credit: (Duration, Instant),
     paused_until: Instant,
     failed: BTreeMap<FileId, Instant>,
@@ -70,7 +70,7 @@ impl Pace {
 
     fn may_write(&mut self, now: Instant) -> bool {
         let (credit, since) = self.credit;
-        self.credit = ((credit + (now - since) / SHARE).min(BURST), now);
+        self.credit = ((credit + (now - since) / SHARE).min(BURST), now.max(since));
         self.failed.retain(|_, until| now < *until);
         now >= self.paused_until
     }
