@@ -4,6 +4,7 @@ mod write;
 
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
@@ -38,6 +39,8 @@ const SHARE: u32 = 10;
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 const AFTER_FULL_DISK: Duration = Duration::from_secs(600);
 
+/// The least time between two warnings.
+const SILENCE: Duration = Duration::from_secs(3_600);
 /// How often the files are looked at if nothing changes.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Files are deleted while the disk has less free space, and written while it has twice as much.
@@ -51,6 +54,7 @@ struct Pace {
     failed: BTreeMap<FileId, Instant>,
     /// How often the disk had refused new data when that was last looked at.
     refusals: u64,
+    silent_until: Instant,
 }
 
 /// A file to write.
@@ -65,7 +69,21 @@ struct Wanted {
 impl Pace {
     fn new() -> Self {
         let now = Instant::now();
-        Self { credit: (BURST, now), paused_until: now, failed: BTreeMap::new(), refusals: 0 }
+        Self {
+            credit: (BURST, now),
+            paused_until: now,
+            failed: BTreeMap::new(),
+            refusals: 0,
+            silent_until: now,
+        }
+    }
+
+    /// Says why a file is missing, unless something was said lately.
+    fn warn(&mut self, why: &dyn Display) {
+        if Instant::now() >= self.silent_until {
+            self.silent_until = Instant::now() + SILENCE;
+            tracing::warn!(%why, "a row file is missing, so starts and keys that are not in memory may take longer");
+        }
     }
 
     fn may_write(&mut self, now: Instant) -> bool {
@@ -171,6 +189,7 @@ impl Online {
             .take_while(|_| is_full || !self.replica.blobs.has_spare_space(SPARE_BYTES))
         {
             pace.paused_until = Instant::now() + AFTER_FULL_DISK;
+            pace.warn(&"the disk is short of space");
             delete(&file);
         }
     }
@@ -178,7 +197,7 @@ impl Online {
     /// Writes the file that is needed most, if there is one, and time for it. Returns whether it tried.
     fn write_next_file(&self, ranges: BucketRanges, pace: &mut Pace, stop: &CancellationToken) -> bool {
         let (Some(files), start) = (&self.row_files, Instant::now()) else { return false };
-        // Without a cache, the store was opened for a single command.
+        // Without a cache, the store was opened for a command that looks nothing up.
         if self.hot().capacity_bytes() == 0 || !pace.may_write(start) {
             return false;
         }
@@ -197,19 +216,30 @@ impl Online {
         let ids = tables.iter().flat_map(|table| {
             BucketRange::all().filter(|range| ranges.contains(*range)).map(move |range| (table, range))
         });
-        let mut wanted = ids.filter_map(|(table, range)| {
-            let file = files.get((table.id(), range));
-            let may_write = (has_room || file.is_some()) && !pace.failed.contains_key(&(table.id(), range));
-            may_write.then(|| self.wanted_file(table, range, file, &now))?
-        });
-        let Some(wanted) = wanted.next() else { return false };
+        let mut is_refused = false;
+        let wanted = ids.filter(|(table, range)| !pace.failed.contains_key(&(table.id(), *range))).find_map(
+            |(table, range)| {
+                let file = files.get((table.id(), range));
+                let fits = has_room || file.is_some();
+                let wanted = self.wanted_file(table, range, file, &now)?;
+                is_refused |= !fits && table.lacks_keys();
+                fits.then_some(wanted)
+            },
+        );
+        if is_refused {
+            pace.warn(&format!("a node keeps at most {} of them, 16 for each view", self.most_files()));
+        }
+        let Some(wanted) = wanted else { return false };
         let id = (wanted.table.id(), wanted.contents.range);
         if let Err(error) = self.write_file(files, &wanted, &now, stop) {
-            tracing::debug!(history = %id.0.history, %error, "failed to write a row file");
             // Otherwise the next attempt has other sources.
             let is_same = wanted.contents.sources.are_in(&self.replica.rows());
-            if is_same && wanted.base.is_none_or(|base| base.is_current(&self.replica.rows())) {
+            if is_same
+                && !stop.is_cancelled()
+                && wanted.base.is_none_or(|base| base.is_current(&self.replica.rows()))
+            {
                 pace.failed.insert(id, Instant::now() + AFTER_FAILURE);
+                pace.warn(&error);
             }
         }
         pace.spend(start.elapsed(), Instant::now());
