@@ -21,7 +21,7 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
     )];
     if bytes > cache_bytes {
         lines.push(
-            "warning: these events do not fit, so lookups of the keys that are left out read their windows from segments; raise \
+            "warning: these events do not fit, so lookups of the keys that are left out read their windows from disk; raise \
              `cache_bytes`, or shorten the longest window"
                 .to_owned(),
         );
