@@ -21,14 +21,17 @@ pub(crate) const RUST: &[&str] = &[
     "the_tasks_of_a_worker_that_dies_are_run_again",
     "three_of_four_nodes_have_each_entity_in_memory_and_all_of_them_find_it",
     "three_of_four_nodes_have_each_file_and_all_of_them_answer",
+    "training_sets_are_the_same_from_any_number_of_nodes_and_when_one_dies",
 ];
 
 /// The names of Python tests.
 const PYTHON: &[&str] = &[
     "test_a_cluster_releases_fills_repairs_and_erases_through_a_follower",
+    "test_an_erasure_ends_at_a_derived_view_only_if_no_other_key_changes",
     "test_every_node_of_a_cluster_leaves_them_out_after_a_change_of_leader",
     "test_marquez_pages_list_events_behind_many_later_ones",
     "test_no_node_of_a_cluster_keeps_a_prediction_or_a_query",
+    "test_null_vectors_are_counted_before_they_are_built",
     "test_only_one_of_two_copies_of_a_store_changes_its_bucket",
     "test_random_subqueries_have_the_answers_of_duckdb",
 ];
