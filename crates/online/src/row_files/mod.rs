@@ -168,7 +168,7 @@ impl RowFiles {
             let mut writer = FileWriter::create(path.clone(), contents, basis)?;
             write(&mut writer)?;
             let file = Arc::new(writer.finish()?);
-            // Lookups that have the old one read on, and no others come while it is deleted.
+            // Lookups that have the old one read on, because it stays open.
             if let Some(old) = self.get(file.id()) {
                 unless_missing(fs::remove_file(old.path()))?;
             }
