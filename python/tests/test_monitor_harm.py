@@ -169,6 +169,37 @@ def test_a_column_that_is_not_compared_is_named(store):
     assert "trend" in details["v__total"] and not details["v__postcode"]
 
 
+def test_a_column_whose_rare_values_can_be_lost_unnoticed_is_named(store):
+    """Half of the postcodes can go without moving the shares of their groups, so a plain `passed` would be false."""
+    result = judged(store, "wide", day(23))
+    (caveat,) = [part for part in result.detail.split("; ") if "compared only in groups" in part]
+    assert set(caveat.split(": ")[1].split(", ")) == {"v__postcode", "v__renamed", "v__order"}
+
+
+def test_a_feature_that_only_a_smaller_training_set_has_is_named(shared):
+    """Only the largest training set is compared, so `pair__b` can die while the monitor passes."""
+    view, ids = lineate.View("pair", USER, {"a": "float64", "b": "float64"}), list(range(200))
+    shared.apply(
+        lineate.Service("pair_ab", [view], request={"tip": "float64"}, on_demand={"due": "2 * tip"}), quiet=True
+    )
+    shared.apply(lineate.Service("pair_a", ["pair.a"]), quiet=True)
+    rows = pd.DataFrame({"id": ids, "event_timestamp": START, "a": np.array(ids, float), "b": 1.0})
+    shared.ingest(view, pd.concat([rows, rows.assign(event_timestamp=day(1), b=0.0)], ignore_index=True))
+    labels = rows[["id", "event_timestamp"]]
+    large = shared.training_set(labels, "pair_a", mode="event")
+    small = shared.training_set(labels.head(100).assign(tip=1.0, label=0), "pair_ab", mode="event")
+    version = shared.register_model("pair", datasets=[small, large])
+    shared.promote(version, "production")
+    shared.apply("project: main\nmonitors: [{model: pair@production}]", quiet=True)
+    log = shared.log_predictions(version)
+    log.add(shared.get("pair_ab", {"id": ids, "tip": [1.0] * len(ids)}, at=day(1), mode="event"), [0.5] * len(ids))
+    log.close()
+
+    result = judged(shared, "pair", day(2))
+    assert result.state == "passed", result.detail
+    assert result.detail.endswith("; not in the largest training set, so not compared: due, pair__b, tip")
+
+
 def test_each_kind_of_harm_fails_its_column(store):
     found = failed(judged(store, "wide", day(32)))
     assert found.keys() == {f"v__{name}" for name in TYPES} - {"v__month", "v__seen_at"}

@@ -156,6 +156,11 @@ impl Reference {
         }
     }
 
+    /// Whether rare texts are counted in groups. Then many of them can be lost without moving any statistic.
+    pub fn has_groups(&self) -> bool {
+        rare::first_group(&self.bins).is_some()
+    }
+
     /// Whether the limits allow for a trend.
     pub fn has_trend(&self) -> bool {
         matches!(self.course, Course::Trend(_))

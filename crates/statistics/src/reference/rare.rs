@@ -121,7 +121,8 @@ pub(super) fn share(bins: &Bins, counts: &Counts) -> f64 {
     first_group(bins).map_or(0.0, |first| shares(counts).skip(first).sum())
 }
 
-fn first_group(bins: &Bins) -> Option<usize> {
+/// The first bin that is a group, if there are groups.
+pub(super) fn first_group(bins: &Bins) -> Option<usize> {
     match &bins.shape {
         Shape::Values { values, is_complete: false, .. } => Some(values.len()),
         _ => None,

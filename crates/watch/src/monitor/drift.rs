@@ -1,7 +1,7 @@
 //! Judges a window of predictions. A failure begins when a column is above a limit in two windows in a row, and ends with a window that is
 //! within all limits. Earlier windows are read from the log, so a result does not depend on which checks have run.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use lineate_node::Node;
 use lineate_state::{catalog::watches::Monitor, meta::DatasetState};
@@ -54,7 +54,12 @@ struct Earlier {
 }
 
 impl Compared<'_> {
-    pub(super) async fn run(&self, reference: Option<DatasetState>) -> Result<Comparison> {
+    /// `of_other_sets` are the model's features that `reference` lacks.
+    pub(super) async fn run(
+        &self,
+        reference: Option<DatasetState>,
+        of_other_sets: &BTreeSet<String>,
+    ) -> Result<Comparison> {
         let baseline = match &reference {
             Some(set) => self.baseline(set.clone()).await?,
             None => Arc::default(),
@@ -100,11 +105,8 @@ impl Compared<'_> {
             caveats
                 .push(format!("the training set has only {windows} {unit}, too few to learn what is usual"));
         }
-        let skipped = served.columns.iter().filter(|column| column.why_not_compared().is_some());
-        let skipped =
-            listed(skipped.map(|column| &column.feature).chain(&ignored).map(|feature| &feature.name));
-        if is_compared && !skipped.is_empty() {
-            caveats.push(format!("not compared: {skipped}"));
+        if is_compared {
+            caveats.extend(coverage_caveats(&served.columns, &ignored, of_other_sets));
         }
         Ok(Comparison { findings, passed, caveats, services: served.services })
     }
@@ -197,6 +199,29 @@ impl Earlier {
         };
         Finding::new(name, state, detail).measured(&statistic, worst.value, Some(worst.limit))
     }
+}
+
+/// Names the features that can change without failing the monitor.
+fn coverage_caveats(
+    columns: &[ServedColumn],
+    ignored: &[Arc<Feature>],
+    of_other_sets: &BTreeSet<String>,
+) -> Vec<String> {
+    let grouped = columns.iter().filter(|column| column.is_compared_in_groups());
+    let skipped = columns.iter().filter(|column| column.why_not_compared().is_some());
+    let skipped = skipped.map(|column| &column.feature).chain(ignored);
+    [
+        (
+            "rare values are compared only in groups, so lost ones can be missed",
+            listed(grouped.map(|column| &column.feature.name)),
+        ),
+        ("not compared", listed(skipped.map(|feature| &feature.name))),
+        ("not in the largest training set, so not compared", listed(of_other_sets)),
+    ]
+    .into_iter()
+    .filter(|(_, names)| !names.is_empty())
+    .map(|(caveat, names)| format!("{caveat}: {names}"))
+    .collect()
 }
 
 /// What to know about a column that is within its limits.

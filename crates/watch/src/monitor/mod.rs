@@ -9,6 +9,8 @@ mod logged;
 mod select_list;
 mod served;
 
+use std::collections::BTreeSet;
+
 use lineate_ledger::{
     Record,
     graph::{At, Direction},
@@ -54,6 +56,8 @@ struct Watched {
     model: ModelState,
     /// The largest of its training sets.
     reference: Option<DatasetState>,
+    /// The features that only the others have.
+    of_other_sets: BTreeSet<String>,
     /// The services of all of them.
     trained: Vec<ServiceDefinition>,
     log: Option<Log>,
@@ -70,7 +74,7 @@ pub(crate) async fn run(
     result: &mut CheckResult,
 ) -> Result<()> {
     let watched = Watched::read(&store.node, &result.project, monitor, (present, at)).await?;
-    let Some(Watched { model, reference, trained, log, mut findings }) = watched else {
+    let Some(Watched { model, reference, of_other_sets, trained, log, mut findings }) = watched else {
         let Monitor { model, alias, .. } = monitor;
         let why = match at < present.now {
             true => format!("no version had the alias at {at}"),
@@ -92,7 +96,7 @@ pub(crate) async fn run(
         Some(log) => {
             result.query = log.query(window);
             let compared = Compared { node: &store.node, baselines, monitor, log, window, present };
-            match compared.run(reference).await {
+            match compared.run(reference, &of_other_sets).await {
                 Ok(found) => comparison = found,
                 Err(error) => {
                     result.cause = error.to_string();
@@ -179,9 +183,12 @@ impl Watched {
         let sets = training_sets(meta, model);
         let created = meta.clock_corrections().time_of(model.created);
         let age = monitor.max_age.map(|most| age(DurationUs(at.0.saturating_sub(created.0).max(0)), most));
+        let reference = sets.iter().copied().max_by_key(|set| set.draft.rows);
+        let compared = features_of(meta, reference.as_slice());
         Self {
+            of_other_sets: features_of(meta, &sets).difference(&compared).cloned().collect(),
             trained: services_of(meta, &sets),
-            reference: sets.iter().max_by_key(|set| set.draft.rows).map(|set| (*set).clone()),
+            reference: reference.cloned(),
             log: Log::of(meta.catalog(), model),
             findings: Vec::from_iter(age),
             model: model.clone(),
@@ -200,6 +207,15 @@ fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {
         sets.iter().any(|set| (&set.draft.project, &set.draft.service, set.draft.service_version) == own)
     };
     meta.catalog().every_service().filter(is_trained).cloned().collect()
+}
+
+/// The columns of training sets that a model can read: those of the services, and those that requests send.
+fn features_of(meta: &Meta, sets: &[&DatasetState]) -> BTreeSet<String> {
+    let services = services_of(meta, sets);
+    let sent =
+        services.iter().flat_map(ServiceDefinition::request_columns).map(|column| column.name.as_str());
+    let joined = sets.iter().flat_map(|set| set.draft.columns.iter().skip(set.draft.spine.columns as usize));
+    joined.map(|column| column.name.as_str()).chain(sent).map(str::to_owned).collect()
 }
 
 /// The version that had an alias at a past time. Before the first promotion it is the first one, so that an imported log can be checked.

@@ -95,6 +95,12 @@ impl ServedColumn {
         self.feature.aspects.last()?.1.why_not_compared(self.stated)
     }
 
+    /// Whether it is compared, but its rare values only in groups.
+    pub(super) fn is_compared_in_groups(&self) -> bool {
+        self.why_not_compared().is_none()
+            && self.feature.aspects.iter().any(|(_, reference)| reference.has_groups())
+    }
+
     /// Both distributions of the aspect with the worst statistic.
     pub(super) fn bars(&self) -> Option<(Aspect, Vec<Bar>)> {
         let (worst, _) = self.worst()?;
