@@ -11,6 +11,7 @@ from __future__ import annotations
 import hashlib
 import os
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from types import TracebackType
 from typing import Any
@@ -77,13 +78,19 @@ class Change:
     """A change that is sent until its outcome is known."""
 
     def __init__(
-        self, sessions: Sessions, connection: Connection, content: bytes, attempts: int, timeout_s: float | None
+        self,
+        sessions: Sessions,
+        connection: Connection,
+        content: bytes,
+        attempts: int,
+        timeout_s: float | None,
+        goes_on: Callable[[], bool] | None = None,
     ) -> None:
         self._sessions = sessions
         self._connection = connection
         self._fingerprint = sessions.fingerprint(content)
         self._session: Session | None = None
-        self._retry = Retry(connection, attempts, timeout_s=timeout_s)
+        self._retry = Retry(connection, attempts, timeout_s=timeout_s, goes_on=goes_on)
         self._may_have_taken_effect = False
 
     def __enter__(self) -> Change:

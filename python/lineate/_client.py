@@ -66,6 +66,7 @@ class Client:
         fill: Callable[[Any, list[Uploaded]], None] = lambda request, uploads: None,
         on_progress: Progress | None = None,
         attempts: int = Retry.PATIENT_ATTEMPTS,
+        goes_on: Callable[[], bool] | None = None,
     ) -> Any:
         """Sends a change until its outcome is known. `fill` writes the uploads into the request.
 
@@ -75,7 +76,7 @@ class Client:
         content = method.encode() + request.SerializeToString(deterministic=True)
         has_stream = _wire.METHODS[method].returns_stream
         timeout_s = None if has_stream else self.connection.timeout_s
-        with Change(self.sessions, self.connection, content, attempts, timeout_s) as change:
+        with Change(self.sessions, self.connection, content, attempts, timeout_s, goes_on) as change:
             while True:
                 request.position.CopyFrom(change.position())
                 fill(request, sent)

@@ -143,9 +143,12 @@ class Retry:
         *,
         timeout_s: float | None = None,
         node: int | None = None,
+        goes_on: Callable[[], bool] | None = None,
     ) -> None:
         self._connection = connection
         self._attempts = attempts
+        self._goes_on = goes_on
+        """While it returns true, a request for an unavailable server gets its attempts and its time again."""
         self._timeout_s = timeout_s
         """How long the request may take. None for a stream of answers."""
         self.restart_clock()
@@ -179,6 +182,10 @@ class Retry:
         left_s = self.left_s
         is_late = isinstance(error, TimedOutError) or (left_s is not None and left_s <= self._pause_s())
         if is_late or self._is_used_up(error) or self._lacks_majority():
+            if isinstance(error, UnavailableError) and self._goes_on and self._goes_on():
+                self.succeeded()
+                self.restart_clock()
+                return
             raise self._refusal if error._is_lost_connection and self._refusal else error
         is_refusal = isinstance(error, UnavailableError) and not error._is_lost_connection
         if is_refusal and len(self._connection.addresses) > 1:

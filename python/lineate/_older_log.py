@@ -7,7 +7,7 @@ never change; the server has them in `crates/replica/src/foreign_keys/prediction
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -54,7 +54,9 @@ class OlderLog:
         # Now, so that the caller sees what is wrong.
         self._add({_OUTPUT: output} if output else {}, retention)
 
-    def write(self, service: str, own: pa.Table, values: pa.Table, output: str) -> list[Any]:
+    def write(
+        self, service: str, own: pa.Table, values: pa.Table, output: str, goes_on: Callable[[], bool]
+    ) -> list[Any]:
         """Writes the `predictions` and `values` of a `LogPredictionRowsRequest`, and returns the notices."""
         if service not in self._columns:
             self._columns[service] = self._columns_of(service)
@@ -62,11 +64,11 @@ class OlderLog:
         # Without warnings about converted numbers, which would be raised here.
         opening = _wire.PushOpen(view=self._reference)
         try:
-            pushed = Push(self._store._client, opening).run(self._with_all_columns(rows))
+            pushed = Push(self._store._client, opening, goes_on).run(self._with_all_columns(rows))
         except (MissingColumnError, NotFoundError):
             # Another process has added columns, or removed the view.
             self._add({})
-            pushed = Push(self._store._client, opening).run(self._with_all_columns(rows))
+            pushed = Push(self._store._client, opening, goes_on).run(self._with_all_columns(rows))
         return pushed.notices
 
     def _columns_of(self, service: str) -> Mapping[str, tuple[str, str]]:

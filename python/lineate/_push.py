@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import queue
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -70,12 +70,12 @@ def _next(contents: Iterator[Payload]) -> Payload | None:
 class Push:
     """One push. The session is returned only if every batch was answered, so its next number is certain."""
 
-    def __init__(self, client: Client, opening: Any) -> None:
+    def __init__(self, client: Client, opening: Any, goes_on: Callable[[], bool] | None = None) -> None:
         self._client = client
         self._opening = opening
         self._session = client.sessions.borrow()
         self._may_replace_session = True
-        self._retry = Retry(client.connection)
+        self._retry = Retry(client.connection, goes_on=goes_on)
         self._unanswered: deque[Any] = deque()
         self._result = Pushed()
         self._sent_rows = 0

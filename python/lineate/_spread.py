@@ -2,6 +2,9 @@
 
 A lookup goes to the leader if no other one is in flight. Otherwise it goes to the node with the fewest. The Rust client
 has the same rule, in `spread.rs`.
+
+Deliberately absent: its preference for a node that holds the only entity. That needs the BLAKE3 hash of the key, which
+the standard library lacks. A node that lacks a key asks one that has it.
 """
 
 from __future__ import annotations

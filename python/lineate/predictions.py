@@ -16,7 +16,7 @@ import random
 import threading
 import uuid
 import weakref
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, SupportsFloat
 
@@ -199,22 +199,36 @@ class _Table:
             self.model, self.view = defined.model, defined.view
             self._warn(defined.notices)
 
-    def write(self, service: str, logged: Iterable[_Logged]) -> None:
+    def write(self, service: str, logged: Iterable[_Logged], goes_on: Callable[[], bool]) -> None:
         """Writes predictions with features of one service."""
         # Callers may send their keys with different types.
         groups: dict[tuple[pa.Schema, pa.Schema], list[tuple[pa.Table, pa.Table]]] = {}
         for own, values in (part for one in logged for part in one.parts()):
             groups.setdefault((own.schema, values.schema), []).append((own, values))
         for parts in groups.values():
-            self.send(service, *map(pa.concat_tables, zip(*parts, strict=True)))
+            own, values = map(pa.concat_tables, zip(*parts, strict=True))
+            self.send(service, own, values, goes_on)
 
-    def send(self, service: str, own: pa.Table, values: pa.Table) -> None:
-        """Writes predictions in as many requests as they need."""
+    def send(self, service: str, own: pa.Table, values: pa.Table, goes_on: Callable[[], bool]) -> None:
+        """Writes predictions in as many requests as they need.
+
+        While no server answers and `goes_on` returns true, a request is repeated with the same position, so that it
+        takes effect once.
+        """
         if len(own) > _REQUEST_ROWS or (len(own) > 1 and own.nbytes + values.nbytes > _REQUEST_BYTES):
             half = len(own) // 2
-            self.send(service, own[:half], values[:half])
-            self.send(service, own[half:], values[half:])
+            self.send(service, own[:half], values[:half], goes_on)
+            self.send(service, own[half:], values[half:], goes_on)
             return
+        while True:
+            try:
+                return self._send_request(service, own, values, goes_on)
+            except UnavailableError:
+                # If it goes on, what failed came before the predictions were sent, such as opening a session.
+                if not goes_on():
+                    raise
+
+    def _send_request(self, service: str, own: pa.Table, values: pa.Table, goes_on: Callable[[], bool]) -> None:
         output = self.output or _types.of_arrow(own["output"].type)
         older = self._older
         if older is None:
@@ -222,12 +236,12 @@ class _Table:
                 model=self.model, service=service, predictions=_ipc(own), values=_ipc(values), output_type=output
             )
             try:
-                self._warn(self._store._client.change(_METHOD, request).notices)
+                self._warn(self._store._client.change(_METHOD, request, goes_on=goes_on).notices)
                 return
             except ServerTooOldError:
                 # During an upgrade, an older node can become the leader.
                 older = self._use_older(None)
-        self._warn(older.write(service, own, values, output))
+        self._warn(older.write(service, own, values, output, goes_on))
 
     def _use_older(self, retention: Duration | None) -> OlderLog:
         from ._older_log import OlderLog  # It loads the functions of Arrow, which takes long.
@@ -281,7 +295,7 @@ class _Writer:
         """Writes any number of predictions on this thread, with one part of them in memory at a time."""
         self._check_open()
         for own, values in logged.parts():
-            self.table.send(logged.service, own, values)
+            self.table.send(logged.service, own, values, goes_on=lambda: False)
 
     def _check_open(self) -> None:
         if self._is_closed:
@@ -311,9 +325,9 @@ class _Writer:
     def _write(self, service: str, logged: Sequence[_Logged]) -> None:
         """Writes predictions. While no server answers, it goes on trying until the log is closed."""
         failure: Exception | None = UnavailableError("not written yet")
-        while isinstance(failure, UnavailableError) and not self._is_closed:
+        if not self._is_closed:
             try:
-                self.table.write(service, logged)
+                self.table.write(service, logged, lambda: not self._is_closed)
                 failure = None
             except Exception as error:  # This thread has to go on.
                 failure = error

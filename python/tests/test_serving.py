@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import lineate
 import pyarrow as pa
 import pytest
-from lineate._connection import Connection
+from lineate._connection import Connection, Retry
 from losing import losing
 from program import Lineate, clustered, serving
 from shop import ask
@@ -277,6 +277,50 @@ def test_a_request_takes_effect_once_also_at_the_same_time_and_while_the_log_gro
         log._writer.table._store = store
         log.add(store.get_batch("people", {"user_id": [1]}), [0.5], ids=["lost"])
     assert lost and shop.logged("retried", "prediction_id").count(("lost",)) == 1
+
+
+@pytest.mark.parametrize("method", ["Serving.LogPredictionRows", "Store.Push"])
+def test_python_logs_once_after_more_lost_answers_than_a_request_has_attempts(shop, monkeypatch, method):
+    name = "outage_" + method.partition(".")[0].lower()
+    log = shop.store.log_predictions(shop.model(name, "people"))
+    monkeypatch.setattr(Retry, "_is_used_up", lambda retry, error: True)
+    monkeypatch.setattr(lineate.predictions, "_REQUEST_ROWS", 1)
+    with losing(shop.address, method, losses=2) as (address, lost), lineate.connect(address) as store:
+        log._writer.table._store = store
+        if method == "Store.Push":
+            log._writer.table._use_older(None)
+        log.add(shop.store.get("people", {"user_id": [1, 2]}), [0.5, 0.25], ids=["a", "b"])
+        assert log.flush(60)
+    assert (len(lost), log.left_out, shop.logged(name, "prediction_id")) == (2, 0, [("a",), ("b",)])
+
+
+def test_a_name_means_the_version_that_it_meant_at_the_lookup(shop):
+    def look_up(**when):
+        return shop.post("/v1/lookup/people", entities=[{"user_id": 7}], receipt=True, **when)
+
+    def log_rows(name, *lookups):
+        count, times = len(lookups), [datetime.datetime.fromisoformat(lookup["as_of"]) for lookup in lookups]
+        own = pa.table({"prediction_id": ["p", "q"][:count], "output": [0.5] * count, "as_of": times})
+        values = pa.table({"user_id": [7] * count, "users__age": [7] * count})
+        own, values = map(lineate.features._ipc, (own, values))
+        request = lineate._wire.LogPredictionRowsRequest(
+            model=name, service="people@v1", predictions=own, values=values
+        )
+        return shop.store._client.change("Serving.LogPredictionRows", request).model
+
+    unregistered = look_up()
+    first, before = shop.model("replaced", "people"), look_up()
+    second, after = shop.model("replaced", "people"), look_up()
+    past = look_up(at=before["as_of"])
+    for name in ("replaced@production", "replaced"):
+        for lookup, version in [(before, first), (after, second), (past, second), (unregistered, second)]:
+            assert (
+                shop.post("/v1/predictions", receipt=lookup["receipt"], outputs=[0.5], model=name)["model"] == version
+            )
+            assert log_rows(name, lookup) == version
+        with pytest.raises(lineate.InvalidError, match="name the version that predicted"):
+            log_rows(name, before, after)
+    assert log_rows(second, before, after) == second
 
 
 def test_a_log_keeps_what_its_owner_has_defined(shop):

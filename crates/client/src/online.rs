@@ -36,6 +36,8 @@ pub struct Answer {
     statuses: Vec<FeatureStatus>,
     /// Where the features came from.
     pub views: Vec<ViewAnswer>,
+    /// The time that the lookup asked for. A reply does not have it.
+    pub(crate) at: Option<TimestampUs>,
 }
 
 /// The columns of the last answer of each service, so that servers need not send them again.
@@ -139,7 +141,7 @@ impl Client {
         if known.is_none_or(|known| known.id != id) {
             self.schemas().remember(&service, KnownSchema { id, schema: answer.features.schema() });
         }
-        Ok(answer)
+        Ok(Answer { at: request.at_us.map(TimestampUs), ..answer })
     }
 
     /// Sends a lookup in pieces. Returns `refusal` if the server is too old for that.
@@ -148,7 +150,8 @@ impl Client {
         if let Some(first) = replies.first() {
             self.seen_us.fetch_max(first.read_point_us, Ordering::Relaxed);
         }
-        Answer::join(&replies.into_iter().map(Answer::from_reply).collect::<Result<Vec<_>>>()?)
+        let parts = replies.into_iter().map(Answer::from_reply).collect::<Result<Vec<_>>>()?;
+        Ok(Answer { at: request.at_us.map(TimestampUs), ..Answer::join(&parts)? })
     }
 }
 
@@ -214,6 +217,7 @@ impl Answer {
             features,
             statuses,
             views: reply.views,
+            at: None,
         })
     }
 

@@ -23,7 +23,7 @@ pub struct Predictions {
     pub service: String,
     /// When the store was read.
     pub as_of: TimestampUs,
-    /// The time that the lookup asked for. It must be set if that was not now.
+    /// The time that the lookup asked for. `None` means now. After [`Answer::from_reply`], it must be set if that was not now.
     pub at: Option<TimestampUs>,
     /// A row for each entity: what was sent with the lookup, and the features.
     pub values: RecordBatch,
@@ -39,6 +39,8 @@ pub struct Predictions {
     pub request_id: Option<String>,
     /// How long the log keeps predictions. `None` leaves that as it is.
     pub retention: Option<DurationUs>,
+    /// Whether the answer was for a past time, so that `at` is required.
+    is_of_past: bool,
 }
 
 impl Predictions {
@@ -63,7 +65,9 @@ impl Predictions {
         let columns = parts.iter().flat_map(|part| part.columns()).cloned().collect();
         let values = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(invalid)?;
         let service = answer.service_of_model().unwrap_or(&answer.service);
-        Ok(Self::new(answer.model().unwrap_or_default(), service, answer.as_of, values, outputs, ids))
+        let model = answer.model().unwrap_or_default();
+        let predictions = Self::new(model, service, answer.as_of, values, outputs, ids);
+        Ok(Self { at: answer.at, is_of_past: !answer.mode.is_empty(), ..predictions })
     }
 
     /// The predictions for some rows of a [`FeatureBatch`](crate::FeatureBatch).
@@ -98,11 +102,15 @@ impl Predictions {
             ids,
             request_id: None,
             retention: None,
+            is_of_past: false,
         }
     }
 
     /// The `predictions` and the `values` of a request.
     fn batches(&self) -> Result<[RecordBatch; 2]> {
+        if self.is_of_past && self.at.is_none() {
+            return Err(refused("the lookup was for a past time; set `at` to that time".into()));
+        }
         let entities = self.values.num_rows();
         let values = match &self.rows {
             Some(rows) if rows.iter().any(|row| *row as usize >= entities) => {

@@ -44,7 +44,12 @@ async fn predictions_of_a_lookup_and_of_a_batch_are_logged_with_their_values() {
     assert!(
         client.log_predictions(&shown).await.is_err_and(|error| error.to_string().contains("2 entities"))
     );
-    (shown.rows, shown.request_id, shown.at) = (Some(vec![1]), Some("r-17".into()), Some(time));
+    (shown.rows, shown.request_id) = (Some(vec![1]), Some("r-17".into()));
+    // Without the time of its lookup, the prediction would be logged as one of now.
+    let mut timeless = shown.clone();
+    assert_eq!(timeless.at.take(), Some(time));
+    let refusal = client.log_predictions(&timeless).await.expect_err("has no time");
+    assert!(refusal.to_string().contains("set `at`"), "{refusal}");
     assert_eq!(client.log_predictions(&shown).await.expect("logs").view, "m_predictions");
 
     let batch = client.get_batch_of("model:m@v1", stream::iter([Ok(entities)]), at).await.expect("answers");

@@ -8,13 +8,14 @@ use arrow::{
     datatypes::DataType as ArrowType,
 };
 use bytes::Bytes;
+use lineate_ledger::graph::At;
 use lineate_node::{LogLayout, RequestMemory};
 use lineate_proto::v1::{LogPredictionRowsRequest, LogPredictionsReply, LogPredictionsRequest};
 use lineate_segment::{
     ipc::{IpcLimits, decode_ipc_stream},
     run::batch_bytes,
 };
-use lineate_types::{DataType, Fingerprint, Hash, SessionPosition, limits};
+use lineate_types::{DataType, Fingerprint, Hash, NodeRef, SessionPosition, TimestampUs, limits};
 use prost::Message;
 
 use super::rows::{
@@ -73,9 +74,9 @@ pub async fn log_receipt(app: &App, request: LogPredictionsRequest) -> Result<Lo
 pub async fn log_rows(app: &App, request: LogPredictionRowsRequest) -> Result<LogPredictionsReply> {
     let LogPredictionRowsRequest { model, service, predictions, values, output_type, retention, position } =
         request;
-    let (destination, output) = (Destination::of(app, &model, &retention)?, parse_type(&output_type)?);
+    let (current, output) = (Destination::of(app, &model, &retention)?, parse_type(&output_type)?);
     if predictions.is_empty() && values.is_empty() {
-        return destination.define(app, output).await;
+        return current.define(app, output).await;
     }
     let position = position.as_ref().map(parse::position).transpose()?;
     // The batches may be compressed.
@@ -86,9 +87,10 @@ pub async fn log_rows(app: &App, request: LogPredictionRowsRequest) -> Result<Lo
         let (own, values) = (decode(&predictions)?, decode(&values)?);
         let predictions = Predictions::new(&reader, &service, &own, &values)?;
         reserved.shrink_to(2 * (batch_bytes(&own) + batch_bytes(&values)));
-        Ok(predictions)
+        let model = model_at(&reader, &model, predictions.read_times_us())?;
+        Ok((Destination::of(&reader, &model, &retention)?, predictions))
     };
-    let predictions = blocking(read).await?;
+    let (destination, predictions) = blocking(read).await?;
     memory.scope(destination.write(app, predictions, output.unwrap_or(DataType::Float64), position)).await
 }
 
@@ -108,7 +110,7 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
     let model = [&model, &receipt.model].into_iter().find(|model| !model.is_empty()).ok_or_else(|| {
         Error::Invalid("the lookup named no model; send `model` with the version that predicted".into())
     })?;
-    let destination = Destination::of(app, model, &retention)?;
+    let destination = Destination::of(app, &model_at(app, model, [receipt.as_of_us])?, &retention)?;
     let values = chosen_values(&receipt, rows)?;
     let count = values.num_rows();
     let outputs = value_lists::to_array("outputs", outputs.unwrap_or_default())?;
@@ -134,6 +136,33 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
     }
     let predictions = Predictions::new(app, &receipt.service, &batch(own, count)?, &values)?;
     Ok(Unpacked { destination, predictions, output, ids, secret })
+}
+
+/// The version that an alias or a bare name meant when the lookups read the store, so that a promotion before the predictions are logged
+/// does not give them to another version. A name that meant nothing yet is returned as it is.
+///
+/// # Errors
+/// It meant several versions, or the caller may not write in the project of the model.
+fn model_at(app: &App, model: &str, read_times_us: impl IntoIterator<Item = i64>) -> Result<String> {
+    let wanted = parse::node(&format!("model:{}", model.strip_prefix("model:").unwrap_or(model)))?;
+    if matches!(&wanted, NodeRef::Named { name, .. } if name.version.is_some()) {
+        return Ok(model.to_owned());
+    }
+    app.for_writing()?.check_node(&wanted)?;
+    let mut versions: BTreeSet<String> = {
+        let meta = app.node().meta().read();
+        let (graph, project) = (meta.ledger().graph(), meta.catalog().default_project());
+        let sizes: BTreeSet<u64> =
+            read_times_us.into_iter().map(|time| graph.size_at(At::Time(TimestampUs(time)))).collect();
+        let found = sizes.into_iter().filter_map(|size| graph.resolve(&wanted, project, At::Size(size)).ok());
+        found.map(|version| version.title()).collect()
+    };
+    match (versions.pop_first(), versions.pop_first()) {
+        (Some(one), Some(other)) => Err(Error::Invalid(format!(
+            "`{model}` meant {one} at one lookup and {other} at another; name the version that predicted"
+        ))),
+        (only, _) => Ok(only.unwrap_or_else(|| model.to_owned())),
+    }
 }
 
 /// The keys and features of some entities of a lookup, or of all.

@@ -104,6 +104,11 @@ impl Predictions {
         })
     }
 
+    /// When the lookup of each prediction read the store.
+    pub(super) fn read_times_us(&self) -> impl Iterator<Item = i64> {
+        self.times.iter().map(|(_, as_of)| *as_of)
+    }
+
     /// Chooses the columns of the log. Returns the values under their names there.
     fn place(
         &self,
