@@ -239,6 +239,59 @@ def test_queries_of_runs_are_erased_but_no_sentences_or_foreign_events(tmp_path,
     client.verified()
 
 
+def payments(place, identity, views):
+    """Card 1 has paid at shop 7, and a correction has moved that payment to shop 8."""
+    definitions = f"""
+project: bank
+entities: [{{name: card, keys: [{{name: id, type: int64}}]}}, {{name: shop, keys: [{{name: m, type: int64}}]}}]
+views:
+- {{name: pay, entity: card, event_time: at, identity: {identity},
+   features: [{{name: m, type: int64}}, {{name: amount, type: int64}}]}}
+"""
+    place.json("apply", "-", stdin=definitions + "".join(f"- {one}\n" for one in views))
+    for shop in (7, 8):
+        place.json("push", "pay", place.write("pay.csv", f"id,at,m,amount\n1,2024-01-01T00:00:00Z,{shop},5\n"))
+
+
+def warnings_about_shop(place, words):
+    """Erases shop 8, and returns the warnings that have some words. The plan must have the same."""
+    command = ("erase", "--entity", "shop=8", "--order", "case 7")
+    planned, erased = (
+        [one for one in place.json(*command, how)["left"] if words in one] for how in ("--plan", "--yes")
+    )
+    assert planned == erased
+    return erased
+
+
+def shops_in(place, table):
+    lines = place.run("sql", f"SELECT m FROM {table}", "--format", "json").stdout.splitlines()
+    return {json.loads(line)["m"] for line in lines}
+
+
+BY_SHOP = "{name: by_shop, entity: shop, events: pay, aggregates: [{name: took, sum: amount, over: [30d]}]}"
+TOTALS = "{name: totals, entity: shop, sql: 'SELECT m, sum(amount) AS took FROM pay__history GROUP BY m'}"
+
+
+@pytest.mark.parametrize(("views", "returns"), [([TOTALS], True), ([TOTALS, BY_SHOP], False)])
+def test_an_erasure_says_if_a_refresh_brings_the_key_back(place, views, returns):
+    payments(place, "row", views)
+    place.json("refresh", "totals")
+    said = warnings_about_shop(place, "bring the erased keys back")
+    assert ["bank/totals@v1" in one and "pay@v1.m," in one for one in said] == [True] * returns
+    assert shops_in(place, "totals") == {7}
+    place.json("refresh", "totals")
+    assert (8 in shops_in(place, "totals")) == returns
+
+
+@pytest.mark.parametrize(("identity", "returns"), [("[]", True), ("[m]", False), ("row", False)])
+def test_an_erasure_says_if_another_version_of_an_event_counts_again(place, identity, returns):
+    payments(place, identity, [BY_SHOP])
+    before = shops_in(place, "pay__events")
+    said = warnings_about_shop(place, "count again")
+    assert ["bank/pay@v1" in one for one in said] == [True] * returns
+    assert bool(shops_in(place, "pay__events") - before) == returns
+
+
 def test_no_node_of_a_cluster_keeps_a_prediction_or_a_query(tmp_path):
     with clustered(tmp_path) as addresses, lineate.connect(",".join(addresses)) as store:
         client = Lineate(tmp_path, ("--addr", ",".join(addresses)))

@@ -24,6 +24,7 @@ mod label_search;
 mod missing_values;
 mod queries;
 mod recall;
+mod returning_rows;
 mod row_erasure;
 mod rows;
 mod spine;

@@ -30,6 +30,7 @@ use crate::{
     Error, Result,
     label_search::{LabelSearch, Losses},
     queries::{FoundQueries, find_queries, titles},
+    returning_rows,
     spine::{CopiedTable, StoredSpine, copy_marked},
 };
 
@@ -46,8 +47,8 @@ pub struct ErasureReport {
     pub queries: Vec<String>,
     /// The titles of the records that could not be searched for queries, because they or their texts are lost or damaged.
     pub unsearched: Vec<String>,
-    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found. Each has their
-    /// project, unless it names none.
+    /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found, and about rows that
+    /// can return. Each has their project, unless it names none.
     #[doc(hidden)]
     pub copies: Vec<(Option<Name>, String)>,
     /// Why models and copies may be missing, if they may.
@@ -478,6 +479,9 @@ fn with_impact(
             format!("view {project}/{view} keeps values that may be computed from these rows; {advice}");
         (Some(project.clone()), message)
     }));
+    let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
+    let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
+    report.copies.extend(returning_rows::warnings(node, keys, &shrinking, apart));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
     // Labels from a query were searched, if they have the keys.
     let was_searched = |DatasetState { record, draft, .. }: &DatasetState| {
