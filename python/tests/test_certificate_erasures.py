@@ -168,6 +168,32 @@ def test_the_evidence_of_a_model_lacks_the_hash_of_a_file_whose_load_has_lost_ro
         assert files[0].digest() in archive.read("evidence.cbor")
 
 
+def test_the_evidence_of_a_model_lacks_the_hashes_of_a_removed_version(place):
+    """The erasure only finds the copies of the rows, so the first load has lost none."""
+    head = DEFINITIONS.partition("views:")[0]
+    view = "views: [{name: pay, entity: card, event_time: at, features: [{name: amount, type: %s}]}]\n"
+    place.json("apply", "-", stdin=head + view % "int32")
+    file = place.write("old.csv", "id,at,amount\n1,2024-01-01T00:00:00Z,5\n30,2024-01-01T00:00:00Z,6\n")
+    place.json("ingest", "pay", file)
+    place.json("apply", "-", "--yes", stdin=head + view % "int64")
+    place.json("fill", "pay")
+    place.json("remove", "view:pay@v1", "--yes")
+    place.json("apply", "-", stdin=head + "services: [{name: cards, features: [pay.amount]}]")
+    create(place, "few")
+    place.json("model", "register", "risk", "--dataset", "few")
+
+    def hashed(name: str) -> set[str]:
+        place.json("evidence", "model:risk@v1", "--output", f"{name}.zip")
+        with zipfile.ZipFile(place.directory / f"{name}.zip") as archive:
+            archive.extractall(place.directory / name)
+        digest = blake3.blake3(file.read_bytes()).digest()
+        return {kind for kind, one in hashes_in(place.directory / name) if kind == "load" or one == digest}
+
+    assert hashed("before") == {"source", "load"}
+    erase(place, 30)
+    assert hashed("after") == set()
+
+
 @pytest.mark.parametrize("source", ["load 1", "a stream"])
 def test_the_checker_finds_rows_that_were_changed_after_the_erasure(place, source):
     fill(place)

@@ -272,23 +272,39 @@ impl Collection {
     }
 
     /// Whether the hashes of a record are left out. An auditor gets the evidence of a model together with a certificate, so no evidence
-    /// but its own has the hash of a file whose load has lost rows.
+    /// but its own has the hash of a file whose load has lost rows. No erasure searches a removed version of a view, so after one, the
+    /// same holds for the loads, seals and files of such a version.
     fn lacks_hashes(&self, id: Hash) -> bool {
         if let Some(only) = &self.with_hashes {
             return !only.contains(&id);
         }
-        let meta = self.app.node().meta().read();
-        let is_file = meta.ledger().entry(&id).is_some_and(|entry| entry.kind == Kind::Source);
-        if !is_file || !self.app.protects_records() || id == self.subject.record {
+        if !self.app.protects_records() || id == self.subject.record {
             return false;
         }
-        let graph = meta.ledger().graph();
+        let has_erased = self.app.node().rows().read().erasures().begun() > 0;
+        let meta = self.app.node().meta().read();
+        let (ledger, graph) = (meta.ledger(), meta.ledger().graph());
+        let kind_of = |record: Hash| ledger.entry(&record).map(|entry| entry.kind);
+        let is_unsearched = |rows: Hash| {
+            has_erased
+                && graph.edges(rows, Direction::Up, At::Newest).any(|edge| {
+                    kind_of(edge.target) == Some(Kind::View) && ledger.removed_at(&edge.target).is_some()
+                })
+        };
+        match kind_of(id) {
+            Some(Kind::Source) => {}
+            Some(Kind::Load | Kind::Seal) => return is_unsearched(id),
+            _ => return false,
+        }
         // Each load of a file has a source of its own.
         let file = graph.node(id).and_then(|node| node.file);
         let others = file.map(|file| graph.sources_of_file(&NodeRef::Id(file))).unwrap_or_default();
         others.iter().map(|source| source.id).chain([id]).any(|source| {
             let mut edges = graph.edges(source, Direction::Down, At::Newest);
-            edges.any(|edge| edge.role == Role::WasDerivedFrom && meta.erased_rows(&edge.target) > 0)
+            edges.any(|edge| {
+                edge.role == Role::WasDerivedFrom
+                    && (meta.erased_rows(&edge.target) > 0 || is_unsearched(edge.target))
+            })
         })
     }
 
