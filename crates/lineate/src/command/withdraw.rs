@@ -130,7 +130,7 @@ impl Report for WithdrawalReport {
             computed.collect(),
         );
         if self.datasets.is_empty() && self.models.is_empty() && incomplete(self).is_none() {
-            page.note("no training set or model in the store was made from these rows");
+            page.note("no training set or model has these rows among its recorded inputs");
         }
         if self.left_out > 0 {
             page.note(&format!(

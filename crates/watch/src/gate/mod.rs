@@ -5,10 +5,10 @@ mod scored;
 
 use std::collections::BTreeSet;
 
-use lineate_ledger::{Commitment, Record};
+use lineate_ledger::{Commitment, Record, record::Kind};
 use lineate_node::{
     Node,
-    impact::{WithdrawnInput, withdrawals_behind},
+    impact::{WithdrawnInput, upstream, withdrawals_behind},
 };
 use lineate_state::{
     catalog::watches::{Expectation, Gate},
@@ -133,6 +133,19 @@ fn judge_lineage(node: &Node, model: &ModelState, on_withdrawn: OnWithdrawnRows,
             _ => judgement.warnings.push(detail),
         }
     }
+    if lacks_inputs(node, model) {
+        judgement.warnings.push("it records no inputs, so withdrawn rows cannot be ruled out".to_owned());
+    }
+}
+
+/// Whether the lineage of a version has no data and no other model. Rows lead to their view.
+fn lacks_inputs(node: &Node, model: &ModelState) -> bool {
+    if !model.draft.datasets.is_empty() {
+        return false;
+    }
+    let lineage = upstream(node.meta(), model.record);
+    let kinds = [Kind::Source, Kind::View, Kind::Service, Kind::Dataset, Kind::Model];
+    kinds.into_iter().flat_map(|kind| lineage.of_kind(kind)).all(|one| one.node.id == model.record)
 }
 
 fn made_from(input: &WithdrawnInput) -> String {
