@@ -1,16 +1,18 @@
 //! The live models that read the rows of a load.
 //!
-//! A version of a model is live while it has an alias. It reads the views of the services of its training sets, and what these views are
-//! computed from.
+//! A version of a model is live while it has an alias. The impact analysis finds those that depend on the view. It starts at all versions
+//! of the view, so models that only read versions without these rows are left out here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lineate_ledger::record::Kind;
+use lineate_node::impact::{self, Origin};
 use lineate_proto::v1::LiveModel;
-use lineate_state::meta::{DatasetState, ModelState};
+use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, HistoryId, Name, VersionedName, ViewDefinition};
 use lineate_watch::models::{training_sets, views_of};
 
-use crate::{App, blocking};
+use crate::{App, blocking, lineage};
 
 /// The most models in a reply, and in a warning.
 const LISTED: usize = 100;
@@ -20,7 +22,19 @@ const NAMED: usize = 3;
 #[derive(Default)]
 pub(super) struct Readers {
     pub(super) models: Vec<LiveModel>,
+    /// Includes `incomplete`.
     pub(super) warnings: Vec<String>,
+    /// Says that models may be missing, and why.
+    pub(super) incomplete: Option<String>,
+}
+
+/// Where the rows of a load go.
+struct Target {
+    named: ViewDefinition,
+    histories: BTreeSet<HistoryId>,
+    /// Whether all versions of the view get the rows.
+    is_whole_view: bool,
+    may_be_trial: bool,
 }
 
 /// The readers of the rows that are written to a view. Never fails, because the rows may be committed already.
@@ -31,51 +45,97 @@ pub(super) async fn of_view(app: &App, project: Option<Name>, view: VersionedNam
 }
 
 fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Readers> {
-    let live: Vec<ModelState> = {
-        let meta = app.node().meta().read();
-        meta.models().filter(|model| !model.aliases.is_empty()).cloned().collect()
-    };
-    // Without the lock, and with one model at a time, so that commands wait for neither.
-    let live = live.into_iter().filter(|model| app.may_use(&model.draft.project));
-    let trained: Vec<_> =
-        live.map(|model| (training_sets(&app.node().meta().read(), &model), model)).collect();
-    if trained.is_empty() {
+    let shared = app.node().meta();
+    let mut live: Vec<ModelState> =
+        shared.read().models().filter(|model| !model.aliases.is_empty()).cloned().collect();
+    if live.is_empty() {
         return None;
     }
-    let meta = app.node().meta().read();
-    let catalog = meta.catalog();
-    let receivers = catalog.receivers(&catalog.project(project).ok()?, wanted).ok()?;
-    let named = receivers.first()?.view;
-    let histories: BTreeSet<HistoryId> = receivers.iter().map(|receiver| receiver.view.history).collect();
-    // Daily loads go to the newest version without naming it, and are only told once.
-    let mut loads = meta.loads().filter(|(_, load)| load.view == named.id);
-    let may_be_trial = wanted.version.is_some() || loads.nth(1).is_none();
-    let datasets: BTreeMap<Hash, &DatasetState> =
-        meta.datasets().map(|dataset| (dataset.record, dataset)).collect();
-    let (mut readers, mut of_others) = (Readers::default(), Vec::new());
-    for (trained_on, model) in &trained {
-        let (mut views, mut versions) = (BTreeSet::new(), BTreeSet::new());
-        for view in
-            trained_on.iter().filter_map(|id| datasets.get(id)).flat_map(|dataset| views_of(&meta, dataset))
-        {
-            for input in
-                catalog.with_inputs(view).into_iter().filter(|input| histories.contains(&input.history))
-            {
-                views.insert(view.to_string());
-                versions.insert(input.version);
+    let target = Target::of(&shared.read(), project, wanted)?;
+    let named = &target.named;
+    let impact = impact::downstream(shared, Origin::View { view: named, feature: None });
+    let reached: BTreeSet<Hash> = impact.of_kind(Kind::Model).iter().map(|one| one.node.id).collect();
+    live.retain(|model| reached.contains(&model.record));
+    // With one model at a time, so that commands do not wait for the lock.
+    let trained: Vec<_> = live.iter().map(|model| training_sets(&shared.read(), model)).collect();
+    let joined = target.joined(&shared.read(), &trained);
+    let reader = app.for_reading().ok()?;
+    let (mut readers, mut of_others, mut is_hidden) = (Readers::default(), Vec::new(), false);
+    for (model, (mut views, versions)) in live.iter().zip(joined) {
+        if views.is_empty() {
+            if !target.is_behind(app, model) {
+                continue;
             }
+            views.insert(named.to_string());
         }
-        let Some(version) = versions.last() else { continue };
+        if !reader.may_use(&model.draft.project) {
+            is_hidden = true;
+            continue;
+        }
         let title = format!("{}/{}@v{}", model.draft.project, model.draft.name, model.version);
         let aliases: Vec<String> = model.aliases.iter().map(ToString::to_string).collect();
-        if may_be_trial && !versions.contains(&named.version) {
+        let is_of_other = target.may_be_trial && !versions.contains(&named.version);
+        if let Some(version) = versions.last().filter(|_| is_of_other) {
             of_others.push(format!("{title} ({}) reads {}@v{version}", aliases.join(", "), named.name));
         }
         readers.models.push(LiveModel { model: title, aliases, views: views.into_iter().collect() });
     }
+    let found = readers.models.len();
+    let mut gaps = Vec::from_iter(impact.incomplete().map(|doubt| doubt.to_string()));
+    gaps.extend((found > LISTED).then(|| format!("only the first {LISTED} of {found} are listed")));
+    gaps.extend(is_hidden.then(|| lineage::HIDDEN.to_owned()));
     readers.models.truncate(LISTED);
-    readers.warnings.extend(shared_rows(named, &of_others));
+    readers.incomplete =
+        (!gaps.is_empty()).then(|| format!("the list of live models is not complete: {}", gaps.join("; ")));
+    readers.warnings.extend(shared_rows(named, &of_others).into_iter().chain(readers.incomplete.clone()));
     Some(readers)
+}
+
+impl Target {
+    fn of(meta: &Meta, project: Option<&Name>, wanted: &VersionedName) -> Option<Self> {
+        let catalog = meta.catalog();
+        let receivers = catalog.receivers(&catalog.project(project).ok()?, wanted).ok()?;
+        let named = receivers.first()?.view;
+        let histories: BTreeSet<HistoryId> = receivers.iter().map(|receiver| receiver.view.history).collect();
+        let versions = catalog.view_versions(&named.project, &named.name);
+        let is_whole_view = versions.iter().all(|version| histories.contains(&version.history));
+        // Daily loads go to the newest version without naming it, and are only told once.
+        let mut loads = meta.loads().filter(|(_, load)| load.view == named.id);
+        let may_be_trial = wanted.version.is_some() || loads.nth(1).is_none();
+        Some(Self { named: named.clone(), histories, is_whole_view, may_be_trial })
+    }
+
+    /// For the training sets of each model: their views that get the rows or are computed from them, and the versions of the target that
+    /// these read.
+    fn joined(&self, meta: &Meta, trained: &[BTreeSet<Hash>]) -> Vec<(BTreeSet<String>, BTreeSet<u32>)> {
+        let datasets: BTreeMap<Hash, &DatasetState> =
+            meta.datasets().map(|dataset| (dataset.record, dataset)).collect();
+        let mut joined = Vec::new();
+        for records in trained {
+            let (mut views, mut versions) = (BTreeSet::new(), BTreeSet::new());
+            let sets = records.iter().filter_map(|id| datasets.get(id));
+            for view in sets.flat_map(|dataset| views_of(meta, dataset)) {
+                let inputs = meta.catalog().with_inputs(view).into_iter();
+                for input in inputs.filter(|input| self.histories.contains(&input.history)) {
+                    views.insert(view.to_string());
+                    versions.insert(input.version);
+                }
+            }
+            joined.push((views, versions));
+        }
+        joined
+    }
+
+    /// Whether a model that depends on the view may depend on a version that gets the rows.
+    fn is_behind(&self, app: &App, model: &ModelState) -> bool {
+        if self.is_whole_view {
+            return true;
+        }
+        let inputs = impact::upstream(app.node().meta(), model.record);
+        let meta = app.node().meta().read();
+        let mut views = inputs.views().keys().filter_map(|id| meta.catalog().view_by_id(*id));
+        inputs.incomplete().is_some() || views.any(|view| self.histories.contains(&view.history))
+    }
 }
 
 /// Warns that naming a version does not keep its rows from the models that read other ones.

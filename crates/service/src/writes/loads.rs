@@ -62,7 +62,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             };
             let already_withdrawn = !is_replacing && !report.repeated;
             let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
-            let Readers { models, warnings } = match report.rows {
+            let Readers { models, warnings, .. } = match report.rows {
                 0 => Readers::default(),
                 _ => live_models::of_view(&worker, project, view).await,
             };
@@ -101,7 +101,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
         |progress| async move {
             let (project, view) = (request.project.clone(), request.view.clone());
             let planned = worker.node().writes().plan_ingest(worker.principal(), request, progress).await?;
-            let Readers { models, warnings } = match planned.iter().all(|planned| planned.rows == 0) {
+            let Readers { models, warnings, .. } = match planned.iter().all(|planned| planned.rows == 0) {
                 true => Readers::default(),
                 false => live_models::of_view(&worker, project, view).await,
             };
@@ -128,10 +128,11 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
             worker.metrics().rows_written(filled.rows);
             // With its version, because earlier histories do not get these rows.
             let view = filled.view.parse().unwrap_or(VersionedName { name, version: None });
-            let live_models = match filled.load {
-                None => Vec::new(),
-                Some(_) => live_models::of_view(&worker, project, view).await.models,
+            let Readers { models: live_models, incomplete, .. } = match filled.load {
+                None => Readers::default(),
+                Some(_) => live_models::of_view(&worker, project, view).await,
             };
+            let incomplete = incomplete.map(|message| v1::Notice { message, ..v1::Notice::default() });
             Ok(FillValuesReport {
                 view: filled.view,
                 features: filled.features,
@@ -142,7 +143,7 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
                 load_id: filled.load.map(|(load, ..)| load.0),
                 commit_time_us: filled.load.map(|(_, time, _)| worker.time_us(time)),
                 record: filled.load.map(|(.., record)| record.to_string()).unwrap_or_default(),
-                notices: notices(filled.notices),
+                notices: notices(filled.notices).into_iter().chain(incomplete).collect(),
                 live_models,
             })
         },
