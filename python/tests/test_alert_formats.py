@@ -104,6 +104,7 @@ def test_alertmanager_fires_until_a_check_passes_or_is_removed(tmp_path, alertma
         assert labels.items() <= alert["labels"].items() and broken["labels"]["state"] == "unknown"
         assert alert["annotations"]["summary"] == "Check `has_sales` of project `shop` has failed"
         assert alert["annotations"]["description"] == "its query returns 1 row"
+        assert not alert["annotations"].get("models")
         assert of_addresses(client) == [("passed", "the address has accepted its alerts")]
         client.json("push", "sales", stdin=SALE)
         client.run("check", "has_sales")
@@ -123,6 +124,23 @@ def test_chat_gets_each_change_after_the_pause_it_asks_for_and_nothing_once_gone
             assert requests.get(timeout=DEADLINE_S)[2].startswith("Check `has_sales` of project `shop` passes again")
             (state, detail), accepted = of_addresses(client)
             assert (state, accepted[0], refused.qsize()) == ("failed", "passed", 1) and "410 Gone" in detail
+
+
+def test_an_alert_names_the_live_models_of_a_training_set(tmp_path):
+    with chat() as (url, requests), alerting(tmp_path, {"url": url, "format": "slack"}) as client:
+        client.json("apply", "-", stdin="project: shop\nservices: [{name: notes, features: [sales.note]}]")
+        client.json("push", "sales", stdin=SALE)
+        labels = client.write("labels.csv", "id,event_timestamp\n1,2024-02-01T00:00:00Z\n")
+        for name in ("checked", "apart"):
+            client.json("dataset", "create", name, "--spine", labels, "--service", "notes")
+            client.json("model", "register", name, "--dataset", name)
+            client.json("model", "promote", f"{name}@v1", "production")
+        client.json("apply", "-", stdin="project: shop\nchecks: [{name: empty, fails: SELECT 1 FROM checked__dataset}]")
+        while not (text := requests.get(timeout=DEADLINE_S)[2]).startswith("Check `empty`"):
+            pass
+        assert text.endswith("\nModels at risk: `checked@v1`")
+        (result,) = json.loads(client.run("check", "has_sales", "--format", "json").stdout)["checks"]
+        assert sorted(result["models"]) == ["apart@v1", "checked@v1"]
 
 
 def test_settings_without_a_needed_secret_or_with_an_unknown_format_are_refused(place):

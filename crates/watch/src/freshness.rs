@@ -45,10 +45,11 @@ pub(crate) async fn run(
                 break;
             }
         }
-        Ok((is_fresh, models::at_risk(&node, &project, &views)))
+        Ok((is_fresh, models::at_risk(&node, &project, &views, &[])))
     })
     .await?;
     let detail = format!("{} row has an event time in the last {fresh}", if is_fresh { "a" } else { "no" });
-    (result.summary, result.models) = (Finding::new("", State::of(is_fresh), detail), models);
+    result.summary = Finding::new("", State::of(is_fresh), detail);
+    models.add_to(result);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What models were trained on, and which live ones read a view.
+//! What models were trained on, and which live ones depend on what a check reads.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,29 @@ use lineate_node::{
 use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
 
+use crate::{CheckResult, State};
+
 /// The most models that a result names.
 const NAMED: usize = 100;
+
+/// The live models that may depend on what a check reads.
+#[derive(Default)]
+pub(crate) struct AtRisk {
+    models: Vec<String>,
+    /// Why the list is not complete.
+    gaps: Vec<String>,
+}
+
+impl AtRisk {
+    /// Adds them to a result that has its summary.
+    pub(crate) fn add_to(self, result: &mut CheckResult) {
+        result.models = self.models;
+        if result.summary.state != State::Passed && !self.gaps.is_empty() {
+            let parts: Vec<String> = result.summary.detail.take().into_iter().chain(self.gaps).collect();
+            result.summary.detail = Some(parts.join("; "));
+        }
+    }
+}
 
 /// The records of the training sets of a model: those that it was registered with, and those that its run used.
 pub fn training_sets(meta: &Meta, model: &ModelState) -> BTreeSet<Hash> {
@@ -43,17 +64,27 @@ pub(crate) fn title(model: &ModelState) -> String {
     format!("{}@v{}", model.draft.name, model.version)
 }
 
-/// The models with an alias that may depend on one of some views of their project. Blocks.
-pub(crate) fn at_risk(node: &Node, project: &Name, views: &BTreeSet<Name>) -> Vec<String> {
-    let is_live = |model: &&ModelState| model.draft.project == *project && !model.aliases.is_empty();
-    let live: Vec<ModelState> = node.meta().read().models().filter(is_live).cloned().collect();
+/// The models with an alias that may depend on some views or training sets of a project. Those of other projects are not named, because
+/// all readers of this one see the result. Blocks.
+pub(crate) fn at_risk(node: &Node, project: &Name, views: &BTreeSet<Name>, datasets: &[Hash]) -> AtRisk {
+    let live: Vec<ModelState> =
+        node.meta().read().models().filter(|model| !model.aliases.is_empty()).cloned().collect();
     if live.is_empty() {
-        return Vec::new();
+        return AtRisk::default();
     }
     let newest = |name: &Name| node.meta().read().catalog().view_versions(project, name).pop().cloned();
     let walk =
         |view: ViewDefinition| impact::downstream(node.meta(), Origin::View { view: &view, feature: None });
-    let impacts: Vec<_> = views.iter().filter_map(newest).map(walk).collect();
+    let mut impacts: Vec<_> = views.iter().filter_map(newest).map(walk).collect();
+    impacts.push(impact::downstream(node.meta(), Origin::Records(datasets)));
     let reads = |model: &&ModelState| impacts.iter().any(|impact| impact.may_affect(&model.record));
-    live.iter().filter(reads).take(NAMED).map(title).collect()
+    let (own, others): (Vec<&ModelState>, Vec<&ModelState>) =
+        live.iter().filter(reads).partition(|model| model.draft.project == *project);
+    let cut = (own.len() > NAMED)
+        .then(|| format!("only the first {NAMED} of {} models at risk are named", own.len()));
+    let hidden = (!others.is_empty()).then(|| "live models of other projects are at risk".to_owned());
+    AtRisk {
+        models: own.into_iter().take(NAMED).map(title).collect(),
+        gaps: cut.into_iter().chain(hidden).collect(),
+    }
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures::StreamExt;
-use lineate_node::sql::{MayRead, Query, QueryRows, SqlEngine};
-use lineate_types::{ErrorKind, HasKind, Name, NodeKind, NodeRef};
+use lineate_node::sql::{MayRead, Query, QueryInput, QueryRows, SqlEngine};
+use lineate_types::{ErrorKind, HasKind, Hash, Name, NodeKind, NodeRef};
 
 use crate::{CheckResult, Finding, Result, State, Store, blocking, invalid, models};
 
@@ -14,9 +14,27 @@ const COUNTED_ROWS: usize = 10_000;
 /// Fills in the result.
 pub(crate) async fn run(store: &Store, statement: &str, result: &mut CheckResult) -> Result<()> {
     statement.clone_into(&mut result.query);
-    let (views, node, project) =
-        (views_read(store, &result.project, statement).await?, store.node.clone(), result.project.clone());
-    result.models = blocking(move || Ok(models::at_risk(&node, &project, &views))).await?;
+    let inputs = engine(store)?.plan(of_project(&result.project, statement)).await?.inputs;
+    let (node, project) = (store.node.clone(), result.project.clone());
+    let at_risk = blocking(move || {
+        let dataset = |input: &QueryInput| match input.node.parse::<NodeRef>() {
+            Ok(named @ NodeRef::Named { kind: NodeKind::Dataset, .. }) => {
+                node.meta().read().resolve(&named).ok().map(|found| found.id)
+            }
+            _ => None,
+        };
+        let datasets: Vec<Hash> = inputs.iter().filter_map(dataset).collect();
+        Ok(models::at_risk(&node, &project, &views_among(&inputs), &datasets))
+    })
+    .await?;
+    // A result that an error leaves unknown names the models, too.
+    let outcome = count_rows(store, statement, result).await;
+    at_risk.add_to(result);
+    outcome
+}
+
+/// Fills in the summary.
+async fn count_rows(store: &Store, statement: &str, result: &mut CheckResult) -> Result<()> {
     let (mut batches, mut rows) = (start(store, &result.project, statement).await?.batches, 0);
     while let Some(batch) = batches.next().await {
         rows += batch?.num_rows();
@@ -47,12 +65,15 @@ pub(crate) async fn start(store: &Store, project: &Name, statement: &str) -> Res
 /// # Errors
 /// It is invalid, or names a table that does not exist in its project.
 pub async fn views_read(store: &Store, project: &Name, statement: &str) -> Result<BTreeSet<Name>> {
-    let inputs = engine(store)?.plan(of_project(project, statement)).await?.inputs;
+    Ok(views_among(&engine(store)?.plan(of_project(project, statement)).await?.inputs))
+}
+
+fn views_among(inputs: &BTreeSet<QueryInput>) -> BTreeSet<Name> {
     let view = |node: &str| match node.parse() {
         Ok(NodeRef::Named { kind: NodeKind::View, name, .. }) => Some(name.name),
         _ => None,
     };
-    Ok(inputs.iter().filter_map(|input| view(&input.node)).collect())
+    inputs.iter().filter_map(|input| view(&input.node)).collect()
 }
 
 /// Finds the mistakes of a query that do not depend on its tables, which may not be defined yet.
