@@ -122,9 +122,10 @@ class Project:
     def page(self, path: str, token: str | None = None, **fields: str) -> str:
         token = token or self.token
         headers = {"authorization": f"Bearer {token}"} if token else {}
-        request = urllib.request.Request(
-            f"http://{self.address}/{path}?{urllib.parse.urlencode(fields)}", None, headers
-        )
+        url, form = f"http://{self.address}/{path}", urllib.parse.urlencode(fields)
+        # Pages with keys are posted.
+        url, body = (url, form.encode()) if path in ("lookup", "rows") else (f"{url}?{form}", None)
+        request = urllib.request.Request(url, body, headers)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as answer:
             main = answer.read().decode().split("<main")[-1]
         return " ".join(html.unescape(re.sub("<[^>]*>", " ", main)).split())
@@ -273,6 +274,9 @@ def test_all_commands_agree_on_what_rows_have_reached(every_edge, view):
     assert names(of_kinds(p.traced(f"view:{view}", down=True), "model")) == READERS[view]
     features = {"cards": ["home"], "pay": ["amount", "tip"]}.get(view, ["amount"])
     assert set().union(*(p.users(view, feature) for feature in features)) == READERS[view]
+    if row := {"pay": event(1, 9, 1), "cards": {"id": 1, "ts": day(9), "home": 8}, "other": paid(1, 9, 1)}.get(view):
+        live = p.store.plan_ingest(view, pa.Table.from_pylist([row])).live_models
+        assert names(model.name for model in live) == READERS[view]
 
     if view != "ruled_held":
         plan = p.store.withdraw(load, plan=True)
@@ -412,6 +416,40 @@ def test_a_run_of_the_job_sql_that_registers_a_model_can_have_read_until_then(se
         p.program.json("model", "register", name, "--run", run)
     assert p.withdrawal(later) == (set(), runs.keys())
     assert p.withdrawal(p.load("pay", paid(1, 3, 7))) == (set(), set())
+
+
+def test_a_started_run_of_the_job_sql_can_have_read_until_its_load(server):
+    p = Project(server, "started", [PLAIN % ("pay", ""), PLAIN % ("other", "")], {"s": "[other.amount]"})
+    first = p.load("pay", paid(1, 1, 5))
+    p.program.json("run", "start", "sql", "--input", "view:pay", "--input", first)
+    later = p.load("pay", paid(1, 2, 6))
+    result = p.program.write("started.csv", "id,ts,amount\n1,2024-01-02T00:00:00Z,6\n")
+    p.program.json("ingest", "other", result, "--run", "sql")
+    p.train("s")
+    assert p.withdrawal(later) == (set(), {"s"})
+
+
+def test_the_promotion_of_a_model_without_inputs_warns(server):
+    p = Project(server, "blind", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
+    load = p.load("pay", paid(1, 1, 5), paid(2, 1, 6))
+    made = p.store.training_set(pa.table({"id": [1, 2], "at": [day(20)] * 2, "y": [0, 1]}), "s", time="at", name="s")
+    made.to_arrow()
+    with p.store.run("train", code="1") as run:
+        model = run.model("blind")
+    warning = "records no inputs, so withdrawn rows cannot be ruled out"
+    with pytest.warns(lineate.DataWarning, match=warning):
+        p.store.promote(model, "live")
+    assert warning in p.program.run("model", "promote", "blind@v1", "other").stderr
+    assert "among its recorded inputs" in p.program.run("withdraw", p.load("pay", paid(3, 30, 1)), "--plan").stdout
+    p.run("seeing", "view:pay")
+    assert warning not in p.program.run("model", "promote", "seeing@v1", "other").stderr
+    assert p.withdrawal(load) == (set(), {"seeing"})
+
+    gate = "{test: s@v1, label: y, expect: [auc >= 0.7]}"
+    p.store.apply(f"project: blind\nmonitors: [{{model: blind@production, gate: {gate}}}]", quiet=True)
+    p.store.evaluate(model, "s@v1", [0.1, 0.9], label="y")
+    (trial,) = p.program.json("check", "model:blind@v1")["checks"]
+    assert trial["state"] == "passed" and warning in trial["detail"]
 
 
 HISTORY = "pay__history"
@@ -662,6 +700,24 @@ def test_held_and_filled_rows_are_followed(server):
     assert p.users("pay_held", "amount") == {"early", "unfilled", "s", "filled"}
 
 
+def test_a_trace_from_a_load_follows_all_loads_of_its_command(server):
+    rule = ", rules: [{name: small, check: amount < 100, else: hold}]"
+    p = Project(server, "command", [PLAIN % ("pay", rule)], {"old": "[pay.amount]", "held": "[pay_held.amount]"})
+    wider = (PLAIN % ("pay", rule)).replace("int64", "float64")
+    services = "[{name: new, features: [pay.amount]}]"
+    p.store.apply(f"project: command\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True)
+    p.load("pay", paid(1, 1, 5), paid(1, 2, 500))
+    for service in ("old", "new", "held"):
+        p.train(service)
+    loads = p.store.sql("SELECT record FROM system.loads WHERE view = 'pay'").to_arrow()["record"].to_pylist()
+    assert len(loads) == 2, "one for each version"
+    for load in loads:
+        models = names(title for title in p.traced(load, down=True) if title.startswith("model:"))
+        assert models >= p.withdrawal(load)[0] >= {"old", "new"}
+        assert all(f"{model}@v1" in p.page("lineage", name=load, up="0", down="all") for model in models)
+        assert len([title for title in p.traced(load, down=False) if title.startswith("load:")]) == 1
+
+
 def test_only_readers_of_withdrawn_pushes_are_marked(server):
     p = Project(server, "pushed", [PLAIN % ("pay", "")], {"s": "[pay.amount]"})
     p.store.push("pay", paid(1, 1, 5))
@@ -746,7 +802,29 @@ def test_other_projects_are_not_named_and_not_cleared_also_after_a_restart(tmp_p
             secret.store.dataset("s").to_arrow()
         assert "secret/s@v1" in ours.used_by("pay", "amount")
         assert "cannot read" in (said := ours.used_by("pay", "amount", token)) and "secret" not in said
+        planned = (
+            "ingest",
+            "pay",
+            ann.write("new.csv", "id,ts,amount,m,tip\n1,2024-01-09T00:00:00Z,1,7,0\n"),
+            "--plan",
+        )
+        assert "secret/s@v1" in ours.program.run(*planned).stdout
+        said = ann.run(*planned)
+        assert "cannot read" in said.stderr and "secret/" not in said.stdout + said.stderr
+        ours.store.apply("project: ours\nchecks: [{name: no_pay, fails: SELECT 1 FROM pay__history}]", quiet=True)
+        checked = ann.run("check", "no_pay", "--format", "json").stdout
+        assert "live models of other projects are at risk" in checked and "secret/" not in checked
+        ours.program.json("remove", "check:no_pay", "--yes")
+
+        def console() -> tuple[str, str]:
+            rows = ours.page("rows", name="view:ours/total", key='["1"]', feature="most", mode="default")
+            return ours.page("lookup", name="service:ours/s", **{"key.id": "1"}), rows
+
+        assert not any("withdrawn" in page for page in console())
         ours.store.withdraw(load, yes=True)
+        looked_up, rows = console()
+        assert "total@v1 answers with load:ours/l2, which was made from withdrawn load:ours/l1" in looked_up
+        assert "from withdrawn rows" in rows
         assert secret.mark("model:s") == "made from withdrawn load:ours/l1"
         assert "total@v1 answers with load:ours/l2" in ours.page("")
         ours.store.refresh_outdated()

@@ -9,7 +9,7 @@ use std::{
 use lineate_ledger::{
     Record,
     graph::{Direction, Node, Relation},
-    record::{Kind, Role},
+    record::{Kind, Role, RunState},
 };
 use lineate_state::{
     LoadId,
@@ -384,12 +384,14 @@ impl Dependencies {
         {
             return false;
         }
+        // Clients record a query as completed. A run that was started or imported can read more later.
+        let Ok(Some(Record::Run(run))) = meta.ledger().record(&record) else { return false };
+        if run.state != RunState::Completed || run.foreign.is_some() {
+            return false;
+        }
         let mut rows = graph.relations(record, Direction::Up, self.size).filter(|input| is_rows(input.kind));
-        rows.any(|input| self.history_of(meta, input.far) == Some(history))
-            || matches!(
-                meta.ledger().record(&record),
-                Ok(Some(Record::Run(run))) if run.parameters.contains_key(&empty_parameter(history))
-            )
+        run.parameters.contains_key(&empty_parameter(history))
+            || rows.any(|input| self.history_of(meta, input.far) == Some(history))
     }
 
     /// `None` for a query that says which rows of the history it has read.
