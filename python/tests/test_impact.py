@@ -437,6 +437,7 @@ def test_the_promotion_of_a_model_without_inputs_warns(server):
     with p.store.run("train", code="1") as run:
         model = run.model("blind")
     warning = "records no inputs, so withdrawn rows cannot be ruled out"
+    p.store.withdraw(p.load("pay", paid(4, 30, 1)), yes=True)
     with pytest.warns(lineate.DataWarning, match=warning):
         p.store.promote(model, "live")
     assert warning in p.program.run("model", "promote", "blind@v1", "other").stderr
@@ -702,18 +703,21 @@ def test_held_and_filled_rows_are_followed(server):
 
 def test_a_trace_from_a_load_follows_all_loads_of_its_command(server):
     rule = ", rules: [{name: small, check: amount < 100, else: hold}]"
-    p = Project(server, "command", [PLAIN % ("pay", rule)], {"old": "[pay.amount]", "held": "[pay_held.amount]"})
+    p = Project(server, "command", [PLAIN % ("pay", rule)], {"old": "[pay.amount]"})
+    p.load("pay", paid(2, 1, 1))
     wider = (PLAIN % ("pay", rule)).replace("int64", "float64")
     services = "[{name: new, features: [pay.amount]}]"
     p.store.apply(f"project: command\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True)
     p.load("pay", paid(1, 1, 5), paid(1, 2, 500))
-    for service in ("old", "new", "held"):
-        p.train(service)
-    loads = p.store.sql("SELECT record FROM system.loads WHERE view = 'pay'").to_arrow()["record"].to_pylist()
+    p.train("old")
+    p.train("new")
+    p.run("held", p.store.sql("SELECT amount FROM pay_held__history"))
+    query = "SELECT record FROM system.loads WHERE project = 'command' AND view = 'pay' ORDER BY committed"
+    _, *loads = p.store.sql(query).to_arrow()["record"].to_pylist()
     assert len(loads) == 2, "one for each version"
     for load in loads:
         models = names(title for title in p.traced(load, down=True) if title.startswith("model:"))
-        assert models >= p.withdrawal(load)[0] >= {"old", "new"}
+        assert models == p.withdrawal(load)[0] == {"old", "new", "held"}
         assert all(f"{model}@v1" in p.page("lineage", name=load, up="0", down="all") for model in models)
         assert len([title for title in p.traced(load, down=False) if title.startswith("load:")]) == 1
 

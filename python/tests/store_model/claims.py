@@ -42,10 +42,7 @@ def withdrawal(session: Session, write: Write, report) -> Iterator[str]:
     expect("withdrawal", "what is only possibly affected", doubted & known, unrecorded & known)
 
     if write.record:
-        # A command has a load for each history that it writes to, and for held rows. A trace starts at one of them.
-        commit = f"(SELECT committed FROM system.loads WHERE record = '{write.record}')"
-        loads = rows_of(session.store.sql(f"SELECT record FROM system.loads WHERE committed = {commit}").to_arrow())
-        traced = {node.title for load in loads for node in session.store.trace(load["record"], down=True).nodes}
+        traced = {node.title for node in session.store.trace(write.record, down=True).nodes}
         expect("trace", "what only the withdrawal names", known - traced, set())
 
 

@@ -168,6 +168,9 @@ pub struct Cursor {
     /// Absent if the walk has only the edges of level 7, whose steps are counted differently.
     #[n(9)]
     all_dependencies: Option<bool>,
+    /// The number of records that were added by [`Walker::also_from`]. Absent if there are none.
+    #[n(10)]
+    further_starts: Option<u64>,
 }
 
 impl CanonicalForm for Cursor {
@@ -297,6 +300,7 @@ impl Walker {
             at,
             committed,
             all_dependencies: None,
+            further_starts: None,
         };
         Self::resume(graph, &cursor, trace.limit)
     }
@@ -339,6 +343,29 @@ impl Walker {
             depth_limited: false,
             is_over: false,
         })
+    }
+
+    /// Lets a walk down start at further records, too. All pages must add the same ones. A cursor that has counted none goes on without
+    /// them. Internal.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] if the cursor has counted another number of them.
+    #[doc(hidden)]
+    pub fn also_from(mut self, graph: &Graph, records: &[Hash]) -> Result<Self> {
+        let Cursor { direction, size, steps, further_starts, .. } = self.cursor;
+        if direction == Direction::Up || (steps > 0 && further_starts.is_none()) {
+            return Ok(self);
+        }
+        let slots = records.iter().filter_map(|record| graph.slot(record));
+        let further: Vec<Slot> = slots.filter(|slot| graph.node_at(*slot).seq < size).collect();
+        let count = Some(further.len() as u64).filter(|count| *count > 0);
+        if steps > 0 && count != further_starts {
+            let why = "the loads at which it starts have changed; trace again without it".to_owned();
+            return Err(Error::Malformed { what: "cursor", why });
+        }
+        self.cursor.further_starts = count;
+        self.starts.extend(further);
+        Ok(self)
     }
 
     /// Leaves out some of the sources at which a walk from a file starts. All pages must leave out the same ones.

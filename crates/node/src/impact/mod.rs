@@ -138,6 +138,16 @@ pub fn downstream_of_each(meta: &Shared<Meta>, records: Vec<Hash>) -> impl Itera
         .map(move |record| (record, Walk::down(meta, &mut dependencies, Origin::Records(&[record]))))
 }
 
+/// The other loads that stand for the rows of a load, and at which its withdrawal starts too: those of the same command, with held rows or
+/// for other versions of the view, and a refresh and its copy.
+pub fn loads_beside(meta: &Meta, record: Hash) -> Vec<Hash> {
+    let Some((id, _)) = load_of(meta, record) else { return Vec::new() };
+    let id = meta.load_or_copy(id);
+    let of_command = meta.loads_with(id).into_iter().flatten().map(|(_, load)| load);
+    let original = meta.copied_refresh(id).and_then(|original| meta.load(original));
+    of_command.chain(original).map(|load| load.record).filter(|other| *other != record).collect()
+}
+
 /// Names some rows, such as `load:flights/l2` or `pushes to view:flights/weather`.
 pub fn title_of_rows(meta: &Meta, rows: &WithdrawnRows) -> String {
     match rows {

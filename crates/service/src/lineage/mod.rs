@@ -20,7 +20,10 @@ use lineate_ledger::{
     record::Kind,
     render::{self, RenderContext, RunDetails},
 };
-use lineate_node::{UnsealedRuns, impact::Dependencies};
+use lineate_node::{
+    UnsealedRuns,
+    impact::{self, Dependencies},
+};
 use lineate_proto::v1::{Direction, Drawing, Edge, Node, TraceReply, TraceRequest, Unsealed};
 use lineate_state::meta::LedgerState;
 use lineate_types::{AccessRole, Hash, Name, NodeRef, TimestampUs, limits};
@@ -103,8 +106,8 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
     let mut walker = {
         let meta = app.node().meta().read();
         let graph = meta.ledger().graph();
-        let walker = if let Some(cursor) = &cursor {
-            Walker::resume(graph, cursor, limit)?
+        let (start, walker) = if let Some(cursor) = &cursor {
+            (cursor.start(), Walker::resume(graph, cursor, limit)?)
         } else {
             let at = At::from(parse::time(request.at_us));
             let start = graph.start(&node, meta.catalog().default_project(), at)?;
@@ -114,8 +117,9 @@ pub fn trace(app: &App, request: &TraceRequest) -> Result<TraceReply> {
             };
             let (depth, agents) = (request.depth, request.agents);
             let trace = WalkOptions { direction, depth, at, limit, agents, committed: false };
-            Walker::begin(graph, start, &trace)?.along_all_dependencies()
+            (start, Walker::begin(graph, start, &trace)?.along_all_dependencies())
         };
+        let walker = walker.also_from(graph, &impact::loads_beside(&meta, start))?;
         walker.starting_at(graph, |start| app.may_see(start))?
     };
     match request.drawing() {

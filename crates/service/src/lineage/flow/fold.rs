@@ -112,7 +112,7 @@ fn shown_nodes(walked: &Walked<'_>, steps: BTreeMap<Hash, i32>, marks: &Withdraw
         };
         match member.kind {
             Some(Kind::Load) if walked.is_of_definition() && marks.is_withdrawn(&member.id) => {}
-            Some(Kind::Load) => one.loads += 1,
+            Some(Kind::Load) if one.node.kind != Some(Kind::Load) => one.loads += 1,
             Some(Kind::Source | Kind::Run) if one.steps != 0 => {
                 one.count += 1;
                 one.rows = member.rows.map(|rows| rows + one.rows.unwrap_or(0)).or(one.rows);

@@ -6,7 +6,7 @@ use lineate_ledger::{
     graph::{self, At, Direction, WalkOptions, Walker},
     record::{Kind, Role},
 };
-use lineate_node::impact::Dependencies;
+use lineate_node::impact::{self, Dependencies};
 use lineate_types::{Hash, Name, limits};
 
 use super::FlowOptions;
@@ -53,13 +53,15 @@ impl<'a> Walked<'a> {
                 walked.merge_versions_of_inputs();
             }
         }
+        let loads = walked.loads_beside_start();
         if options.down > 0 {
-            let reached = walked.walk(starts(), Direction::Down)?;
+            let reached = walked.walk(starts().chain(loads.iter().copied()), Direction::Down)?;
             if !walked.is_of_definition() {
                 walked.add_asking_models(&reached);
             }
         }
         walked.add_parents();
+        walked.parents.extend(loads.iter().map(|load| (*load, start)));
         walked.add_services_of_datasets();
         Ok(walked)
     }
@@ -80,6 +82,14 @@ impl<'a> Walked<'a> {
         let sources =
             sources.into_iter().flatten().filter(|copy| self.app.may_see(copy) && copy.seq < self.size);
         sources.map(|copy| copy.id).filter(|copy| *copy != self.start.id).collect()
+    }
+
+    /// The other loads of its command, if the start is a load.
+    fn loads_beside_start(&self) -> Vec<Hash> {
+        let meta = self.app.node().meta().read();
+        let mut loads = impact::loads_beside(&meta, self.start.id);
+        loads.retain(|load| meta.ledger().entry(load).is_some_and(|entry| entry.seq < self.size));
+        loads
     }
 
     /// Returns the records that it has found.
