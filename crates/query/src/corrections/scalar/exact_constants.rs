@@ -28,7 +28,7 @@ pub(super) fn as_decimals(mut part: Expr, schema: &DFSchema) -> EngineResult<Exp
         Expr::Negative(value) => return Ok(LongNumber::of(value).map(LongNumber::negated).unwrap_or(part)),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             let converted = LongNumber::of(expr).and_then(|number| match field.data_type() {
-                to if to.is_floating() => Some(number.as_double()),
+                to if to.is_floating() || *to == DataType::Boolean => Some(number.as_double()),
                 to if to.is_decimal() => number.as_decimal().or_else(|| Some(lit(number.text()))),
                 to => number.as_decimal().filter(|_| to.is_integer()),
             });
