@@ -136,30 +136,19 @@ def reporting_gate(client: Client, model: str, alias: str) -> Iterator[None]:
 
 
 def promote(client: Client, model: str, alias: str, despite: str | None) -> None:
-    """Promotes a version, and warns if it was made from withdrawn rows, or records no inputs."""
+    """Promotes a version, and warns if it was made from withdrawn rows, or may have been."""
     with reporting_gate(client, model, alias):
         moved = client.change("Models.Promote", _wire.PromoteModelRequest(model=model, alias=alias, despite=despite))
+    if moved.lacks_inputs:
+        warn((), [f"{moved.model} records no inputs, so withdrawn rows cannot be ruled out"])
+        return
     try:
         mark = client.connection.read("Lineage.Show", _wire.ShowNodeRequest(node=moved.model_record)).withdrawal
-        said = [f"{moved.model} was {mark}"] if mark else []
-        if not mark and not _has_inputs(client, moved.model_record):
-            said = [f"{moved.model} records no inputs, so withdrawn rows cannot be ruled out"]
     except LineateError as error:
         # The alias has moved, so the promotion must not seem to have failed.
         warn((), [f"cannot tell whether {moved.model} was made from withdrawn rows: {error}"])
     else:
-        warn((), said)
-
-
-def _has_inputs(client: Client, record: str) -> bool:
-    """Whether the lineage of a version has anything but runs and their events."""
-    request = _wire.TraceRequest(node=record, limit=100)
-    while True:
-        page = client.connection.read("Lineage.Trace", request)
-        has_input = any(node.depth > 0 and node.kind not in ("run", "run_event") for node in page.nodes)
-        if has_input or page.complete:
-            return has_input
-        request.cursor = page.cursor
+        warn((), [f"{moved.model} was {mark}"] if mark else [])
 
 
 def result_of(message: Any) -> CheckResult:

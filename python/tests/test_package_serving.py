@@ -32,8 +32,7 @@ def store(opened) -> lineate.Store:
     opened.push(VIEW, [{"event_timestamp": START, **row} for row in rows])
     for content in (b"1", b"2"):
         opened.register_model("churn", {"weights": content})
-    with pytest.warns(lineate.DataWarning, match="records no inputs"):
-        opened.promote("churn@v1", "production")
+    opened.promote("churn@v1", "production")
     return opened
 
 

@@ -170,7 +170,10 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
     };
     let Promoted { model, version, record, previous } =
         promote_despite(app, requester, request, despite.as_deref()).await?;
+    let node = app.node().clone();
+    let lacks_inputs = blocking(move || Ok(lineate_watch::gate::lacks_inputs(&node, record))).await?;
     Ok(Promotion {
+        lacks_inputs,
         alias: alias.to_string(),
         previous: previous.map(|version| format!("{model}@v{version}")).unwrap_or_default(),
         model: format!("{model}@v{version}"),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use clap::{Args, Subcommand};
 use lineate_client::{
     Client, UploadSource,
-    v1::{Model, ModelFile, ModelListing, Promotion, RegisterModelRequest, RemoveRequest, TraceRequest},
+    v1::{Model, ModelFile, ModelListing, Promotion, RegisterModelRequest, RemoveRequest},
 };
 use lineate_types::NodeRef;
 use serde_json::{Value, json};
@@ -158,34 +158,13 @@ pub(crate) async fn run(command: Command, client: &Client, output: &mut Output) 
 /// Says that a promoted version was made from withdrawn rows, or may have been. The alias has moved, so an error is a warning, too.
 async fn withdrawal_warning(client: &Client, promotion: &Promotion) -> Option<String> {
     let model = &promotion.model;
-    let unknown = |error: lineate_client::Error| {
-        Some(format!("cannot tell whether {model} was made from withdrawn rows: {error}"))
-    };
+    if promotion.lacks_inputs {
+        return Some(format!("{model} records no inputs, so withdrawn rows cannot be ruled out"));
+    }
     match client.show_node(&promotion.model_record).await {
-        Ok(shown) if shown.withdrawal.is_empty() => {}
-        Ok(shown) => return Some(format!("{model} was {}", shown.withdrawal)),
-        Err(error) => return unknown(error),
-    }
-    match has_inputs(client, &promotion.model_record).await {
-        Ok(true) => None,
-        Ok(false) => Some(format!("{model} records no inputs, so withdrawn rows cannot be ruled out")),
-        Err(error) => unknown(error),
-    }
-}
-
-/// Whether the lineage of a version has anything but runs and their events.
-async fn has_inputs(client: &Client, record: &str) -> Result<bool, lineate_client::Error> {
-    let mut request = TraceRequest { node: record.to_owned(), limit: 100, ..TraceRequest::default() };
-    loop {
-        let page = client.trace(request.clone()).await?;
-        let has_input = page
-            .nodes
-            .iter()
-            .any(|node| node.depth > 0 && !matches!(node.kind.as_str(), "run" | "run_event"));
-        if has_input || page.complete {
-            return Ok(has_input);
-        }
-        request.cursor = page.cursor;
+        Ok(shown) if shown.withdrawal.is_empty() => None,
+        Ok(shown) => Some(format!("{model} was {}", shown.withdrawal)),
+        Err(error) => Some(format!("cannot tell whether {model} was made from withdrawn rows: {error}")),
     }
 }
 

@@ -133,19 +133,21 @@ fn judge_lineage(node: &Node, model: &ModelState, on_withdrawn: OnWithdrawnRows,
             _ => judgement.warnings.push(detail),
         }
     }
-    if lacks_inputs(node, model) {
+    if lacks_inputs(node, model.record) {
         judgement.warnings.push("it records no inputs, so withdrawn rows cannot be ruled out".to_owned());
     }
 }
 
-/// Whether the lineage of a version has no data and no other model. Rows lead to their view.
-fn lacks_inputs(node: &Node, model: &ModelState) -> bool {
-    if !model.draft.datasets.is_empty() {
+/// Whether rows were withdrawn, and the lineage of a version has neither data nor another model to rule them out. Blocks. Internal.
+#[doc(hidden)]
+pub fn lacks_inputs(node: &Node, model: Hash) -> bool {
+    if node.meta().read().withdrawals().is_empty() {
         return false;
     }
-    let lineage = upstream(node.meta(), model.record);
+    let lineage = upstream(node.meta(), model);
+    // Rows lead to their view.
     let kinds = [Kind::Source, Kind::View, Kind::Service, Kind::Dataset, Kind::Model];
-    kinds.into_iter().flat_map(|kind| lineage.of_kind(kind)).all(|one| one.node.id == model.record)
+    kinds.into_iter().flat_map(|kind| lineage.of_kind(kind)).all(|one| one.node.id == model)
 }
 
 fn made_from(input: &WithdrawnInput) -> String {
