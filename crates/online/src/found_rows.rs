@@ -13,6 +13,7 @@ use lineate_replica::{Error, Result};
 use lineate_segment::{
     ipc::{BatchWriter, EncodedBatch, IpcDecoder, IpcLimits, decode_ipc_stream},
     matcher::{Outcome, Visibility},
+    packed::RowPacker,
 };
 use lineate_types::TimestampUs;
 
@@ -114,6 +115,7 @@ impl<'a> FoundRows<'a> {
     }
 
     /// Adds the row of the next entity in a view with this visibility.
+    #[inline]
     pub(crate) fn push(&mut self, row: Option<&'a PackedRow>, visibility: &Visibility) {
         let found = row.map_or(FoundRow::NONE, |row| {
             match visibility.outcome(row.event_time(), row.is_deleted(), self.at) {
@@ -149,6 +151,7 @@ impl<'a> FoundRows<'a> {
     }
 
     /// The event time of an entity's row in a view, even if the row is expired. `None` if there is no row.
+    #[inline]
     pub fn event_time(&self, view: usize, entity: usize) -> Option<TimestampUs> {
         self.of_view(view).get(entity)?.event_time
     }
@@ -157,6 +160,7 @@ impl<'a> FoundRows<'a> {
     ///
     /// # Errors
     /// The status of a feature without a value.
+    #[inline]
     pub fn value(&self, feature: usize, entity: usize) -> std::result::Result<FeatureValue<'a>, Status> {
         if let Some(computed) = feature.checked_sub(self.plan.columns.len()) {
             let column = self.computed.get(computed).ok_or(Status::Absent)?;
@@ -212,6 +216,7 @@ impl<'a> FoundRows<'a> {
         columns.ok_or_else(|| Error::Internal("the inputs of on-demand features have no rows".into()))
     }
 
+    #[inline]
     fn of_view(&self, view: usize) -> &[FoundRow<'a>] {
         let rows = self.rows.get(view * self.entities..(view + 1) * self.entities);
         rows.expect("invariant: there is a row for each view of the plan and each entity")
@@ -237,6 +242,7 @@ impl EncodedFeatures {
 impl<'a> FoundRow<'a> {
     const NONE: Self = Self { cells: Cells::EMPTY, event_time: None, otherwise: Status::Absent };
 
+    #[inline]
     fn value(&self, cell: &Cell, field: &FieldRef) -> Option<FeatureValue<'a>> {
         let cells = &self.cells;
         Some(match (&cell.kind, field.data_type()) {
@@ -257,9 +263,7 @@ impl<'a> FoundRow<'a> {
             (CellKind::Eight, ArrowType::UInt64) => {
                 FeatureValue::UInt64(u64::from_le_bytes(*cells.fixed(cell)?))
             }
-            (CellKind::Eight, ArrowType::Duration(_)) => FeatureValue::Nested(Arc::new(
-                DurationMicrosecondArray::from(vec![i64::from_le_bytes(*cells.fixed(cell)?)]),
-            )),
+            (CellKind::Eight, ArrowType::Duration(_)) => duration(i64::from_le_bytes(*cells.fixed(cell)?)),
             (CellKind::Eight, _) => FeatureValue::Int64(i64::from_le_bytes(*cells.fixed(cell)?)),
             (CellKind::Sixteen, ArrowType::Decimal128(_, scale)) => {
                 FeatureValue::Decimal(i128::from_le_bytes(*cells.fixed(cell)?), *scale)
@@ -267,12 +271,21 @@ impl<'a> FoundRow<'a> {
             (CellKind::Sixteen, _) => FeatureValue::Uuid(*cells.fixed(cell)?),
             (CellKind::Varying, _) => FeatureValue::Bytes(cells.varying(cell)?),
             (CellKind::Vector { .. }, _) => FeatureValue::Vector(cells.varying(cell)?),
-            (CellKind::Nested(packer), _) => {
-                let unpacked = packer.unpack([Some(cells.varying(cell)?)]).ok()?;
-                FeatureValue::Nested(Arc::clone(unpacked.columns().first()?))
-            }
+            (CellKind::Nested(packer), _) => nested(packer, cells.varying(cell)?)?,
         })
     }
+}
+
+/// This and [`nested`] are not inlined, so that the code for plain values stays small.
+#[inline(never)]
+fn duration(microseconds: i64) -> FeatureValue<'static> {
+    FeatureValue::Nested(Arc::new(DurationMicrosecondArray::from(vec![microseconds])))
+}
+
+#[inline(never)]
+fn nested(packer: &RowPacker, packed: &[u8]) -> Option<FeatureValue<'static>> {
+    let unpacked = packer.unpack([Some(packed)]).ok()?;
+    Some(FeatureValue::Nested(Arc::clone(unpacked.columns().first()?)))
 }
 
 /// Returns one value of a row as a column of the type of `field`.

@@ -269,6 +269,7 @@ impl LookupPlan {
     }
 
     /// The hash of a key in the hot tables.
+    #[inline]
     pub(crate) fn hash(&self, key: &[u8]) -> u64 {
         self.hashing.hash_one(key)
     }

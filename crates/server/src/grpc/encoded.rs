@@ -1,7 +1,6 @@
 //! The codec of methods whose replies are encoded before they reach tonic.
 //!
-//! The layout of an acknowledgement depends on its session. A reply to a lookup has an event time for each entity and view, and prost writes
-//! numbers byte by byte: in the buffer of tonic each byte is a function call, and in a `Vec` it is not.
+//! The layout of an acknowledgement depends on its session.
 
 use std::marker::PhantomData;
 

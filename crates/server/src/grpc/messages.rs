@@ -18,12 +18,12 @@ use futures::{StreamExt, stream};
 use lineate_node::{Error as NodeError, RequestMemory};
 use lineate_service::{App, Error, streams::Events};
 use lineate_types::{ErrorKind, limits};
-use prost::Message;
+use prost::{Message, Name};
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
 
 /// What precedes a message: a flag for compression, and its length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// So much of a message is read without the budget and without a timeout. Most messages are smaller.
 const FREE_BYTES: usize = 64 * 1024;
 /// Each further part of this size must arrive within the timeout, so a sender cannot keep memory by sending a byte now and then.
@@ -73,14 +73,35 @@ pub(crate) fn streamed<Sent: Message + Default + 'static>(
         let mut reader =
             reader.ok_or_else(|| Status::internal("the router has not set this stream aside"))?;
         reader.memory.release_message();
-        let Some(mut message) = reader.next().await? else { return Ok(None) };
-        message.advance(PREFIX_BYTES);
-        lineate_proto::codec::check(full_name, &message).map_err(Status::invalid_argument)?;
-        // gRPC prescribes this status for messages that cannot be parsed.
-        let decoded = Sent::decode(message).map_err(|cause| Status::internal(cause.to_string()))?;
-        Ok::<_, Status>(Some((decoded, Some(reader))))
+        let Some(message) = reader.next().await? else { return Ok(None) };
+        Ok::<_, Status>(Some((decode(message, full_name)?, Some(reader))))
     });
     tonic::Request::from_parts(metadata, extensions, messages.boxed())
+}
+
+/// Returns the message of a unary call. As in tonic, further ones are ignored.
+pub(super) async fn only<Sent: Name + Default>(
+    body: Body,
+    app: &App,
+    memory: RequestMemory,
+) -> Result<Sent, Status> {
+    let mut reader = MessageReader::new(body, app, memory);
+    let message = match reader.has_more().await? && reader.has_one_small_message()? {
+        true => std::mem::take(&mut reader.unread),
+        false => reader.next().await?.ok_or_else(|| Status::internal("Missing request message."))?,
+    };
+    while reader.has_more().await? {
+        reader.unread.clear();
+    }
+    decode(message, Sent::full_name)
+}
+
+/// Decodes a message that has its prefix.
+fn decode<Sent: Message + Default>(mut message: Bytes, full_name: fn() -> String) -> Result<Sent, Status> {
+    message.advance(PREFIX_BYTES);
+    lineate_proto::codec::check(full_name, &message).map_err(Status::invalid_argument)?;
+    // gRPC prescribes this status for messages that cannot be parsed.
+    Sent::decode(message).map_err(|cause| Status::internal(cause.to_string()))
 }
 
 impl MessageReader {
@@ -109,6 +130,13 @@ impl MessageReader {
             message = Box::pin(self.read_rest(message, end)).await?;
         }
         Ok(Some(message.into()))
+    }
+
+    /// Whether the unread bytes are just one message, which needs no budget.
+    fn has_one_small_message(&self) -> Result<bool, Status> {
+        let bytes = self.unread.len();
+        Ok((PREFIX_BYTES..=FREE_BYTES).contains(&bytes)
+            && PREFIX_BYTES + announced_bytes(&self.unread)? == bytes)
     }
 
     /// Completes a large message, which has `end` bytes in all.

@@ -66,6 +66,16 @@ impl<'a> SentKeys<'a> {
                 "the service has no keys; write nothing after its colon, and not `{text}`"
             )));
         }
+        let part = |position: usize, text: Cow<'a, str>| {
+            let is_integer = keys.get(position).is_some_and(|(_, key_type)| *key_type == KeyType::Int64);
+            let number = if is_integer { text.parse::<i64>().ok() } else { None };
+            number.map_or(Part::Text(text), Part::Integer)
+        };
+        // The usual key takes one scan instead of three.
+        if width == 1 && !text.bytes().any(|byte| byte == b':' || byte == b'%') {
+            self.parts.push(part(0, Cow::Borrowed(text)));
+            return Ok(());
+        }
         // Without columns, the empty text stands for the entity.
         if text.split(':').count() != width.max(1) {
             let names: Vec<&str> = self.names(keys).map(Name::as_str).collect();
@@ -76,9 +86,7 @@ impl<'a> SentKeys<'a> {
         }
         for (position, text) in text.split(':').enumerate() {
             let text = percent_decode(text).map_err(|cause| Error::Invalid(cause.to_string()))?;
-            let is_integer = keys.get(position).is_some_and(|(_, key_type)| *key_type == KeyType::Int64);
-            let number = if is_integer { text.parse::<i64>().ok() } else { None };
-            self.parts.push(number.map_or(Part::Text(text), Part::Integer));
+            self.parts.push(part(position, text));
         }
         Ok(())
     }

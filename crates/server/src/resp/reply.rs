@@ -110,6 +110,10 @@ fn header(out: &mut Vec<u8>, kind: u8, number: usize) {
         out.extend_from_slice(&[kind, b'0' + number as u8, b'\r', b'\n']);
         return;
     }
+    if number < 100 {
+        out.extend_from_slice(&[kind, b'0' + (number / 10) as u8, b'0' + (number % 10) as u8, b'\r', b'\n']);
+        return;
+    }
     out.push(kind);
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");

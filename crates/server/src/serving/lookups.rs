@@ -19,6 +19,8 @@ use crate::{
     },
 };
 
+static GRPC_ENCODING: http::HeaderName = http::HeaderName::from_static("grpc-encoding");
+
 /// Answers lookups. Clones share the limits.
 #[derive(Clone)]
 pub(crate) struct Lookups {
@@ -38,10 +40,11 @@ impl Lookups {
     }
 
     /// Whether a request is a lookup that this node answers. The router passes it on if this node is far behind its cluster, and refuses
-    /// it if this node was taken out.
+    /// it if this node was taken out, or if it names a compression.
     pub(crate) fn takes<Body>(&self, request: &http::Request<Body>) -> bool {
         let is_lookup = request.uri().path() == methods::LOOKUP && is_grpc(request.headers());
-        is_lookup && lookup::is_answered_here(&self.app)
+        let is_plain = || request.headers().get(&GRPC_ENCODING).is_none_or(|name| name == "identity");
+        is_lookup && is_plain() && lookup::is_answered_here(&self.app)
     }
 
     /// Answers a lookup.

@@ -33,7 +33,7 @@ pub fn without_features(plan: &LookupPlan, rows: &FoundRows<'_>, statuses: Vec<u
     // A lookup has at most `LOOKUP_ENTITIES`, and a service at most some thousands of features.
     let number = |count: usize| u32::try_from(count).expect("invariant: an answer is far smaller than that");
     let views = plan.views().enumerate().map(|(position, (name, view))| ViewAnswer {
-        alias: view.alias.to_string(),
+        alias: view.alias.as_str().to_owned(),
         view: name.to_owned(),
         columns: view.columns.iter().map(|column| number(*column)).collect(),
         event_times_us: (0..rows.entities())

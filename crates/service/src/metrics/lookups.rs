@@ -39,6 +39,7 @@ impl StatusCounts {
     }
 
     /// Counts one more value.
+    #[inline]
     pub fn add(&mut self, status: Status) {
         for (count, known) in self.0.iter_mut().zip(Status::ALL) {
             *count += u64::from(known == status);
@@ -48,6 +49,7 @@ impl StatusCounts {
 
 impl ValueCounts {
     /// Counts the values of a reply.
+    #[inline]
     pub fn add(&self, StatusCounts(found): StatusCounts) {
         for (count, found) in self.0.iter().zip(found).filter(|(_, found)| *found > 0) {
             count.fetch_add(found, Ordering::Relaxed);
