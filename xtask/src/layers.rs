@@ -48,7 +48,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         name: "online",
-        may_import: &["types", "storage", "segment", "aggregate", "intake", "state", "replica"],
+        may_import: &["types", "os", "storage", "segment", "aggregate", "intake", "state", "replica"],
     },
     Layer {
         name: "bulk",

@@ -9,7 +9,8 @@ const ARGUMENTS: [&str; 10] = [
     "matrix",
     "--short",
     "--seed",
-    "1",
+    // With this seed, the nodes have a tiny cache.
+    "2",
     "--fault",
     "kill",
     "--fault",
@@ -29,5 +30,5 @@ fn clients_get_right_answers_while_a_cluster_is_broken() {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
     let report = fs::read_to_string(report).expect("a report");
-    assert!(report.contains("| 3 nodes, kill, isolated-leader, one-way, seed 1 | 3 |"), "{report}");
+    assert!(report.contains("| 3 nodes, kill, isolated-leader, one-way, seed 2 | 3 |"), "{report}");
 }

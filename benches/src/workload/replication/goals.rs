@@ -64,10 +64,16 @@ fn with_shares(lookups: &[Lookups]) -> impl Iterator<Item = Goal> {
         Some(ways.iter().find(|way| way.name == name && way.failed == 0)?.per_second)
     };
     let single = Request::Read.name();
-    let wanted = [(single, 3, 1.0), (single, 5, 1.0), (READS_OF_100, 3, 2.0), (READS_OF_100, 5, 2.0)];
-    wanted.into_iter().filter_map(move |(name, nodes, least)| {
-        let what = format!("{name} per second on {nodes} nodes, each with its share, times one node");
-        Some(Goal::at_least(least, "x", what, rate(nodes, name)?.over(rate(1, name)?)))
+    let (one, three) = ((1, "one node"), (3, "three nodes"));
+    let wanted = [
+        (single, 3, one, 1.0),
+        (single, 5, one, 1.0),
+        (READS_OF_100, 3, one, 2.0),
+        (READS_OF_100, 5, three, 1.0),
+    ];
+    wanted.into_iter().filter_map(move |(name, nodes, (fewer, in_words), least)| {
+        let what = format!("{name} per second on {nodes} nodes, each with its share, times {in_words}");
+        Some(Goal::at_least(least, "x", what, rate(nodes, name)?.over(rate(fewer, name)?)))
     })
 }
 

@@ -130,6 +130,7 @@ impl<M: StateMachine + ?Sized> Applier<M> {
         };
         let (reply, local) = waiter.map(|waiter| (waiter.reply, waiter.local)).unzip();
         let command = Command { index, term, commit_time, payload, local: local.flatten() };
+        self.shared.gate.set_begun_index(index);
         let body = self.machine.apply(command, self.at).map_err(Error::StateMachine)?;
         self.unreported.has_commands = true;
         // This must come before the acknowledgement, since later reads must see the command.

@@ -29,6 +29,8 @@ pub(crate) struct Gate {
     applied_us: AtomicI64,
     /// The index of the last applied entry. The status learns of it later.
     applied_index: AtomicU64,
+    /// The index of the last command that the state machine was given.
+    begun_index: AtomicU64,
     follower_reads: AtomicU64,
     confirmations: AtomicU64,
     refused_messages: AtomicU64,
@@ -76,6 +78,7 @@ impl Gate {
             reads: Budget::new("reads", options.reads_in_flight),
             applied_us: AtomicI64::new(i64::MIN),
             applied_index: AtomicU64::new(status.applied),
+            begun_index: AtomicU64::new(status.applied),
             follower_reads: AtomicU64::new(0),
             confirmations: AtomicU64::new(0),
             refused_messages: AtomicU64::new(0),
@@ -134,6 +137,16 @@ impl Gate {
     /// with an earlier index.
     pub(crate) fn set_applied_index(&self, index: u64) {
         self.applied_index.store(index, Ordering::Release);
+    }
+
+    /// Notes that a command is about to be applied.
+    pub(crate) fn set_begun_index(&self, index: u64) {
+        self.begun_index.store(index, Ordering::Release);
+    }
+
+    pub(crate) fn is_between_commands(&self) -> bool {
+        // In this order: a later command may begin meanwhile.
+        self.begun_index.load(Ordering::Acquire) <= self.applied_index()
     }
 
     pub(crate) fn applied_index(&self) -> u64 {

@@ -317,6 +317,12 @@ impl Handle {
         self.shared.gate.applied_index()
     }
 
+    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far. Never waits. Internal.
+    #[doc(hidden)]
+    pub fn is_between_commands(&self) -> bool {
+        self.shared.gate.is_between_commands()
+    }
+
     /// The other peers as this leader knew them a moment ago; none if this peer does not lead. Never waits.
     pub fn followers(&self) -> Vec<Follower> {
         self.shared.gate.followers()

@@ -229,3 +229,35 @@ async fn live_rows_displace_expired_ones_which_still_have_their_status() {
     assert_eq!(look(&node, expired).await.statuses, [vec![Status::Expired; expired.len()]]);
     node.shutdown().await.expect("stops");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_warns_of_its_live_vectors_also_beside_expired_ones() {
+    const HOUR: i64 = 3_600_000_000;
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = open_with(directory.path(), 128 * 1_024, limits::LOG_BYTES).await.expect("the store opens");
+    let definitions = json!({
+        "project": "p",
+        "entities": [{"name": "thing", "keys": [{"name": "id", "type": "string"}]}],
+        "views": [{
+            "name": "counters", "entity": "thing", "event_time": "happened", "ttl": "2d",
+            "features": [{"name": "value", "type": "int64"}, {"name": "point", "type": "vector<float32,256>"}]
+        }],
+        "services": [{"name": "s", "features": ["counters.value"]}]
+    });
+    let definitions = serde_json::from_value(definitions).expect("valid definitions");
+    node.definitions().apply(&tester(), &definitions, false).await.expect("applies");
+    let now = node.time().now();
+    // Half of them have expired.
+    let line = |(number, id): (i64, &String)| {
+        let happened = TimestampUs(now.0 - number % 96 * HOUR).to_string();
+        format!("{}\n", json!({"id": id, "happened": happened, "value": 1, "point": vec![0.5; 256]}))
+    };
+    let request = load_request(&node, (0..).zip(&ids(480)).map(line).collect()).await;
+    let report = node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
+    assert!(
+        report.notices.iter().any(|notice| notice.message.contains("cache_bytes")),
+        "{:?}",
+        report.notices
+    );
+    node.shutdown().await.expect("stops");
+}

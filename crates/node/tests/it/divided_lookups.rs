@@ -2,14 +2,15 @@
 
 use std::cell::Cell;
 
+use lineate_harness::Deadline;
 use lineate_node::{CompactionBounds, Node, api::LookupReply};
-use lineate_types::limits;
+use lineate_types::{DurationUs, limits};
 use proptest::{collection::vec, prelude::*, test_runner::TestRunner};
 use serde_json::json;
 
 use crate::{
     cluster::{Cluster, until},
-    store::{happened, line, look, look_at, push_as, tester, values, view},
+    store::{erase, happened, line, look, look_at, push_as, tester, values, view, withdraw},
 };
 
 /// Enough for every range of buckets.
@@ -150,5 +151,59 @@ async fn each_entity_is_in_the_memory_of_two_nodes_also_when_one_is_gone() {
     for node in &rest {
         assert_eq!(values(&look(node, &ids).await), expected, "node {} reads files", node.cluster().peer());
     }
+    cluster.stop().await;
+}
+
+/// Looks up some ids on all nodes until none of them asks another one or reads a file. Every answer must have these values.
+async fn expect_from_copies(cluster: &Cluster, ids: &[String], expected: &[Option<i64>]) {
+    let deadline = Deadline::start();
+    let not_in_memory = || {
+        let stats = cluster.nodes.iter().map(|node| node.lookups().cache_stats());
+        stats.map(|stats| stats.remote_hits + stats.misses).sum::<u64>()
+    };
+    loop {
+        let before = not_in_memory();
+        for node in &cluster.nodes {
+            assert_eq!(values(&look(node, ids).await), expected, "node {}", node.cluster().peer());
+        }
+        if not_in_memory() == before {
+            return;
+        }
+        deadline.pause_async("the nodes still ask each other").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_of_other_nodes_are_kept_until_they_change() {
+    let cluster = Cluster::start(limits::CACHE_BYTES).await;
+    let ids: Vec<String> = (0..KEYS).map(|key| id(0, key)).collect();
+    let all = |value: i64| ids.iter().map(|id| line(id, value)).collect::<String>();
+    let expect = async |value: Option<i64>| expect_from_copies(&cluster, &ids, &[value; KEYS]).await;
+    expect(None).await;
+    push(&cluster, all(1)).await;
+    expect(Some(1)).await;
+    cluster.load(all(2)).await;
+    expect(Some(2)).await;
+    assert!(remote_hits(&cluster.nodes).iter().all(|rows| *rows > 0));
+
+    let leader = cluster.lead(async |node: Node| Ok(node)).await;
+    let loaded = leader.meta().read().loads().map(|(_, load)| load.commit_time).max().expect("a load");
+    withdraw(&leader, loaded).await;
+    expect(Some(1)).await;
+    erase(&leader, &ids[0]).await;
+    let mut expected = vec![Some(1); KEYS];
+    expected[0] = None;
+    expect_from_copies(&cluster, &ids, &expected).await;
+
+    // No write tells a node when these rows become visible.
+    let soon = look(&leader, &ids).await.as_of.saturating_add(DurationUs(1_000_000));
+    let future = |id: &String| format!("{}\n", json!({"id": id, "happened": soon.to_string(), "value": 3, "label": null}));
+    push(&cluster, ids.iter().map(future).collect()).await;
+    let deadline = Deadline::start();
+    while look(&leader, &ids).await.as_of < soon {
+        compare(&cluster, 0).await;
+        deadline.pause_async("the rows are not visible yet").await;
+    }
+    expect(Some(3)).await;
     cluster.stop().await;
 }

@@ -24,7 +24,7 @@ impl Online {
         self.hot().tables().iter().all(|table| is_filled(table) && !table.lacks_live_keys(now))
     }
 
-    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their least size is
+    /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. They are not merged yet, so their size is
     /// estimated. Internal.
     #[doc(hidden)]
     pub fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
@@ -35,7 +35,7 @@ impl Online {
                 return self.advice();
             }
             is_served |= !segments.is_empty();
-            bytes += least_bytes(&table, &segments, self.nodes.filled_ranges(), now);
+            bytes += estimated_bytes(&table, &segments, self.nodes.filled_ranges(), now);
         }
         self.advice().filter(|_| is_served && bytes > self.hot().usable_bytes() as u64)
     }
@@ -58,8 +58,8 @@ impl Online {
     }
 }
 
-/// The least memory that a table needs for its live rows, once it has some ranges of some segments.
-fn least_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, now: TimestampUs) -> u64 {
+/// The memory that a table needs for its live rows, once it has some ranges of some segments.
+fn estimated_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, now: TimestampUs) -> u64 {
     let (oldest, held) = match table {
         Table::Rows(history) => {
             let oldest = history.read().expired_before(now);
@@ -69,17 +69,29 @@ fn least_bytes(table: &Table, segments: &[SegmentInfo], ranges: BucketRanges, no
         Table::Events(events) => (now.saturating_sub(events.plan.windows().longest()), table.bytes()),
     };
     let of_range = |range: BucketRange| {
-        let live = segments.iter().filter(|info| info.event_times.min >= oldest);
-        let shares = live.map(|info| (info, info.share_of(&range.buckets()).len() as u64));
+        let shares = segments.iter().map(|info| (info, live_rows(info, range, oldest)));
         match table {
             // The segments of a range can have the same keys.
             Table::Rows(history) => {
                 let keys = shares.map(|(info, rows)| info.keys * rows / info.rows.max(1)).max();
-                keys.unwrap_or(0) * history.least_key_bytes() as u64
+                keys.unwrap_or(0) * history.key_bytes() as u64
             }
             Table::Events(events) => shares.map(|(_, rows)| rows).sum::<u64>() * events.bytes_of(1) as u64,
         }
     };
     let loaded: u64 = BucketRange::all().filter(|range| ranges.contains(*range)).map(of_range).sum();
     loaded.max(held as u64)
+}
+
+/// The rows of a segment in a range from an event time on, if they are spread evenly over its times.
+fn live_rows(info: &SegmentInfo, range: BucketRange, oldest: TimestampUs) -> u64 {
+    let (rows, times) = (info.share_of(&range.buckets()).len() as u64, info.event_times);
+    match () {
+        () if times.min >= oldest => rows,
+        () if times.max < oldest => 0,
+        () => {
+            (rows as f64 * times.max.0.abs_diff(oldest.0) as f64 / times.max.0.abs_diff(times.min.0) as f64)
+                as u64
+        }
+    }
 }

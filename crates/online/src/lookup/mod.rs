@@ -268,7 +268,7 @@ impl Online {
         // Absent values take room, too.
         size.reserve_reply(entities.saturating_mul(plan.reply_bytes))?;
         if !plan.is_plain {
-            return self.look_up_in_steps(plan, keys, moment, size.shared(), reply).await;
+            return Box::pin(self.look_up_in_steps(plan, keys, moment, size.shared(), reply)).await;
         }
         let reply = match Effort::of(plan, &keys) {
             Effort::Small if moment.is_now => {
@@ -284,6 +284,19 @@ impl Online {
             _ => reply,
         };
         size.restart();
+        // Boxed, so that the future of a lookup from memory stays small.
+        Box::pin(self.look_up_elsewhere(plan, keys, moment, size, reply)).await
+    }
+
+    /// The rest of [`Self::look_up`], for a reply that is large, or needs rows that are not in the tables.
+    async fn look_up_elsewhere<T: Send + 'static>(
+        &self,
+        plan: &Arc<LookupPlan>,
+        keys: LookupKeys,
+        moment: Moment,
+        size: Size,
+        reply: impl FnOnce(&FoundRows<'_>) -> T + Send + 'static,
+    ) -> Result<T> {
         if keys.has_repeated_key() {
             return self.look_up_in_steps(plan, keys, moment, size.shared(), reply).await;
         }

@@ -122,6 +122,12 @@ impl RowLayout {
     pub(crate) fn cell_bytes(&self) -> usize {
         self.bytes
     }
+
+    /// The size of the cells and of the vectors.
+    pub(crate) fn fixed_bytes(&self) -> usize {
+        let of_vector = |cell: &Cell| if let CellKind::Vector { bytes, .. } = cell.kind { bytes } else { 0 };
+        self.bytes + self.cells.iter().map(of_vector).sum::<usize>()
+    }
 }
 
 impl CellKind {

@@ -49,6 +49,8 @@ const HAS_CREATED_TIME: u8 = 1;
 const IS_DELETED: u8 = 2;
 /// See [`RowHeader::is_undated`]. Only set in tables with [`RowOrder::Events`], which earlier releases never ask for.
 const IS_UNDATED: u8 = 4;
+/// Only set between nodes: no committed row will replace this one. Earlier releases neither set nor read it.
+const IS_LASTING: u8 = 8;
 
 /// The processor fetches memory in lines of at least this size.
 const CACHE_LINE_BYTES: usize = 64;
@@ -117,6 +119,17 @@ impl PackedRow {
     /// The bytes to send to another node.
     pub(crate) fn into_bytes(self) -> Bytes {
         self.0.into()
+    }
+
+    /// Tells the node that gets this row that it may keep a copy.
+    pub(crate) fn mark_as_lasting(&mut self) {
+        if let Some(flags) = self.0.get_mut(FLAGS) {
+            *flags |= IS_LASTING;
+        }
+    }
+
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.flags() & IS_LASTING != 0
     }
 
     /// The canonical bytes of the key.
@@ -257,6 +270,7 @@ impl<'a> Cells<'a> {
     }
 
     /// The value of a cell that refers to a value of varying length; `None` if it is null.
+    #[inline]
     pub(crate) fn varying(&self, cell: &Cell) -> Option<&'a [u8]> {
         let [a, b, c, d, e, f, g, h] = *self.fixed::<8>(cell)?;
         let (start, length) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));

@@ -16,6 +16,8 @@ use crate::api::CacheStats;
 pub(super) struct Budget {
     capacity: usize,
     bytes: AtomicUsize,
+    /// The size of the copies of other nodes' rows. Entries can take their place.
+    copied_bytes: AtomicUsize,
     entries: AtomicUsize,
     evictions: AtomicU64,
     /// Has a clone for each value that another thread is freeing.
@@ -34,6 +36,8 @@ pub(super) struct Share {
 const RESERVE: usize = 16;
 /// An entry that would take a larger fraction of the memory is not kept.
 const LARGEST: usize = 4;
+/// Copies leave this fraction of the memory free, so that entries can grow before the copies must go.
+const BESIDE_COPIES: usize = 4;
 /// At least this much memory is freed on another thread.
 const FREED_ELSEWHERE: usize = 1024 * 1024;
 
@@ -83,6 +87,27 @@ impl Budget {
         self.bytes.load(Ordering::Relaxed) > self.capacity
     }
 
+    pub(super) fn has_room_for_copies(&self, bytes: usize) -> bool {
+        self.with_copies() + bytes <= self.capacity - self.capacity / BESIDE_COPIES
+    }
+
+    /// Whether copies take memory that entries need.
+    pub(super) fn are_copies_in_the_way(&self) -> bool {
+        self.copied_bytes.load(Ordering::Relaxed) > 0 && self.with_copies() > self.usable()
+    }
+
+    pub(super) fn add_copies(&self, bytes: usize) {
+        self.copied_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn remove_copies(&self, bytes: usize) {
+        self.copied_bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    fn with_copies(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed) + self.copied_bytes.load(Ordering::Relaxed)
+    }
+
     /// Drops entries of this size, without keeping the caller waiting.
     pub(super) fn free(&self, entries: impl Send + 'static, bytes: usize) {
         if bytes >= FREED_ELSEWHERE {
@@ -100,7 +125,7 @@ impl Budget {
     /// Adds the sizes and the number of evictions.
     pub(super) fn count(&self, stats: &mut CacheStats) {
         stats.entries += self.entries.load(Ordering::Relaxed) as u64;
-        stats.bytes += self.bytes.load(Ordering::Relaxed) as u64;
+        stats.bytes += self.with_copies() as u64;
         stats.evictions += self.evictions.load(Ordering::Relaxed);
         stats.capacity_bytes += self.capacity as u64;
     }
@@ -109,6 +134,10 @@ impl Budget {
 impl Share {
     pub(super) fn of(budget: Arc<Budget>) -> Self {
         Self { budget, entries: 0, bytes: 0 }
+    }
+
+    pub(super) fn shared(&self) -> Arc<Budget> {
+        self.budget.clone()
     }
 
     /// The number of entries of the table.

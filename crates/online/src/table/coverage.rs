@@ -43,6 +43,8 @@ pub(crate) struct Coverage {
     next_sealed: u64,
     /// Counts reservations and changes.
     clock: u64,
+    /// Counts changes, and ends of the table.
+    changes: u64,
     /// When the last change came that can make entries wrong.
     newest_change: u64,
     /// When the table began, or had its last erasure.
@@ -125,6 +127,7 @@ impl Coverage {
         *self = Self {
             state,
             clock: self.clock,
+            changes: self.changes + 1,
             withdrawn: std::mem::take(&mut self.withdrawn),
             ..Self::default()
         };
@@ -232,6 +235,11 @@ impl Coverage {
     pub(super) fn may_have_erased(&self, since: u64) -> bool {
         let is_erasure = |change: &Arc<Change>| matches!(change.kind, ChangeKind::Erased(_));
         since < self.admits_after && self.waiting.iter().any(is_erasure)
+    }
+
+    /// A number that grows with everything but writes that can change a winner, in any range.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Whether the table must be rebuilt.
@@ -373,6 +381,7 @@ impl Coverage {
 
     fn add(&mut self, ranges: BucketRanges, kind: ChangeKind) {
         self.clock += 1;
+        self.changes += 1;
         if !ranges.is_empty() {
             self.newest_change = self.clock;
         }

@@ -46,6 +46,13 @@ impl HotTable {
         self.evict_for(bytes, SHARDS_AT_ONCE, now);
     }
 
+    /// Drops all copies of the rows of other nodes, if entries have grown into their memory.
+    pub(super) fn drop_copies_in_the_way(&self) {
+        if self.budget.are_copies_in_the_way() {
+            self.histories().iter().for_each(|history| history.write().drop_copies());
+        }
+    }
+
     /// Evicts the expired keys of a few shards, as long as there is no room.
     pub(super) fn evict_expired(&self, bytes: usize, now: TimestampUs) {
         if now.0 < self.next_expiry.load(Ordering::Relaxed) {
@@ -67,6 +74,7 @@ impl HotTable {
 
     /// Evicts entries until there is room, or until the hand has passed some shards.
     fn evict_for(&self, bytes: usize, most_shards: usize, now: TimestampUs) -> bool {
+        self.drop_copies_in_the_way();
         let missing = || self.budget.missing(bytes);
         if missing() == 0 {
             return true;

@@ -97,6 +97,11 @@ impl KeyRows {
         }
     }
 
+    /// Whether the winner at a time is also the winner at all later ones.
+    pub(super) fn is_last_at(&self, at: TimestampUs) -> bool {
+        self.last.visible_at() <= at && self.until() == FOREVER
+    }
+
     /// Whether a row with this time and rank would change a winner that a reader can still ask for at `now`.
     pub(crate) fn would_take(&self, visible_at: TimestampUs, rank: Rank, now: TimestampUs) -> bool {
         self.could_win(visible_at, rank)

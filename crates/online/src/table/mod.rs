@@ -60,7 +60,7 @@ use crate::{
 pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
 pub use events::bytes_per_event;
 pub(crate) use events::{EventTable, KeyedEvent, Origin, without_columns};
-pub(crate) use hot_rows::{CachedRow, Floors, HotRows};
+pub(crate) use hot_rows::{CachedRow, Floors, HotRows, Stamp};
 pub(crate) use id::TableId;
 pub(crate) use key_rows::{KEPT, KeyRows, Winner};
 
@@ -77,6 +77,8 @@ pub(crate) struct HotTable {
     hand: Mutex<usize>,
     /// Expired keys are not searched for before this time.
     next_expiry: AtomicI64,
+    /// No copies are dropped for others before this time.
+    next_turnover: AtomicI64,
     keep_files: OnceLock<KeepFiles>,
     shards: usize,
     /// Notified when there is background work.
@@ -151,6 +153,7 @@ impl HotTable {
             placeholder: AtomicU64::new(0),
             hand: Mutex::new(0),
             next_expiry: AtomicI64::new(TimestampUs::MIN.0),
+            next_turnover: AtomicI64::new(TimestampUs::MIN.0),
             keep_files: OnceLock::new(),
             shards: (capacity / SHARD_BYTES).clamp(fewest, most),
             changed,
@@ -369,6 +372,7 @@ impl HotTable {
             let table = history.read();
             for (position, row) in keyed.enumerate() {
                 let hash = self.hash(row.key);
+                table.note_write(row.key, hash);
                 if !table.takes(row.key, row.bucket, hash, row.event_time, now) {
                     continue;
                 }
@@ -467,6 +471,8 @@ impl HotTable {
                 table.offer(row, hash, change, now);
             }
             table.drop_replaced(to_drop, now);
+            drop(table);
+            self.drop_copies_in_the_way();
         }
     }
 
@@ -484,6 +490,7 @@ impl HotTable {
             if needs_room {
                 self.make_room_to_grow(0, now);
             }
+            self.drop_copies_in_the_way();
         }
     }
 
@@ -491,6 +498,7 @@ impl HotTable {
     pub(crate) fn restart(&self) {
         self.tables().iter().for_each(|table| table.end(false));
         self.next_expiry.store(TimestampUs::MIN.0, Ordering::Relaxed);
+        self.next_turnover.store(TimestampUs::MIN.0, Ordering::Relaxed);
         self.changed.notify_one();
     }
 
@@ -609,7 +617,11 @@ impl Table {
     /// Changes which rows it includes.
     pub(crate) fn change_coverage(&self, change: impl FnOnce(&mut Coverage)) {
         match self {
-            Self::Rows(history) => change(history.write().coverage_mut()),
+            Self::Rows(history) => {
+                let mut table = history.write();
+                change(table.coverage_mut());
+                table.drop_outdated_copies();
+            }
             Self::Events(table) => change(table.write().coverage_mut()),
         }
     }
@@ -665,9 +677,11 @@ impl HotHistory {
         self.layout.read().clone()
     }
 
-    /// The approximate memory of a key with a row, without its values of varying length.
-    pub(crate) fn least_key_bytes(&self) -> usize {
-        HotRows::KEY_BYTES + self.layout.read().cell_bytes()
+    /// The approximate memory of a key with a row. Texts and lists only count if the table has rows to tell their size.
+    pub(crate) fn key_bytes(&self) -> usize {
+        let of_layout = HotRows::KEY_BYTES + self.layout.read().fixed_bytes();
+        let table = self.read();
+        table.bytes().checked_div(table.entries()).map_or(of_layout, |mean| mean.max(of_layout))
     }
 
     /// The visibility of rows in the table: mode `served`, without the TTL.

@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Online {
-    /// Answers a part of a lookup on another node: the row of each key in order, empty if there is none. If they are large, only the first
+    /// Answers a part of a lookup on another node: the row of each key in order, empty or a tombstone if there is none. If they are large, only the first
     /// ones are returned, at least one.
     ///
     /// # Errors
@@ -48,7 +48,9 @@ impl Online {
             let unknown = || Error::NotFound(format!("no service reads history {}", id.history));
             let table = self.hot().table(id).ok_or_else(unknown)?;
             for some in keys.chunks(KEYS_AT_ONCE) {
-                for row in self.rows_of(&table, some, &moment).await? {
+                let mut rows = self.rows_of(&table, some, &moment).await?;
+                self.mark_lasting(&table, some, &mut rows, &moment);
+                for row in rows {
                     let row = row.map_or_else(Bytes::new, PackedRow::into_bytes);
                     bytes += row.len();
                     if bytes > limits::CHUNK_BYTES && !answer.is_empty() {
@@ -73,6 +75,17 @@ impl Online {
             online.read_unknown(&table, &online.hashed(&keys), found, &moment, size)
         })
         .await
+    }
+
+    /// Marks the rows of which the other node may keep a copy. Aggregates change with time.
+    fn mark_lasting(&self, table: &Table, keys: &[Bytes], rows: &mut RowCopies, moment: &Moment) {
+        let Table::Rows(history) = table else { return };
+        let table = history.read();
+        for (key, row) in keys.iter().zip(rows) {
+            if table.is_lasting(key, self.hot().hash(key), moment.at, row.as_ref()) {
+                row.get_or_insert_with(|| PackedRow::nothing(key)).mark_as_lasting();
+            }
+        }
     }
 
     fn hashed<'k>(&self, keys: &'k [Bytes]) -> Vec<(&'k [u8], u64)> {

@@ -18,7 +18,7 @@ use crate::{
     lookup::{KEYS_AT_ONCE, KnownRows, Online, RowCopies, Size},
     moment::Moment,
     row::{FORMAT, PackedRow},
-    table::{Table, TableId},
+    table::{Stamp, Table, TableId},
 };
 
 /// How often other nodes are asked for a row before it is read here.
@@ -33,6 +33,7 @@ struct MissingRow<'k> {
     entity: usize,
     table: TableId,
     key: &'k [u8],
+    hash: u64,
     range: BucketRange,
 }
 
@@ -58,11 +59,18 @@ impl Online {
                 }
                 let mut known = self.find_known(table, some, moment, size)?;
                 known.unknown.retain(|position| {
-                    let Some((key, _)) = some.get(*position).copied() else { return true };
+                    let Some((key, hash)) = some.get(*position).copied() else { return true };
                     let (entity, range) = (start + position, Bucket::of_key(key).range());
                     let is_here = here.contains(range);
                     if !is_here {
-                        missing.push(MissingRow { view: number, entity, table: table.id(), key, range });
+                        missing.push(MissingRow {
+                            view: number,
+                            entity,
+                            table: table.id(),
+                            key,
+                            hash,
+                            range,
+                        });
                     }
                     is_here
                 });
@@ -72,7 +80,7 @@ impl Online {
         }
         if !missing.is_empty() {
             // Boxed, so that the futures of lookups without other nodes stay small.
-            Box::pin(self.ask_for(missing, moment, size, &mut found)).await?;
+            Box::pin(self.ask_for(views, missing, moment, size, &mut found)).await?;
         }
         Ok(found)
     }
@@ -80,11 +88,13 @@ impl Online {
     /// Asks other nodes for missing rows, and adds them to those that were found. The rest becomes unknown.
     async fn ask_for(
         &self,
+        views: &[(&Table, &HashedKeys)],
         mut missing: Vec<MissingRow<'_>>,
         moment: &Moment,
         size: &Size,
         found: &mut [KnownRows],
     ) -> Result<()> {
+        let stamps = self.stamps(views, moment);
         for _ in 0..ATTEMPTS {
             let ranges: BucketRanges = missing.iter().map(|row| row.range).collect();
             let mut questions: Vec<(PeerId, Vec<MissingRow<'_>>)> = Vec::new();
@@ -104,7 +114,11 @@ impl Online {
             self.nodes.next_turn();
             for ((node, rows), answer) in questions.into_iter().zip(answers) {
                 match answer {
-                    Ok(answer) => self.take(&rows, answer?, found),
+                    Ok(answer) => {
+                        let answer = answer?;
+                        keep_copies(views, &stamps, &rows, &answer, moment);
+                        self.take(&rows, answer, found);
+                    }
                     Err(error) => {
                         tracing::debug!(node = node.node(), %error, "another node did not answer a part of a lookup");
                         self.nodes.note_failed(node);
@@ -119,6 +133,17 @@ impl Online {
             }
         }
         Ok(())
+    }
+
+    /// The stamp of each view whose rows can be kept as copies.
+    fn stamps(&self, views: &[(&Table, &HashedKeys)], moment: &Moment) -> Vec<Option<Stamp>> {
+        let stamp = |(table, _): &(&Table, _)| match table {
+            Table::Rows(history) => self.hot().stamp(history, moment.at),
+            Table::Events(_) => None,
+        };
+        let stamps = views.iter().map(stamp).collect();
+        // Otherwise they can include a command that the question does not wait for.
+        if self.replica.commands.is_between_commands() { stamps } else { Vec::new() }
     }
 
     /// Adds the answer of another node to what was found.
@@ -186,6 +211,33 @@ impl Online {
             applied_index: self.replica.commands.applied_index(),
             clock_corrections: moment.corrections.len() as u64,
             keys: keys.collect(),
+        }
+    }
+}
+
+/// Gives the lasting rows of an answer to the tables of their views.
+fn keep_copies(
+    views: &[(&Table, &HashedKeys)],
+    stamps: &[Option<Stamp>],
+    asked: &[MissingRow<'_>],
+    answer: &RowCopies,
+    moment: &Moment,
+) {
+    let rows: Vec<_> = asked.iter().zip(answer).collect();
+    for of_view in rows.chunk_by(|(one, _), (next, _)| one.view == next.view) {
+        let Some((MissingRow { view, .. }, _)) = of_view.first() else { continue };
+        let (Some((Table::Rows(history), _)), Some(Some(stamp))) = (views.get(*view), stamps.get(*view))
+        else {
+            continue;
+        };
+        for some in of_view.chunks(KEYS_AT_ONCE) {
+            let lasting = some.iter().filter_map(|(missing, row)| {
+                row.as_ref().filter(|row| row.is_lasting()).map(|row| (row.clone(), missing.hash))
+            });
+            let lasting: Vec<(PackedRow, u64)> = lasting.collect();
+            if !lasting.is_empty() {
+                history.write().keep_copies(lasting.into_iter(), *stamp, moment.at);
+            }
         }
     }
 }

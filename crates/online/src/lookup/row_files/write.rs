@@ -1,6 +1,6 @@
 //! Chooses the rows of a file from its sources, some buckets at a time.
 
-use std::{error::Error, ops::Range, sync::Arc};
+use std::{error::Error, ops::Range, sync::Arc, thread};
 
 use lineate_segment::{
     Rank,
@@ -27,7 +27,7 @@ const KEY_BYTES: usize = 256 * 1024;
 const BYTES_AT_ONCE: usize = 16 * 1024 * 1024;
 
 /// A failure only means that there is no file, so nothing depends on its kind.
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Which rows of a key a file has.
 enum Choice {
@@ -88,11 +88,16 @@ impl Online {
         let go_on = |bytes: usize| -> Result<()> {
             match () {
                 () if stop.is_cancelled() => Err("the node stops".into()),
-                () if !contents.sources.are_in(&self.replica.rows()) => Err("a segment was replaced".into()),
                 () if !blobs.has_spare_space(2 * SPARE_BYTES + bytes as u64) => {
                     Err("the disk has no space to spare".into())
                 }
                 () => Ok(()),
+            }
+        };
+        let check_sources = || -> Result<()> {
+            match contents.sources.are_in(&self.replica.rows()) {
+                true => go_on(0),
+                false => Err("a segment was replaced".into()),
             }
         };
         // After the sources were chosen, so that it has the columns of all of them.
@@ -104,7 +109,7 @@ impl Online {
             let is_new = |info: &&_| base.as_ref().is_none_or(|base| !base.contents.sources.has(info));
             let new: Vec<_> = contents.sources.iter().filter(is_new).collect();
             let pin = blobs.pin();
-            go_on(0)?;
+            check_sources()?;
             let segments = new
                 .iter()
                 .map(|info| blobs.open_segment(info))
@@ -112,8 +117,7 @@ impl Online {
             drop(pin);
             let rows: u64 = new.iter().map(|info| info.share_of(&buckets).len() as u64).sum();
             let columns = writer.packer().schema().clone();
-            for buckets in bucket_steps(buckets.clone(), rows + base.as_ref().map_or(0, |base| base.weight()))
-            {
+            let mut write_step = |buckets: Range<u16>| {
                 let mut sources: Vec<Arc<dyn RowSource>> =
                     segments.iter().map(|segment| segment.clone() as _).collect();
                 let mut left_out = KeyTable::default();
@@ -131,11 +135,29 @@ impl Online {
                     })
                 };
                 let parts = sources.into_iter().map(part).collect::<Result<Vec<_>>>()?;
-                write_buckets(writer, &parts, &left_out, &buckets, &choice, go_on)?;
+                write_buckets(writer, &parts, &left_out, &buckets, &choice, go_on)
+            };
+            for buckets in bucket_steps(buckets.clone(), rows + base.as_ref().map_or(0, |base| base.weight()))
+            {
+                with_low_priority(|| write_step(buckets))?;
+                check_sources()?;
             }
             Ok(())
         })
     }
+}
+
+/// Runs work on a thread that lookups and pushes preempt. It must not lock the state or a table.
+fn with_low_priority(work: impl FnOnce() -> Result<()> + Send) -> Result<()> {
+    thread::scope(|scope| {
+        let working = thread::Builder::new().name("row-file".into()).spawn_scoped(scope, || {
+            if let Err(error) = lineate_os::lower_thread_priority() {
+                tracing::debug!(%error, "failed to lower the priority of a thread");
+            }
+            work()
+        });
+        working?.join().map_err(|_| "the thread that wrote it has panicked")?
+    })
 }
 
 /// `go_on` is asked before some bytes are written.

@@ -3,6 +3,7 @@
 //! An entry can have withdrawn rows. A winner that is not withdrawn outranks all other rows with or without them, so it is right. One that
 //! is withdrawn has displaced rows that win again, so the answer is unknown.
 
+mod copies;
 mod room;
 #[cfg(test)]
 mod tests;
@@ -19,8 +20,8 @@ use hashbrown::HashTable;
 use lineate_state::rows::History;
 use lineate_types::{Bucket, BucketRanges, DurationUs, TimestampUs};
 
-pub(crate) use self::room::Floors;
-use self::room::ShardState;
+use self::{copies::Copies, room::ShardState};
+pub(crate) use self::{copies::Stamp, room::Floors};
 use super::{
     budget::{Budget, Share},
     change::KeepFiles,
@@ -49,6 +50,10 @@ pub(crate) struct HotRows {
     unread_up_to: TimestampUs,
     /// The longest TTL of the versions that services read; `None` if one has none.
     ttl: Option<DurationUs>,
+    /// Rows of other ranges.
+    copies: Option<Box<Copies>>,
+    /// How often they were begun.
+    copies_begun: u64,
 }
 
 #[derive(Debug)]
@@ -94,6 +99,8 @@ impl HotRows {
             lacks_up_to: AtomicI64::new(TimestampUs::MIN.0),
             unread_up_to: TimestampUs::MIN,
             ttl: None,
+            copies: None,
+            copies_begun: 0,
         }
     }
 
@@ -150,8 +157,11 @@ impl HotRows {
         at: TimestampUs,
         untouched: Option<Untouched>,
     ) -> CachedRow<'_> {
-        match self.entry(key, hash) {
-            Some(entry) => self.read(entry, at, untouched),
+        if let Some(entry) = self.entry(key, hash) {
+            return self.read(entry, at, untouched);
+        }
+        match self.copies().and_then(|copies| copies.find(key, hash, at)) {
+            Some(row) => CachedRow::Row(row),
             None if key.is_empty() || self.coverage.knows_without_entry(key, at, untouched) => {
                 CachedRow::Nothing
             }
@@ -169,6 +179,13 @@ impl HotRows {
         let due = self.replaced.iter().take(most).take_while(|(seen_by_all, _)| *seen_by_all <= now);
         let entries: Vec<&Entry> = due.filter_map(|(_, hash)| self.entry_tagged(*hash)).collect();
         std::hint::black_box(entries.iter().fold(0, |sum, entry| sum ^ entry.rows.touch_times()));
+    }
+
+    /// Ends the copy of a key, because a row was written.
+    pub(super) fn note_write(&self, key: &[u8], hash: u64) {
+        if let Some(copies) = &self.copies {
+            copies.note_write(key, hash);
+        }
     }
 
     /// Whether a row that was written at `now` is to be offered.
@@ -394,6 +411,7 @@ impl HotRows {
     /// Leaves out more rows from now on.
     pub(super) fn withdraw(&mut self, withdrawn: Withdrawn) {
         self.coverage.withdraw(withdrawn, BucketRanges::NONE);
+        self.drop_outdated_copies();
     }
 
     /// Follows a change of the history. Returns whether there is background work.
@@ -403,11 +421,14 @@ impl HotRows {
         {
             self.end(false);
         }
-        self.coverage.follow(history, keep)
+        let has_work = self.coverage.follow(history, keep);
+        self.drop_outdated_copies();
+        has_work
     }
 
     fn clear(&mut self) {
         self.budget.clear(&mut self.shards);
+        self.drop_copies();
         self.states.fill(ShardState::EMPTY);
         self.replaced = VecDeque::new();
         (self.lacks_up_to, self.unread_up_to) = (AtomicI64::new(TimestampUs::MIN.0), TimestampUs::MIN);

@@ -392,6 +392,12 @@ impl Commands {
         self.consensus.applied_index()
     }
 
+    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far. Internal.
+    #[doc(hidden)]
+    pub fn is_between_commands(&self) -> bool {
+        self.consensus.is_between_commands()
+    }
+
     /// Waits until this node has applied the log up to an index that another node has applied. Usually it has.
     ///
     /// # Errors
