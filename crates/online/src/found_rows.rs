@@ -160,7 +160,7 @@ impl<'a> FoundRows<'a> {
     ///
     /// # Errors
     /// The status of a feature without a value.
-    #[inline]
+    #[inline(always)]
     pub fn value(&self, feature: usize, entity: usize) -> std::result::Result<FeatureValue<'a>, Status> {
         if let Some(computed) = feature.checked_sub(self.plan.columns.len()) {
             let column = self.computed.get(computed).ok_or(Status::Absent)?;
@@ -242,7 +242,7 @@ impl EncodedFeatures {
 impl<'a> FoundRow<'a> {
     const NONE: Self = Self { cells: Cells::EMPTY, event_time: None, otherwise: Status::Absent };
 
-    #[inline]
+    #[inline(always)]
     fn value(&self, cell: &Cell, field: &FieldRef) -> Option<FeatureValue<'a>> {
         let cells = &self.cells;
         Some(match (&cell.kind, field.data_type()) {
@@ -451,17 +451,22 @@ fn visit<'a, V>(
     value: impl Fn(&FoundRow<'a>) -> Option<V>,
     mut write: impl FnMut(usize, V),
 ) -> usize {
+    // Most values are present, so only the others are marked one by one.
+    statuses.fill(Status::Present as u8);
+    validity.fill(u8::MAX);
+    if let Some(last) = validity.get_mut(rows.len() / 8) {
+        *last = (1 << (rows.len() % 8)) - 1;
+    }
     let mut nulls = 0;
     for (position, (row, status)) in rows.iter().zip(statuses).enumerate() {
         match value(row) {
-            Some(value) => {
-                write(position, value);
-                set_bit(validity, position);
-                *status = Status::Present as u8;
-            }
+            Some(value) => write(position, value),
             None => {
                 nulls += 1;
                 *status = row.otherwise as u8;
+                if let Some(byte) = validity.get_mut(position / 8) {
+                    *byte &= !(1 << (position % 8));
+                }
             }
         }
     }

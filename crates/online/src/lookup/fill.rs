@@ -28,6 +28,8 @@ use crate::{
 
 /// The approximate number of rows whose keys and times are read at a time.
 const ROWS_AT_ONCE: u64 = 65_536;
+/// The same for a row file. Its rows are unpacked column by column, which is only fast while they are in the cache of the processor.
+const FILE_ROWS_AT_ONCE: u64 = 1_024;
 /// The approximate size of the values that are read at a time.
 const BYTES_AT_ONCE: usize = 16 * 1024 * 1024;
 /// Keys that are compared with the table under one lock.
@@ -302,7 +304,7 @@ impl Online {
         {
             return Ok(());
         }
-        for buckets in bucket_steps(file.contents.range.buckets(), file.weight()) {
+        for buckets in in_steps(file.contents.range.buckets(), file.weight().div_ceil(FILE_ROWS_AT_ONCE)) {
             if filling.stop.is_cancelled() {
                 break;
             }
@@ -555,7 +557,12 @@ impl Filling<'_> {
 
 /// Divides some buckets with so many rows into parts whose keys are read at a time.
 pub(super) fn bucket_steps(buckets: Range<u16>, rows: u64) -> impl Iterator<Item = Range<u16>> {
-    let steps = usize::try_from(rows.div_ceil(ROWS_AT_ONCE)).unwrap_or(usize::MAX).max(1);
+    in_steps(buckets, rows.div_ceil(ROWS_AT_ONCE))
+}
+
+/// Divides some buckets into about so many parts.
+fn in_steps(buckets: Range<u16>, steps: u64) -> impl Iterator<Item = Range<u16>> {
+    let steps = usize::try_from(steps).unwrap_or(usize::MAX).max(1);
     // At least one, and at most all of them.
     let (step, end) = ((buckets.len() / steps).max(1) as u16, buckets.end);
     buckets.step_by(step.into()).map(move |start| start..start.saturating_add(step).min(end))

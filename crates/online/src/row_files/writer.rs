@@ -19,12 +19,16 @@ use super::{
 /// A block only exceeds this size if it has a single record.
 const BLOCK_BYTES: usize = 4 * 1024;
 const BUFFER_BYTES: usize = 256 * 1024;
+/// The disk gets the file in parts of this size. If the kernel wrote many files at once, each sync of the log would wait for them.
+const WRITEBACK_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Takes keys in ascending order.
 pub(crate) struct FileWriter {
     path: PathBuf,
     file: BufWriter<File>,
     written: u64,
+    /// The end of the last part that the disk was given.
+    on_disk: u64,
     basis: Basis,
     packer: Arc<RowPacker>,
     tail: Tail,
@@ -45,7 +49,17 @@ impl FileWriter {
         let tail = Tail { basis: basis.describe(), contents, counts: Counts::default(), blocks: Vec::new() };
         let (packer, file) =
             (basis.packer()?, BufWriter::with_capacity(BUFFER_BYTES, File::create_new(&path)?));
-        Ok(Self { path, file, written: 0, basis, packer, tail, block: Vec::new(), record: Vec::new() })
+        Ok(Self {
+            path,
+            file,
+            written: 0,
+            on_disk: 0,
+            basis,
+            packer,
+            tail,
+            block: Vec::new(),
+            record: Vec::new(),
+        })
     }
 
     pub(crate) fn packer(&self) -> Arc<RowPacker> {
@@ -105,6 +119,11 @@ impl FileWriter {
             self.file.write_all(&self.block)?;
             self.written += self.block.len() as u64;
             self.block.clear();
+        }
+        if self.written - self.on_disk >= WRITEBACK_BYTES {
+            self.file.flush()?;
+            lineate_os::begin_writeback(self.file.get_ref(), self.on_disk..self.written);
+            self.on_disk = self.written;
         }
         Ok(())
     }

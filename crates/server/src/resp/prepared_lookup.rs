@@ -166,6 +166,7 @@ impl PreparedLookup {
 }
 
 /// The value of a feature, if there is one. Counts its status.
+#[inline(always)]
 fn found<'a>(
     rows: &FoundRows<'a>,
     feature: usize,

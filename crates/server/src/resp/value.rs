@@ -13,7 +13,8 @@ use super::reply::{string, written};
 /// The digits that a decimal can have.
 const DECIMAL_DIGITS: u8 = 38;
 
-/// Writes the value of a feature.
+/// Writes the value of a feature. Inlined with the code that finds it, so that the value stays in registers.
+#[inline(always)]
 pub(super) fn write(out: &mut Vec<u8>, field: &Field, value: FeatureValue<'_>) {
     match value {
         FeatureValue::Bool(value) => string(out, if value { "true" } else { "false" }),
