@@ -692,13 +692,15 @@ def test_held_and_filled_rows_are_followed(server):
     p.train("filled", "unfilled")
     held = p.load("pay", paid(1, 2, 500), paid(2, 2, 1))
     assert p.recall(held) == (set(), {"early", "unfilled"})
+    p.train("s", "newer")
+    assert p.recall("view:pay_held") == (set(), {"early", "unfilled", "newer"})
     p.store.apply(f"project: held\nviews: [{PLAIN % ('pay', rule % 1000)}]", quiet=True, yes=True)
     p.store.fill("pay", from_view="pay_held")
     p.store.fill("trial", from_view="pay")
     p.train("s")
     p.train("filled")
-    assert p.withdrawal(held) == ({"s", "filled"}, set())
-    assert p.users("pay_held", "amount") == {"early", "unfilled", "s", "filled"}
+    assert p.withdrawal(held) == ({"s", "filled", "newer"}, set())
+    assert p.users("pay_held", "amount") == {"early", "unfilled", "newer", "s", "filled"}
 
 
 def test_a_trace_from_a_load_follows_all_loads_of_its_command(server):

@@ -322,6 +322,12 @@ def test_a_name_means_the_version_that_it_meant_at_the_lookup(shop):
             log_rows(name, before, after)
     assert log_rows(second, before, after) == second
 
+    by_model = shop.post(
+        "/v1/lookup/model:replaced@production", entities=[{"user_id": 7}], receipt=True, at=before["as_of"]
+    )
+    for name, version in [("replaced@production", first), ("replaced", first), (second, second)]:
+        assert shop.post("/v1/predictions", receipt=by_model["receipt"], outputs=[0.5], model=name)["model"] == version
+
 
 def test_a_log_keeps_what_its_owner_has_defined(shop):
     shop.model("owned", "people")

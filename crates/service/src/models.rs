@@ -17,6 +17,7 @@ use lineate_proto::v1::{
 };
 use lineate_state::meta::{ModelState, RunFacts};
 use lineate_types::{Hash, Name, Requester, TimestampUs};
+use lineate_watch::gate;
 
 use crate::{
     App, Error, Result, blocking,
@@ -171,7 +172,8 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
     let Promoted { model, version, record, previous } =
         promote_despite(app, requester, request, despite.as_deref()).await?;
     let node = app.node().clone();
-    let lacks_inputs = blocking(move || Ok(lineate_watch::gate::lacks_inputs(&node, record))).await?;
+    // The alias has moved, so the request must not fail any more.
+    let lacks_inputs = blocking(move || Ok(gate::lacks_inputs(&node, record))).await.unwrap_or(false);
     Ok(Promotion {
         lacks_inputs,
         alias: alias.to_string(),

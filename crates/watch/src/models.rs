@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use lineate_ledger::{Record, record::InputRole};
 use lineate_node::{
     Node,
-    impact::{self, Origin},
+    impact::{self, Impact, Origin},
 };
 use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
@@ -82,7 +82,11 @@ pub(crate) fn at_risk(node: &Node, project: &Name, views: &BTreeSet<Name>, datas
         live.iter().filter(reads).partition(|model| model.draft.project == *project);
     let cut = (own.len() > NAMED)
         .then(|| format!("only the first {NAMED} of {} models at risk are named", own.len()));
-    let hidden = (!others.is_empty()).then(|| "live models of other projects are at risk".to_owned());
+    let doubt = impacts.iter().find_map(Impact::incomplete);
+    let hidden = match doubt {
+        Some(doubt) => Some(format!("all live models count as at risk, because {doubt}")),
+        None => (!others.is_empty()).then(|| "live models of other projects are at risk".to_owned()),
+    };
     AtRisk {
         models: own.into_iter().take(NAMED).map(title).collect(),
         gaps: cut.into_iter().chain(hidden).collect(),

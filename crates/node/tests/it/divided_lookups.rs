@@ -197,7 +197,9 @@ async fn rows_of_other_nodes_are_kept_until_they_change() {
 
     // No write tells a node when these rows become visible.
     let soon = look(&leader, &ids).await.as_of.saturating_add(DurationUs(1_000_000));
-    let future = |id: &String| format!("{}\n", json!({"id": id, "happened": soon.to_string(), "value": 3, "label": null}));
+    let future = |id: &String| {
+        format!("{}\n", json!({"id": id, "happened": soon.to_string(), "value": 3, "label": null}))
+    };
     push(&cluster, ids.iter().map(future).collect()).await;
     let deadline = Deadline::start();
     while look(&leader, &ids).await.as_of < soon {

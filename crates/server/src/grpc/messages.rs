@@ -90,9 +90,7 @@ pub(super) async fn only<Sent: Name + Default>(
         true => std::mem::take(&mut reader.unread),
         false => reader.next().await?.ok_or_else(|| Status::internal("Missing request message."))?,
     };
-    while reader.has_more().await? {
-        reader.unread.clear();
-    }
+    while reader.next().await?.is_some() {}
     decode(message, Sent::full_name)
 }
 

@@ -110,7 +110,7 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
     let model = [&model, &receipt.model].into_iter().find(|model| !model.is_empty()).ok_or_else(|| {
         Error::Invalid("the lookup named no model; send `model` with the version that predicted".into())
     })?;
-    let destination = Destination::of(app, &model_at(app, model, [receipt.as_of_us])?, &retention)?;
+    let destination = Destination::of(app, &model_of_lookup(app, model, &receipt)?, &retention)?;
     let values = chosen_values(&receipt, rows)?;
     let count = values.num_rows();
     let outputs = value_lists::to_array("outputs", outputs.unwrap_or_default())?;
@@ -138,6 +138,20 @@ fn unpack(app: &App, request: LogPredictionsRequest) -> Result<Unpacked> {
     Ok(Unpacked { destination, predictions, output, ids, secret })
 }
 
+/// The version that a name means for the predictions of a lookup. A lookup by model has settled that for the bare name, and for the alias
+/// that it has used, also if it was for a past time.
+fn model_of_lookup(app: &App, model: &str, receipt: &Receipt) -> Result<String> {
+    let meant = model_at(app, model, [receipt.as_of_us])?;
+    let name_of =
+        |version: &str| version.trim_start_matches("model:").split_once('@').map(|(name, _)| name.to_owned());
+    if receipt.model.is_empty() || name_of(&meant) != name_of(&receipt.model) {
+        return Ok(meant);
+    }
+    let then = model_at(app, model, receipt.at_us)?;
+    let is_looked_up = !model.contains('@') || then.trim_start_matches("model:") == receipt.model;
+    Ok(if is_looked_up { receipt.model.clone() } else { meant })
+}
+
 /// The version that an alias or a bare name meant when the lookups read the store, so that a promotion before the predictions are logged
 /// does not give them to another version. A name that meant nothing yet is returned as it is.
 ///
@@ -149,14 +163,18 @@ fn model_at(app: &App, model: &str, read_times_us: impl IntoIterator<Item = i64>
         return Ok(model.to_owned());
     }
     app.for_writing()?.check_node(&wanted)?;
-    let mut versions: BTreeSet<String> = {
+    let sizes: BTreeSet<u64> = {
         let meta = app.node().meta().read();
-        let (graph, project) = (meta.ledger().graph(), meta.catalog().default_project());
-        let sizes: BTreeSet<u64> =
-            read_times_us.into_iter().map(|time| graph.size_at(At::Time(TimestampUs(time)))).collect();
-        let found = sizes.into_iter().filter_map(|size| graph.resolve(&wanted, project, At::Size(size)).ok());
-        found.map(|version| version.title()).collect()
+        let size_at = |time| meta.ledger().graph().size_at(At::Time(TimestampUs(time)));
+        read_times_us.into_iter().map(size_at).collect()
     };
+    // One at a time, so that commands do not wait for the lock.
+    let version_at = |size: u64| {
+        let meta = app.node().meta().read();
+        let found = meta.ledger().graph().resolve(&wanted, meta.catalog().default_project(), At::Size(size));
+        found.ok().map(|version| version.title())
+    };
+    let mut versions: BTreeSet<String> = sizes.into_iter().filter_map(version_at).collect();
     match (versions.pop_first(), versions.pop_first()) {
         (Some(one), Some(other)) => Err(Error::Invalid(format!(
             "`{model}` meant {one} at one lookup and {other} at another; name the version that predicted"

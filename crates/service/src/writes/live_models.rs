@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::record::Kind;
-use lineate_node::impact::{self, Origin};
+use lineate_node::impact::{self, Impact, Origin};
 use lineate_proto::v1::LiveModel;
 use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{Hash, HistoryId, Name, VersionedName, ViewDefinition};
@@ -46,29 +46,36 @@ pub(super) async fn of_view(app: &App, project: Option<Name>, view: VersionedNam
 
 fn find(app: &App, project: Option<&Name>, wanted: &VersionedName) -> Option<Readers> {
     let shared = app.node().meta();
-    let mut live: Vec<ModelState> =
+    let live: Vec<ModelState> =
         shared.read().models().filter(|model| !model.aliases.is_empty()).cloned().collect();
     if live.is_empty() {
         return None;
     }
     let target = Target::of(&shared.read(), project, wanted)?;
     let named = &target.named;
-    let impact = impact::downstream(shared, Origin::View { view: named, feature: None });
-    let reached: BTreeSet<Hash> = impact.of_kind(Kind::Model).iter().map(|one| one.node.id).collect();
-    live.retain(|model| reached.contains(&model.record));
     // With one model at a time, so that commands do not wait for the lock.
     let trained: Vec<_> = live.iter().map(|model| training_sets(&shared.read(), model)).collect();
     let joined = target.joined(&shared.read(), &trained);
+    // The walk visits every load of the view, so it is only made for models that their training sets do not settle.
+    let impact = match joined.iter().any(|(views, _)| views.is_empty()) {
+        true => impact::downstream(shared, Origin::View { view: named, feature: None }),
+        false => Impact::default(),
+    };
+    let reached: BTreeSet<Hash> = impact.of_kind(Kind::Model).iter().map(|one| one.node.id).collect();
     let reader = app.for_reading().ok()?;
     let (mut readers, mut of_others, mut is_hidden) = (Readers::default(), Vec::new(), false);
     for (model, (mut views, versions)) in live.iter().zip(joined) {
+        let is_readable = reader.may_use(&model.draft.project);
+        if is_hidden && !is_readable {
+            continue;
+        }
         if views.is_empty() {
-            if !target.is_behind(app, model) {
+            if !reached.contains(&model.record) || !target.is_behind(app, model) {
                 continue;
             }
             views.insert(named.to_string());
         }
-        if !reader.may_use(&model.draft.project) {
+        if !is_readable {
             is_hidden = true;
             continue;
         }

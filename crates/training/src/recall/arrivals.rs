@@ -37,6 +37,11 @@ impl Arrivals {
         Self(self.after(time).filter(|(commit_time, _)| !other.0.contains_key(commit_time)).collect())
     }
 
+    /// The same rows, if they arrive after all that has happened.
+    pub(super) fn in_the_future(&self) -> Self {
+        Self(self.0.values().min().map(|event_time| (TimestampUs::MAX, *event_time)).into_iter().collect())
+    }
+
     /// The greatest commit time; `None` if there are no rows.
     pub(super) fn last(&self) -> Option<TimestampUs> {
         self.0.keys().next_back().copied()

@@ -252,6 +252,9 @@ impl Search {
                     "some of these rows were held in {}/{}, and count once they are released",
                     view.project, view.name
                 );
+                // For a question about the held rows themselves, their release can come after every training set.
+                let is_asked_about = view.name == self.corrections.view;
+                let arrivals = if is_asked_about { arrivals.in_the_future() } else { arrivals.clone() };
                 let versions =
                     catalog.views().filter(|one| one.project == view.project && one.name.as_str() == name);
                 for history in versions.map(|one| one.history).collect::<BTreeSet<_>>() {

@@ -138,16 +138,20 @@ fn judge_lineage(node: &Node, model: &ModelState, on_withdrawn: OnWithdrawnRows,
     }
 }
 
-/// Whether rows were withdrawn, and the lineage of a version has neither data nor another model to rule them out. Blocks. Internal.
+/// Whether rows were withdrawn, and the lineage of a version has no data by which to rule them out. Blocks. Internal.
 #[doc(hidden)]
 pub fn lacks_inputs(node: &Node, model: Hash) -> bool {
-    if node.meta().read().withdrawals().is_empty() {
-        return false;
+    {
+        let meta = node.meta().read();
+        let has_sets = |state: &ModelState| state.record == model && !state.draft.datasets.is_empty();
+        if meta.withdrawals().is_empty() || meta.models().any(has_sets) {
+            return false;
+        }
     }
     let lineage = upstream(node.meta(), model);
     // Rows lead to their view.
-    let kinds = [Kind::Source, Kind::View, Kind::Service, Kind::Dataset, Kind::Model];
-    kinds.into_iter().flat_map(|kind| lineage.of_kind(kind)).all(|one| one.node.id == model)
+    let kinds = [Kind::Source, Kind::View, Kind::Service, Kind::Dataset];
+    kinds.into_iter().all(|kind| lineage.of_kind(kind).is_empty())
 }
 
 fn made_from(input: &WithdrawnInput) -> String {

@@ -35,6 +35,8 @@ const LAG: DurationUs = DurationUs(10_000_000);
 /// Files are written for this long without a pause, and then for a fraction of the time.
 const BURST: Duration = Duration::from_secs(120);
 const SHARE: u32 = 10;
+/// What a file takes beyond this for each row of its segments was spent waiting for a processor, and does not count.
+const ROW_TIME: Duration = Duration::from_micros(10);
 /// The pause before a file is tried again after a failure, and before any is after the disk was full.
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 const AFTER_FULL_DISK: Duration = Duration::from_secs(600);
@@ -236,13 +238,15 @@ impl Online {
             let is_same = wanted.contents.sources.are_in(&self.replica.rows());
             if is_same
                 && !stop.is_cancelled()
-                && wanted.base.is_none_or(|base| base.is_current(&self.replica.rows()))
+                && wanted.base.as_ref().is_none_or(|base| base.is_current(&self.replica.rows()))
             {
                 pace.failed.insert(id, Instant::now() + AFTER_FAILURE);
                 pace.warn(&error);
             }
         }
-        pace.spend(start.elapsed(), Instant::now());
+        let rows = wanted.contents.sources.iter().map(|info| info.share_of(&id.1.buckets()).len() as u64);
+        let most = ROW_TIME.saturating_mul(rows.sum::<u64>().try_into().unwrap_or(u32::MAX));
+        pace.spend(start.elapsed().min(most), Instant::now());
         true
     }
 
