@@ -7,6 +7,7 @@ mod aspect;
 mod bars;
 mod course;
 mod lost;
+mod lost_texts;
 mod rare;
 
 use std::ops::RangeInclusive;
@@ -17,12 +18,15 @@ pub use self::{aspect::Aspect, bars::Bar};
 use self::{
     course::Course,
     lost::RegularValues,
+    lost_texts::RECENT,
     rare::{KnownTexts, Majority, TextSample},
 };
 use crate::{Bins, Counts, Drift, Kind, Profile, Result, bins::Shape, limit, usual};
 
 /// Fewer values can all be equal by chance.
 const LEAST_STUCK: u64 = 30;
+/// Rare texts count as watched if those that could be lost unnoticed have at most this share of the values.
+const MOST_UNWATCHED: f64 = 0.1;
 
 /// The windows of a training set.
 #[derive(Debug)]
@@ -73,6 +77,8 @@ pub struct Tally {
     /// The rare texts for which the reference can tell whether they are new, and those that are.
     sampled: u64,
     new: u64,
+    /// The rows of each sampled text of the training set.
+    of_known: Vec<u32>,
     unlisted: Majority,
 }
 
@@ -112,7 +118,8 @@ impl<'a> Learner<'a> {
             if let Some(text) = unlisted {
                 let is_late =
                     if of_windows.len() > 1 { window >= of_windows.len() / 2 } else { *rows % 2 == 1 };
-                rare.add(text, is_late);
+                let recent = window.checked_sub(of_windows.len().saturating_sub(RECENT));
+                rare.add(text, is_late, recent.filter(|_| window < of_windows.len()));
             }
         })
     }
@@ -126,6 +133,7 @@ impl<'a> Learner<'a> {
         let filled: Vec<(i64, &Counts)> = numbered.filter(|(_, counts)| counts.values() > 0).collect();
         let variations = filled.iter().map(|(_, counts)| variation(&whole, counts));
         let course = Course::of(&bins, &whole, &filled);
+        let recent = of_windows.iter().skip(of_windows.len().saturating_sub(RECENT));
         Reference {
             usual_distance: usual(drifts.iter().filter_map(|drift| drift.distance).collect()).unwrap_or(0.0),
             usual_missing: usual(drifts.iter().filter_map(|drift| drift.missing).collect()).unwrap_or(0.0),
@@ -133,7 +141,7 @@ impl<'a> Learner<'a> {
                 .unwrap_or(0.0),
             regular: RegularValues::of(&bins, &whole, &filled, &course),
             variety: lost::variety_of_trend(&bins, &filled, &course),
-            known: rare.finish(),
+            known: rare.finish(&recent.map(Counts::values).collect::<Vec<_>>()),
             course,
             bins,
             counts: whole,
@@ -156,9 +164,10 @@ impl Reference {
         }
     }
 
-    /// Whether rare texts are counted in groups. Then many of them can be lost without moving any statistic.
-    pub fn has_groups(&self) -> bool {
-        rare::first_group(&self.bins).is_some()
+    /// Whether a window could lose many rare texts without moving any statistic, because it has too few rows to expect each of them.
+    pub fn can_miss_lost_texts(&self, tally: &Tally) -> bool {
+        let expected = self.known.expected.loss(&tally.of_known, tally.new).expected;
+        rare::share(&self.bins, &self.counts) * (1.0 - expected) > MOST_UNWATCHED
     }
 
     /// Whether the limits allow for a trend.
@@ -176,6 +185,7 @@ impl Reference {
             extremes: None,
             sampled: 0,
             new: 0,
+            of_known: self.known.expected.no_rows(),
             unlisted: Majority::default(),
         }
     }
@@ -185,7 +195,7 @@ impl Reference {
     /// # Errors
     /// They cannot be read as values of this kind.
     pub fn count(&self, column: &ArrayRef, tally: &mut Tally) -> Result<()> {
-        let Tally { counts, plausible, implausible, extremes, sampled, new, unlisted, .. } = tally;
+        let Tally { counts, plausible, implausible, extremes, sampled, new, of_known, unlisted, .. } = tally;
         if let Some(plausible) = plausible {
             let kind = self.bins.kind;
             kind.keys(column, |key| {
@@ -199,9 +209,11 @@ impl Reference {
             counts.add(bin);
             let Some(text) = text else { return };
             unlisted.add(text);
-            if let Some(is_known) = self.known.contains(text) {
-                *sampled += 1;
-                *new += u64::from(!is_known);
+            let Some(place) = self.known.find(text) else { return };
+            *sampled += 1;
+            match place.and_then(|place| of_known.get_mut(place)) {
+                Some(rows) => *rows = rows.saturating_add(1),
+                None => *new += 1,
             }
         })
     }
@@ -245,6 +257,8 @@ impl Reference {
                 let value = rare::share(&self.bins, served) * tally.new as f64 / tally.sampled as f64;
                 let usual = rare::share(&self.bins, whole) * self.known.usually_new;
                 measures.push(noisy("outside", value, limit(usual, whole.values(), tally.sampled)));
+                let lost = self.known.expected.loss(&tally.of_known, tally.new).lost;
+                measures.push(noisy("lost", rare::share(&self.bins, whole) * lost, learned(0.0)));
             }
         }
         let is_stuck = served.values() >= LEAST_STUCK

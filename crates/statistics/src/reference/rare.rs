@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, hash::BuildHasher};
 use arrow::array::ArrayRef;
 use foldhash::quality::FixedState;
 
-use super::shares;
+use super::{lost_texts::ExpectedTexts, shares};
 use crate::{Bins, Counts, Profile, Result, bins::Shape};
 
 /// The groups follow the bins of the frequent values.
@@ -17,9 +17,20 @@ const SAMPLED: usize = 16_384;
 /// Served values are further from the training set than its halves are from each other.
 const TURNOVER_MARGIN: f64 = 1.25;
 
-/// The rare texts with the least hashes, each with its rows in the early and in the late half of the training set.
+/// The rare texts with the least hashes.
 #[derive(Debug, Default)]
-pub(super) struct TextSample(BTreeMap<u64, (u64, u64)>);
+pub(super) struct TextSample(BTreeMap<u64, Sampled>);
+
+/// Where the training set has a text.
+#[derive(Debug, Default)]
+pub(super) struct Sampled {
+    /// Its rows in the early half, and in the late one.
+    early: u64,
+    late: u64,
+    pub(super) recent_rows: u32,
+    /// A bit for each recent window that has it.
+    pub(super) recent_windows: u64,
+}
 
 /// A sample of the rare texts of a training set.
 #[derive(Debug)]
@@ -28,6 +39,8 @@ pub(super) struct KnownTexts {
     hashes: Vec<u64>,
     /// The share of the rare texts in a window that may be new.
     pub(super) usually_new: f64,
+    /// In the order of `hashes`.
+    pub(super) expected: ExpectedTexts,
 }
 
 /// Finds the text that most rows have, if there is one (Boyer and Moore's vote).
@@ -38,28 +51,35 @@ pub(super) struct Majority {
 }
 
 impl TextSample {
-    pub(super) fn add(&mut self, text: &[u8], is_late: bool) {
-        let (early, late) = self.0.entry(hash(text)).or_default();
-        *early += u64::from(!is_late);
-        *late += u64::from(is_late);
+    /// `recent` is the position of its window among the recent ones.
+    pub(super) fn add(&mut self, text: &[u8], is_late: bool, recent: Option<usize>) {
+        let sampled = self.0.entry(hash(text)).or_default();
+        sampled.early += u64::from(!is_late);
+        sampled.late += u64::from(is_late);
+        if let Some(window) = recent {
+            sampled.recent_rows = sampled.recent_rows.saturating_add(1);
+            sampled.recent_windows |= 1 << window;
+        }
         if self.0.len() > SAMPLED {
             self.0.pop_last();
         }
     }
 
-    pub(super) fn finish(self) -> KnownTexts {
-        let late: u64 = self.0.values().map(|(_, late)| late).sum();
-        let new: u64 = self.0.values().filter(|(early, _)| *early == 0).map(|(_, late)| late).sum();
+    /// `sizes` are the numbers of values in the recent windows.
+    pub(super) fn finish(self, sizes: &[u64]) -> KnownTexts {
+        let late: u64 = self.0.values().map(|text| text.late).sum();
+        let new: u64 = self.0.values().filter(|text| text.early == 0).map(|text| text.late).sum();
         let usually_new = TURNOVER_MARGIN * (new + 1) as f64 / (late + 1) as f64;
-        KnownTexts { hashes: self.0.into_keys().collect(), usually_new }
+        let expected = ExpectedTexts::of(self.0.values(), sizes);
+        KnownTexts { hashes: self.0.into_keys().collect(), usually_new, expected }
     }
 }
 
 impl KnownTexts {
-    /// Returns `None` if the text is not among those that are sampled.
-    pub(super) fn contains(&self, text: &[u8]) -> Option<bool> {
+    /// Returns `None` if the text is not among those that are sampled. Otherwise its position, unless it is new.
+    pub(super) fn find(&self, text: &[u8]) -> Option<Option<usize>> {
         let found = self.hashes.binary_search(&hash(text));
-        (found != Err(SAMPLED)).then_some(found.is_ok())
+        (found != Err(SAMPLED)).then_some(found.ok())
     }
 }
 
@@ -122,7 +142,7 @@ pub(super) fn share(bins: &Bins, counts: &Counts) -> f64 {
 }
 
 /// The first bin that is a group, if there are groups.
-pub(super) fn first_group(bins: &Bins) -> Option<usize> {
+fn first_group(bins: &Bins) -> Option<usize> {
     match &bins.shape {
         Shape::Values { values, is_complete: false, .. } => Some(values.len()),
         _ => None,

@@ -72,6 +72,45 @@ fn a_change_that_is_spread_over_many_texts_is_noticed() {
 }
 
 #[test]
+fn lost_rare_texts_are_noticed_if_the_window_should_have_them() {
+    let mut chance = Chance(4);
+    // Also with more texts than are sampled, and with more windows than are recent.
+    for (values, windows, rows) in [(2_000.0, 14, 8_000), (300.0, 70, 1_200), (20_000.0, 2, 150_000)] {
+        let reference = learned(windows, |_| chance.texts(rows, |share| values * share));
+        let mut served = |kept: f64, rows: f64| chance.texts(rows as usize, |share| values * kept * share);
+        let clean = served(1.0, 12.0 * values);
+        assert!(above(&reference, 200, &clean).is_empty(), "{values}");
+        assert!(!reference.can_miss_lost_texts(&counted(&reference, 200, &clean)), "{values}");
+        for kept in [0.5, 0.8] {
+            assert!(
+                above(&reference, 200, &served(kept, 12.0 * values)).contains(&"lost"),
+                "{values}, {kept}"
+            );
+        }
+        assert!(reference.can_miss_lost_texts(&counted(&reference, 200, &served(0.5, values))), "{values}");
+    }
+}
+
+#[test]
+fn rare_texts_are_not_lost_because_users_return_or_values_come_and_go() {
+    let mut chance = Chance(5);
+    let reference = learned(14, |_| chance.texts(8_000, |share| 2_000.0 * share));
+    for (users, times) in [(1_000, 20), (2_000, 5), (3_000, 10), (6_000, 4)] {
+        let once = chance.texts(users, |share| 2_000.0 * share);
+        let repeated = arrow::compute::concat(&vec![once.as_ref(); times]).expect("joins");
+        assert!(!above(&reference, 14, &repeated).contains(&"lost"), "{users} users");
+    }
+    let mut shops =
+        |day: u32, rows| chance.texts(rows, |share| share * if day % 7 < 5 { 400.0 } else { 200.0 });
+    for rows in [300, 600, 1_200, 1_800, 4_000] {
+        let reference = learned(14, |day| shops(day, rows));
+        assert!(!above(&reference, 19, &shops(19, 8_000)).contains(&"lost"), "{rows} rows a day");
+    }
+    let mut products = |day: u32| chance.texts(4_000, |share| 400.0 * share + f64::from(5 * day));
+    assert!(!above(&learned(14, &mut products), 45, &products(45)).contains(&"lost"));
+}
+
+#[test]
 fn a_value_is_lost_only_if_it_was_to_be_expected() {
     let flags = |rows: u32, set: u32| floats((0..rows).map(|row| f64::from(u8::from(row < set))));
     let daily = learned(28, |_| flags(1_000, 10));

@@ -95,10 +95,11 @@ impl ServedColumn {
         self.feature.aspects.last()?.1.why_not_compared(self.stated)
     }
 
-    /// Whether it is compared, but its rare values only in groups.
+    /// Whether it is compared, but many of its rare values only in groups.
     pub(super) fn is_compared_in_groups(&self) -> bool {
+        let mut aspects = self.feature.aspects.iter().zip(&self.tallies);
         self.why_not_compared().is_none()
-            && self.feature.aspects.iter().any(|(_, reference)| reference.has_groups())
+            && aspects.any(|((_, reference), tally)| reference.can_miss_lost_texts(tally))
     }
 
     /// Both distributions of the aspect with the worst statistic.
